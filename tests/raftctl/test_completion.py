@@ -256,7 +256,7 @@ def test_each_value_can_be_offered_or_cannot_be_known() -> None:
         for param in registry.load(path).params
         if param.kind is not bool and not param.declaration.choices and param.declaration.metavar not in known
     }
-    numbers = {"N", "I", "LO", "HI", "INDEX", "TERM", "SESSION", "REVISION", "PORT", "COMPARISON"}
+    numbers = {"N", "I", "LO", "HI", "INDEX", "TERM", "REVISION", "PORT", "COMPARISON"}
     assert others == numbers | {"NAME", "NEW", "ID", "HOST", "HOST:PORT", "DURATION", "WHEN"} | {
         "VALUE",
         "EXPECTED",

@@ -16,6 +16,7 @@ from raftctl.authority.pki import Pki
 from raftctl.cli import registry
 from raftctl.cli.context import CommandContext
 from raftnode.config.cluster_file import ClusterNode, render
+from raftnode.config.errors import EXIT_NOT_RUN
 from raftnode.wire import client as wire
 from raftnode.wire.hello import (
     REJECT_DENIED,
@@ -84,6 +85,8 @@ ARGUMENTS = {
     "kv delete": "k",
     "kv cas": "k v w",
     "kv incr": "n",
+    "lock": "k true",
+    "elect": "k true --ttl 1ms",  # which the leader refuses, so the candidacy ends
 }
 """Arguments for every command that connects. The test makes the files BACKUP, CLUSTER and PKI."""
 
@@ -145,7 +148,8 @@ def test_a_command_that_is_denied_something_ends_with_exit_9(
 
     secured.interfere = deny
     got = cli(path, *_arguments(path, tmp_path, secured), "--credentials", str(alice), "--timeout", "2s")
-    assert asked == [] or path in MODEST or (got.code, "alice may not" in got.err) == (9, True)
+    code = EXIT_NOT_RUN if path in registry.RUNNERS else 9
+    assert asked == [] or path in MODEST or (got.code, "alice may not" in got.err) == (code, True)
 
 
 def test_messages_name_the_cluster_in_every_command_that_asks_it() -> None:

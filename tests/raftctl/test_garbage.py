@@ -13,7 +13,7 @@ import typer
 from raftctl.cli import registry
 from raftctl.cli.command import Arg
 from raftnode.commands import app
-from raftnode.config.errors import EXIT_STATUS
+from raftnode.config.errors import EXIT_NOT_RUN, EXIT_STATUS
 from raftnode.wire.client import ErrorCode, Failed, GetStatus
 from tests.daemon.test_main import Command as RaftNode
 from tests.raftctl.conftest import Cli, Outcome
@@ -55,9 +55,9 @@ def refusing(cluster: FakeCluster) -> None:
     cluster.interfere = answer
 
 
-def check(got: Outcome, line: object) -> None:
+def check(got: Outcome, line: Sequence[str]) -> None:
     """Fail unless a command ended as the contract says. A condition that is false may need no error."""
-    assert got.code in EXIT_STATUS, line
+    assert got.code in EXIT_STATUS or (line[0] in registry.RUNNERS and got.code >= EXIT_NOT_RUN), line
     assert "Traceback" not in got.err, line
     assert "this program has a bug" not in got.err, (line, got.err)
     error = re.search(r"^error: .*", got.err, re.MULTILINE | re.DOTALL)
