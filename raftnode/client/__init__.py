@@ -23,6 +23,7 @@
     cluster         finds the leader and repeats requests, over any network
     arguments       checks the callers' arguments
     reading         reads keys part by part, and their changes
+    history         the result of history()
     holding         when the holder of a lock renews it, and when it must have stopped
     locking         acquires, keeps and releases locks
     transactions    the conditions and operations of txn()
@@ -62,6 +63,7 @@ if TYPE_CHECKING:
     from raftnode.client.errors import SessionLost as SessionLost
     from raftnode.client.errors import VersionMismatch as VersionMismatch
     from raftnode.client.errors import WrongCluster as WrongCluster
+    from raftnode.client.history import History as History
     from raftnode.client.iterators import Listing as Listing
     from raftnode.client.iterators import Watcher as Watcher
     from raftnode.client.locks import HeldLock as HeldLock
@@ -142,6 +144,7 @@ _HOMES = {
         "VersionMismatch",
         "WrongCluster",
     ),
+    "raftnode.client.history": ("History",),
     "raftnode.client.mirror": ("Mirror",),
     "raftnode.client.operations": (
         "Members",

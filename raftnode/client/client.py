@@ -14,6 +14,7 @@ from typing import TypeVar
 from raftnode.client.arguments import Reading, Text, check_text, parse_endpoints
 from raftnode.client.blocking import BlockingNetwork, ThreadSignal, run
 from raftnode.client.guard import ClusterGuard, load_trust
+from raftnode.client.history import History
 from raftnode.client.holding import TTL_S
 from raftnode.client.iterators import Listing, Watcher
 from raftnode.client.locks import HeldLock, Keepers, Kept, Lock
@@ -132,6 +133,21 @@ class Client:
         With `expected_revision`, only if the key is at that revision. Raises Conflict.
         """
         return run(self._operations.delete(key, expected_revision=expected_revision, timeout=timeout))
+
+    def delete_prefix(self, prefix: Text, *, timeout: float | None = None) -> int:
+        """Remove all keys that begin with `prefix`, and return their number. The prefix must not be empty.
+
+        Keys are removed in byte order, a thousand at one revision; `timeout` is for each thousand. If the call fails
+        after the first thousand, it raises OutcomeUnknown: call it again to remove the rest.
+        """
+        return run(self._operations.delete_prefix(prefix, timeout=timeout))
+
+    def history(self, key: Text, *, timeout: float | None = None) -> History:
+        """Return the recent changes of a key, oldest first. The result says if the nodes no longer have older ones.
+
+        It takes several requests; `timeout` is for each of them.
+        """
+        return run(self._operations.history(key, timeout=timeout))
 
     def list(
         self,

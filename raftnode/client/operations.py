@@ -6,7 +6,8 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, TypeVar
 
 from raftnode.client.arguments import Reading, Text, as_bytes, as_consistency, as_ttl_ms, check_integer
-from raftnode.client.errors import Conflict, NoNodeAnswers
+from raftnode.client.errors import ClientError, Conflict, NoNodeAnswers, OutcomeUnknown
+from raftnode.client.history import History, read_history
 from raftnode.client.locking import put_as_holder, result_as_holder
 from raftnode.client.store import Store
 from raftnode.client.transactions import Condition, Operation, transaction
@@ -81,6 +82,36 @@ class Operations:
         check_integer("expected_revision", expected_revision, least=0)
         command = kv.Delete(as_bytes("key", key), expected_revision)
         return (await self._store.write(command, kv.DeleteResult, timeout)).deleted
+
+    async def delete_prefix(self, prefix: Text, *, timeout: float | None = None) -> int:
+        """Remove all keys that begin with `prefix`, and return their number. The prefix must not be empty.
+
+        Keys are removed in byte order, a thousand at one revision; `timeout` is for each thousand. If the call fails
+        after the first thousand, it raises OutcomeUnknown: call it again to remove the rest.
+        """
+        command = kv.DeletePrefix(as_bytes("prefix", prefix))
+        if not command.prefix:
+            raise ValueError("prefix must not be empty, because that would remove every key")
+        count = 0
+        while True:
+            try:
+                done = await self._store.write(command, kv.Deleted, timeout)
+            except ClientError as error:
+                if not count:
+                    raise
+                raise OutcomeUnknown(f"at least {count} keys were removed, and others may be left: {error}") from error
+            count += done.count
+            if not done.more:
+                return count
+
+    async def history(self, key: Text, *, timeout: float | None = None) -> History:
+        """Return the recent changes of a key, oldest first. The result says if the nodes no longer have older ones.
+
+        It takes several requests; `timeout` is for each of them.
+        """
+        name = as_bytes("key", key)
+        present = await self._store.read(kv.Get(name), kv.GetResult, timeout)
+        return await read_history(name, present, lambda query: self._store.read(query, kv.ChangesResult, timeout))
 
     async def cas(self, key: Text, expected: Text | None, value: Text, *, timeout: float | None = None) -> bool:
         """Set a key to `value` if its value is `expected` (None: no such key). Return whether it was set."""
