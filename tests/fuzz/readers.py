@@ -142,6 +142,8 @@ NO_READERS = {
     "raftctl.local.toml_edit:change_toml": "reads text again that load_contexts has read",
     "raftctl.inspect.node_directory:is_stopped": "reads what the kernel says of a process",
     "raftctl.local.processes:_has_locked": "reads what the kernel says of a process",
+    "raftctl.local.process_tree:_descendants": "reads what the kernel says of processes",
+    "raftctl.local.process_tree:_start": "reads what its own child reports",
     "raftctl.local.whole_file:_check_written": "reads what it has written, for its SHA-256 only",
     "raftctl.cli.manual:page": "reads a template that comes with the program, when the page is made",
     "raftctl.commands.kv.values:decode_text": "reads a word of the command line",
