@@ -57,6 +57,7 @@ COMMANDS: Final = {
     "kv delete": "kv.writes:delete",
     "kv cas": "kv.writes:cas",
     "kv incr": "kv.writes:incr",
+    "kv txn": "kv.txn:txn",
     "lock": "lock.commands:lock",
     "elect": "lock.commands:elect",
     "context list": "context:list_contexts",

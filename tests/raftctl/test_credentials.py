@@ -85,6 +85,7 @@ ARGUMENTS = {
     "kv delete": "k",
     "kv cas": "k v w",
     "kv incr": "n",
+    "kv txn": "put k v",
     "lock": "k true",
     "elect": "k true --ttl 1ms",  # which the leader refuses, so the candidacy ends
 }
@@ -108,7 +109,7 @@ def node_credentials(tmp_path: Path) -> dict[int, Path]:
 @pytest.fixture
 def secured(node_credentials: dict[int, Path], monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeCluster]:
     """Three scripted nodes that speak TLS only, which RAFTCTL_ENDPOINTS names."""
-    with FakeCluster(credentials=node_credentials) as nodes:
+    with FakeCluster(credentials=node_credentials, level=2) as nodes:
         monkeypatch.setenv("RAFTCTL_ENDPOINTS", nodes.endpoints)
         yield nodes
 

@@ -31,6 +31,7 @@ ORDER = (
     "kv list",
     "kv incr",
     "kv cas",
+    "kv txn",
     "kv delete",
     "kv watch",
     "lock",

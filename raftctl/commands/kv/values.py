@@ -57,7 +57,7 @@ def take_value(text: str | None, file: str | None, *, hex_: bool) -> bytes:
             "neither was given" if text is None else "both were given",
             "write: raftctl kv put KEY VALUE, or: raftctl kv put KEY --file -",
         )
-    value = decode_text(text, hex_=hex_, what="value") if text is not None else _read_file(file or "")
+    value = decode_text(text, hex_=hex_, what="value") if text is not None else read_file(file or "")
     if len(value) > kv.VALUE_BYTES_MAX:
         # The file is read only up to the limit.
         raise UsageError(
@@ -69,14 +69,12 @@ def take_value(text: str | None, file: str | None, *, hex_: bool) -> bytes:
     return value
 
 
-def _read_file(path: str) -> bytes:
-    limit = kv.VALUE_BYTES_MAX + 1
+def read_file(path: str, limit: int = kv.VALUE_BYTES_MAX + 1) -> bytes:
+    """Return the first `limit` bytes of a file; - is standard input. Raises UsageError."""
     try:
         if path == "-":
             if sys.stdin is None:
-                raise UsageError(
-                    "cannot read standard input", "it is closed", "redirect it: raftctl ... --file - <FILE"
-                )
+                raise UsageError("cannot read standard input", "it is closed", "redirect it: raftctl ... - <FILE")
             return sys.stdin.buffer.read(limit)
         with open(path, "rb") as file:
             return file.read(limit)

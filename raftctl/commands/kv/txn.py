@@ -1,0 +1,125 @@
+"""raftctl kv txn."""
+
+from typing import Annotated, Any, Final
+
+from raftctl.cli.command import Arg, command
+from raftctl.cli.context import CommandContext
+from raftctl.commands.kv.store import DRY_RUN, write_key
+from raftctl.commands.kv.txn_words import Word, transaction, words_of
+from raftctl.commands.kv.values import HEX, ValueCells, get_command, key_record, pair_record, read_file
+from raftctl.output.report import Column, Report
+from raftctl.output.text import escape_key
+from raftnode.config.errors import ConflictError, UsageError
+from raftnode.wire import kv
+
+INPUT_BYTES_MAX: Final = 3 * kv.TRANSACT_BYTES_MAX
+"""The largest transaction fits, also in hexadecimal."""
+
+Result = kv.PutResult | kv.DeleteResult | kv.IncrementResult | kv.GetResult
+
+
+@command("kv txn", connects=True)
+def txn(
+    ctx: CommandContext,
+    words: Annotated[
+        tuple[str, ...],
+        Arg(
+            "WORD",
+            "[if CONDITION [and CONDITION]... then] OPERATION... [else OPERATION...], or - for standard input. "
+            "Put -- before the first word if a later one begins with a dash.",
+        ),
+    ],
+    *,
+    hex_: Annotated[bool, HEX] = False,
+    dry_run: Annotated[bool, DRY_RUN] = False,
+) -> None:
+    """Change several keys at once, if conditions hold. Conditions: KEY = VALUE, KEY absent, KEY revision N, KEY
+    created N. Operations: put KEY VALUE, put-ttl KEY VALUE DURATION, delete KEY, incr KEY, add KEY N, get KEY.
+
+    If all conditions hold, the operations after `then` are done, and the exit code is 0. If not, those after `else` are
+    done, and the exit code is 8. All changes have one revision. If one operation cannot be done, nothing changes.
+
+    - KEY = VALUE: The key has this value.
+    - KEY absent: The key does not exist.
+    - KEY revision N: The key's last write has this revision.
+    - KEY created N: The key was created at this revision. For a lock, that is the holder's token.
+    - put KEY VALUE: Set the key.
+    - put-ttl KEY VALUE DURATION: Set the key and its time to live, as `kv put --ttl` does.
+    - delete KEY: Remove the key, if it exists.
+    - incr KEY: Add 1 to the number at the key.
+    - add KEY N: Add N, which may be negative.
+    - get KEY: Show the key as it was before the transaction.
+
+    Each side has at most 128 operations, writes a key at most once, and reads at most 64 KiB.
+
+    On standard input, write one condition or operation in each line, with `if` or `and` before a condition. Quotes work
+    as in a shell. Lines that begin with # are ignored.
+
+    The first transaction raises the cluster's feature level. After that, its nodes cannot run an older version.
+
+    Example: raftctl kv txn if owner/17 absent then put owner/17 anna incr taken else get owner/17
+    """
+    change = transaction(words_of(_standard_input()) if words == ("-",) else map(Word, words), hex_=hex_)
+    first = (*change.when, *change.then)[0].key
+    done = write_key(ctx, first, change, kv.Transacted, dry_run=dry_run)
+    ctx.output.emit(_report(ctx, change, done, hex_=hex_, dry_run=dry_run))
+    if not done.held:
+        effect = f"the operations after else {'would be' if dry_run else 'were'} done"
+        raise ConflictError(
+            "the condition does not hold" if len(change.when) == 1 else "not all conditions hold",
+            effect if change.otherwise else "nothing was changed",
+            f"see what is there: {get_command(first)}",
+        )
+
+
+def _standard_input() -> bytes:
+    data = read_file("-", INPUT_BYTES_MAX + 1)
+    if len(data) > INPUT_BYTES_MAX:
+        raise UsageError(
+            f"standard input has more than {INPUT_BYTES_MAX} bytes",
+            f"a transaction has at most {kv.TRANSACT_BYTES_MAX} bytes",
+            "split it into several",
+            code="E_TOO_LARGE",
+        )
+    return data
+
+
+def _report(ctx: CommandContext, change: kv.Transact, done: kv.Transacted, *, hex_: bool, dry_run: bool) -> Report:
+    show = bytes.hex if hex_ else escape_key
+    values = ValueCells(ctx, hex_=hex_)
+    pairs = list(zip(change.then if done.held else change.otherwise, done.results, strict=True))
+    results = [_record(operation.key, result) for operation, result in pairs]
+    changes = any(record["op"] in ("put", "incr") or record.get("deleted") for record in results)
+    text = f"held: {'true' if done.held else 'false'}  revision {done.revision}"
+    record, title = ctx.changed(changes, text, held=done.held, revision=done.revision, results=results)
+    if dry_run:
+        title += "\n  by a linearizable read; another write may still come first"
+    rows = [
+        [each["op"], show(operation.key), _cell(result, values)]
+        for each, (operation, result) in zip(results, pairs, strict=True)
+    ]
+    columns = [Column("OP"), Column("KEY"), Column("RESULT")] if rows else []
+    return Report("kv.txn", record, title, columns, rows, names=[show(operation.key) for operation, _ in pairs])
+
+
+def _record(key: bytes, result: Result) -> dict[str, Any]:
+    match result:
+        case kv.PutResult():
+            return {"op": "put", **key_record(key), "previous_revision": result.previous_revision}
+        case kv.DeleteResult():
+            return {"op": "delete", **key_record(key), "deleted": result.deleted}
+        case kv.IncrementResult():
+            return {"op": "incr", **key_record(key), "value": result.value}
+    found = key_record(key) if result.item is None else pair_record(result.item)
+    return {"op": "get", **found, "exists": result.item is not None}
+
+
+def _cell(result: Result, values: ValueCells) -> str | None:
+    match result:
+        case kv.PutResult():
+            return "replaced" if result.previous_revision else "created"
+        case kv.DeleteResult():
+            return "deleted" if result.deleted else "absent"
+        case kv.IncrementResult():
+            return str(result.value)
+    return None if result.item is None else values.show(result.item.value)
