@@ -67,12 +67,16 @@ def check_text(name: str, value: str) -> str:
 
 def check_integer(name: str, value: int | None, *, least: int = -INTEGER_MAX - 1) -> None:
     """Raise TypeError for anything but an integer or None, ValueError if it is less than `least` or too large."""
-    if value is None:
-        return
+    if value is not None:
+        require_integer(name, value, least=least)
+
+
+def require_integer(name: str, value: int, *, least: int = -INTEGER_MAX - 1, most: int = INTEGER_MAX) -> None:
+    """Raise TypeError for anything but an integer, ValueError if it is outside the limits."""
     if not isinstance(value, int) or isinstance(value, bool):
         raise TypeError(f"{name} must be an int, not {type(value).__name__}")
-    if not least <= value <= INTEGER_MAX:
-        raise ValueError(f"{name} must be from {least} to {INTEGER_MAX}, not {value}")
+    if not least <= value <= most:
+        raise ValueError(f"{name} must be from {least} to {most}, not {value}")
 
 
 def check_seconds(name: str, value: float) -> float:

@@ -17,7 +17,7 @@ from raftnode.client.guard import ClusterGuard, load_trust
 from raftnode.client.history import History
 from raftnode.client.holding import TTL_S
 from raftnode.client.iterators import Listing, Watcher
-from raftnode.client.locks import HeldLock, Keepers, Kept, Lock
+from raftnode.client.locks import HeldLock, Kept, Lock
 from raftnode.client.mirror import Mirror
 from raftnode.client.operations import Members, Operations, Statuses
 from raftnode.client.reading import SILENCE_S
@@ -68,7 +68,6 @@ class Client:
         self._store = Store(addresses, self._network, timeout)
         self._again = partial(Client, addresses, credentials=credentials, token=token, timeout=timeout)
         self._operations = Operations(self._store)
-        self._keepers = Keepers(self._store)
 
     def __reduce__(self) -> tuple[Callable[[], Client], tuple[()]]:
         """Pickle the client's arguments, so that another process makes a client with its own connections."""
@@ -226,7 +225,7 @@ class Client:
         the key, by default this host's name. If this process dies, the lock ends after `ttl` seconds. With `slots`, so
         many clients can have it at a time: they use the keys KEY/1, KEY/2 and so on.
         """
-        return Lock(self._keepers, self._store, key, value, ttl=ttl, wait=wait, slots=slots)
+        return Lock(self._store, key, value, ttl=ttl, wait=wait, slots=slots)
 
     def keep(self, key: Text, value: Text, *, ttl: float = TTL_S) -> Kept:
         """Return a `with` block in which a key exists, to register a service.

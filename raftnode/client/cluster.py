@@ -10,12 +10,14 @@ the request fails at once with that refusal, even if other nodes are down. It is
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from raftnode.client.dialer import DIAL_S
 from raftnode.client.errors import (
     ClientClosed,
+    ClientError,
     ConnectionDenied,
     ConnectionFailed,
     NoNodeAnswers,
@@ -53,6 +55,9 @@ OTHER_S: Final = 0.2
 
 EXPLAIN_S: Final = 0.5
 """How long after its deadline a command may still ask the nodes for the cause of an error."""
+
+INTERRUPTED_S: Final = 1.0
+"""How long to ask for the result of an interrupted write, if the caller needs it."""
 
 T = TypeVar("T")
 
@@ -356,15 +361,23 @@ class Dispatcher:
         session = self.network.scope().session
         return 0 if session is None else session.number
 
-    async def write(self, command: bytes, deadline: Deadline) -> Written:
-        """Apply `command` to the state machine exactly once. Raises as `call_leader` does."""
+    async def write(
+        self, command: bytes, deadline: Deadline, *, if_interrupted: Callable[[Written], None] | None = None
+    ) -> Written:
+        """Apply `command` to the state machine exactly once. Raises as `call_leader` does.
+
+        If a cancellation or a signal handler's exception interrupts the write, it may still be applied. To undo it, a
+        caller can get the result with `if_interrupted`. That delays the exception by up to INTERRUPTED_S.
+        """
         try:
-            return await self._write_once(command, deadline)
+            return await self._write_once(command, deadline, if_interrupted)
         except SessionLost:
             # Every try of this write was answered with a refusal, so it may be sent again in a new session.
-            return await self._write_once(command, deadline)
+            return await self._write_once(command, deadline, if_interrupted)
 
-    async def _write_once(self, command: bytes, deadline: Deadline) -> Written:
+    async def _write_once(
+        self, command: bytes, deadline: Deadline, if_interrupted: Callable[[Written], None] | None
+    ) -> Written:
         scope = self.network.scope()
         session = scope.session or await self._open_session(None, deadline)
         while (write := session.begin(command)) is None:
@@ -382,6 +395,12 @@ class Dispatcher:
             # only if something is wrong with it.
             opened = await self.call_leader(OpenSession(0), deadline)
             return await self.call_leader(Write(0, opened.session, 1, 0, command), deadline)
+        except BaseException as error:
+            if if_interrupted is not None and not isinstance(error, ClientError | GeneratorExit):
+                # The session answers a repetition with the first result. Without an answer, it stays unknown.
+                with suppress(ClientError):
+                    if_interrupted(await self.call_leader(write, Deadline(INTERRUPTED_S)))
+            raise
         finally:
             session.end(write)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
-from raftnode.client.arguments import check_integer
+from raftnode.client.arguments import require_integer
 from raftnode.wire import kv
 from raftnode.wire.kv import Change, KeyValue
 
@@ -25,7 +25,7 @@ class History(NamedTuple):
 
     def value_at(self, revision: int) -> bytes | None:
         """Return the key's value at a revision; None: it did not exist. Raises LookupError if that is not known."""
-        check_integer("revision", revision, least=0)
+        require_integer("revision", revision, least=0)
         if revision > self.revision:
             raise LookupError(f"revision {revision} is in the future: the newest is {self.revision}")
         for change in reversed(self.changes):

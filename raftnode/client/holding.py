@@ -50,6 +50,8 @@ class HoldTime:
         self.until = sent + HELD_PART * ttl
         """When the holder must have stopped."""
         self.renew_at = sent + ttl / 3
+        self.is_deleted = False
+        """Whether the cluster has said that the key is gone."""
         self._ttl = ttl
         self._is_lost = False
 
@@ -69,8 +71,13 @@ class HoldTime:
 
     def is_lost(self, moment: float) -> bool:
         """Return whether the lock is lost. It is never regained."""
-        self._is_lost = self._is_lost or moment >= self.until
+        if moment >= self.until:
+            self._is_lost = True
         return self._is_lost
+
+    def lose(self) -> None:
+        """Take note that the key is gone, or has another holder."""
+        self.is_deleted = self._is_lost = True
 
     def take_answer(self, sent: float, ttl: float, moment: float) -> None:
         """Take the answer to a renewal: the TTL in seconds, or 0 if the key is gone or has another holder.
@@ -80,7 +87,7 @@ class HoldTime:
         if self.is_lost(moment):
             return
         if not ttl:
-            self._is_lost = True
+            self.lose()
             return
         # Somebody may have given the key a shorter TTL.
         self._ttl = min(self._ttl, ttl)

@@ -8,7 +8,11 @@ from __future__ import annotations
 
 import math
 from _thread import RLock
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from heapq import heappop, heappush
+from itertools import count
 from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
@@ -18,7 +22,7 @@ from raftnode.client.holding import HoldTime, now
 from raftnode.client.reading import LONG_POLL_S, SILENCE_S, ChangeReader, expect
 from raftnode.client.transport import PAUSE_S, Deadline
 from raftnode.wire import kv
-from raftnode.wire.client import KEPT_KEYS_MAX, ErrorCode, KeepAlive, Read
+from raftnode.wire.client import KEPT_KEYS_MAX, ErrorCode, KeepAlive, Read, Written
 
 if TYPE_CHECKING:
     from raftnode.client.cluster import Dispatcher
@@ -26,6 +30,20 @@ if TYPE_CHECKING:
 
 REST_S: Final = 1.0
 """How long to wait after a failure before the next attempt."""
+
+LAST_S: Final = 1.0
+"""How long a request may take if the caller's time is over: a last attempt, or the removal of an unwanted key."""
+
+WATCH_AFTER_S: Final = 0.1
+"""When the watch of a new key begins. Many locks are released before, and the watch misses nothing."""
+
+CHECK_S: Final = 1.0
+CHECKED_KEYS: Final = 100
+"""If no watch covers the held keys, so many of them are renewed this often, which shows whether they still exist."""
+
+
+def _nothing() -> None:
+    pass
 
 
 class HeldKey:
@@ -37,6 +55,10 @@ class HeldKey:
         self.time = time
         self.seen = token
         """The revision up to which its changes are known."""
+        self.watch_at = now() + WATCH_AFTER_S
+        """From when its keeper may watch it; inf: after the next renewal."""
+        self.on_lost: Callable[[], object] = _nothing
+        """Called by its keeper, which no longer renews it. It must not wait."""
 
 
 class Contender:
@@ -49,6 +71,10 @@ class Contender:
         """The keys that have another holder, as they were at the last look."""
         self.on_taken: Callable[[], object] = _nothing
         """Called whenever an attempt finds that all keys are taken."""
+        self.failure: ClientError | None = None
+        """Why the last attempt had no answer, so that `taken` is out of date; None: it had one."""
+        self.own: tuple[bytes, int] | None = None
+        """A key that this client created but does not hold, with its token. The next attempt begins by renewing it."""
         self._dispatcher = dispatcher
         self._has_answered = False
         """Whether the cluster has answered before. Only then wait for it if it does not."""
@@ -62,61 +88,103 @@ class Contender:
         """Acquire one of the keys within `wait` seconds; None: all are still taken. Call it again to wait longer.
 
         The first answer may take `timeout` seconds. Later, an outage only counts as waiting. Raises as
-        `Dispatcher.write` does.
+        `Dispatcher.write` does. If it does not return a key, it tries to remove any key that it has created.
         """
-        patience = Deadline(wait)
+        try:
+            held = await self._contend(Deadline(wait), timeout)
+        except GeneratorExit:
+            raise
+        except BaseException:
+            await self.remove_own()
+            raise
+        await self.remove_own()
+        return held
+
+    async def _contend(self, patience: Deadline, timeout: float) -> HeldKey | None:
         while True:
             try:
-                if self.taken and not await self.wait(patience):
+                if self.taken and self.failure is None and not await self.wait(patience):
                     return None
-                limit = Deadline(max(timeout, patience.remaining()) if self._has_answered else timeout)
-                held = await self.attempt(limit)
-                self._has_answered = True
-                if held is not None:
-                    self.taken.clear()
-                    return held
-                self.on_taken()
             except NotDone:
-                if patience.passed or not self._has_answered:
+                if patience.passed:
+                    return None
+            left = patience.remaining() if self._has_answered else 0.0
+            try:
+                held = await self.attempt(Deadline(left + LAST_S if self.taken else max(left, timeout)))
+            except (NotDone, OutcomeUnknown) as error:
+                self.failure = error
+                if not self._has_answered or (patience.passed and not self.taken):
                     raise
-                await self._dispatcher.network.sleep(REST_S)
+                await self._dispatcher.network.sleep(min(REST_S, patience.remaining()))
+                if patience.passed and self.taken:
+                    return None
+                continue
+            self.failure = None
+            if held is not None:
+                self.taken.clear()
+                return held
+            self.on_taken()
 
     async def attempt(self, deadline: Deadline) -> HeldKey | None:
         """Acquire one of the keys, and return it; None: all are taken. Raises as `Dispatcher.write` does.
 
         If a write is not answered, it is repeated until the deadline, and no other key is tried: it may have succeeded.
         """
-        for key in self._keys:
-            while (held := await self._acquire(key, deadline)) is None and key not in self.taken:
-                # It ended before its first renewal.
-                pass
-            if held is not None:
+        # The keys that were not tried yet, the next one last.
+        keys = self._keys[::-1]
+        activity = self._dispatcher.network.guard.activity
+        while keys:
+            time = None
+            if self.own is None:
+                retries, sent = activity.retries, now()
+                await self._create(keys[-1], deadline)
+                # The answer to a repeated write may be old: the key may have ended since then. If another call of
+                # this client was repeated, that only costs a renewal.
+                time = HoldTime(self._ttl, self._grace, sent) if activity.retries == retries else None
+            if self.own is None:
+                keys.pop()
+            elif (held := await self._claim(*self.own, time, deadline)) is not None:
                 return held
         return None
 
-    async def _acquire(self, key: bytes, deadline: Deadline) -> HeldKey | None:
-        command = kv.PutExpiring(key, self._value, round(self._ttl * 1000), expected_revision=0)
-        activity = self._dispatcher.network.guard.activity
-        self.taken.pop(key, None)
-        retries, sent = activity.retries, now()
+    async def _create(self, key: bytes, deadline: Deadline) -> None:
+        """Try to create a key. Afterwards it is `own` or `taken`."""
+        # A TTL of 0 would be none.
+        command = kv.PutExpiring(key, self._value, max(1, round(self._ttl * 1000)), expected_revision=0)
+        take = partial(self._take_result, key)
+        take(await self._dispatcher.write(kv.encode(command), deadline, if_interrupted=take))
+
+    def _take_result(self, key: bytes, written: Written) -> None:
+        self._has_answered = True
         try:
-            written = await self._dispatcher.write(kv.encode(command), deadline)
-            token = expect(written.result, kv.PutResult).revision
+            self.own = key, expect(written.result, kv.PutResult).revision
         except Conflict as conflict:
-            if conflict.current is not None:
-                self.taken[key] = conflict.current
-            return None
-        time = HoldTime(self._ttl, self._grace, sent)
-        # The answer to a repeated write may be old: the key may have ended since then.
-        is_certain = activity.retries == retries
-        while not (is_certain and time.may_start(now())):
+            if conflict.current is None:
+                raise OutcomeUnknown("the store refuses to create a key that is absent", ErrorCode.INTERNAL) from None
+            self.taken[key] = conflict.current
+
+    async def _claim(self, key: bytes, token: int, time: HoldTime | None, deadline: Deadline) -> HeldKey | None:
+        """Return the `own` key once enough of its time is certain; None: it has ended."""
+        while time is None or not time.may_start(now()):
             sent = now()
             (ttl,) = await _renew(self._dispatcher, [(key, token)], deadline)
             if not ttl:
+                self.own = None
                 return None
             time = HoldTime(min(ttl, self._ttl), self._grace, sent)
-            is_certain = True
-        return HeldKey(key, token, time)
+        held, self.own = HeldKey(key, token, time), None
+        return held
+
+    async def remove_own(self) -> None:
+        """Remove the `own` key, if there is one."""
+        # Forget it first: the removal may arrive late, so the key must never be claimed again.
+        own, self.own = self.own, None
+        if own is not None:
+            key, token = own
+            command = kv.Transact([kv.CreateRevisionIs(key, token)], [kv.Delete(key)])
+            # If no node answers, the key ends after its TTL.
+            with suppress(ClientError):
+                await self._dispatcher.write(kv.encode(command), Deadline(LAST_S))
 
     async def wait(self, deadline: Deadline) -> bool:
         """Wait until one of the taken keys may be free, and return True; False: not before the deadline.
@@ -128,33 +196,32 @@ class Contender:
         look = deadline.capped(LONG_POLL_S)
         while not deadline.passed:
             found = await changes.next(after, look)
-            if found is not None:
-                if found.lost_before > after or any(map(self._frees, found.changes)):
+            if found is not None and any(map(self._frees, found.changes)):
+                return True
+            if (found is not None and found.lost_before > after) or (look.passed and not deadline.passed):
+                # The nodes have forgotten changes, as happens with every old key. And never rely on changes alone.
+                if (revision := await self._all_taken_at(deadline)) is None:
                     return True
+                after, look = revision, deadline.capped(LONG_POLL_S)
+            elif found is not None:
                 after = found.through
-            if look.passed and not deadline.passed:
-                # Do not rely on the changes alone.
-                if await self._is_any_free(deadline):
-                    return True
-                look = deadline.capped(LONG_POLL_S)
         return False
 
     def _frees(self, change: kv.Change) -> bool:
         taken = self.taken.get(change.key)
         return taken is not None and change.value is None and change.revision > taken.mod_revision
 
-    async def _is_any_free(self, deadline: Deadline) -> bool:
+    async def _all_taken_at(self, deadline: Deadline) -> int | None:
+        """Read the taken keys again. Return the revision of the first read; None: a key is free."""
+        revisions = []
         for key in self.taken:
             answer = await self._dispatcher.call(Read(0, kv.encode(kv.Get(key))), deadline)
-            item = expect(answer.result, kv.GetResult).item
-            if item is None:
-                return True
-            self.taken[key] = item
-        return False
-
-
-def _nothing() -> None:
-    pass
+            found = expect(answer.result, kv.GetResult)
+            if found.item is None:
+                return None
+            self.taken[key] = found.item
+            revisions.append(found.revision)
+        return min(revisions)
 
 
 def slot_keys(key: bytes, slots: int) -> list[bytes]:
@@ -163,16 +230,24 @@ def slot_keys(key: bytes, slots: int) -> list[bytes]:
 
 
 class Keeper:
-    """Renews the keys that this client holds. Any thread may add and remove keys."""
+    """Renews the keys that this client holds, many with one request. Any thread may add and remove keys.
+
+    Between renewals it notices if a key is deleted. A single key is watched. Several keys are renewed early instead,
+    because a watch of their common prefix might have to read every change in the store: see CHECK_S.
+    """
 
     def __init__(self, dispatcher: Dispatcher) -> None:
         self.failure: ClientError | None = None
         """Why there was no answer to the last renewal; None: there was one."""
         self._dispatcher = dispatcher
         self._held: set[HeldKey] = set()
-        self._changes: ChangeReader | None = None
-        """Where `run()` waits, until `_wakes_at`."""
-        self._wakes_at = math.inf
+        self._queue: list[tuple[float, int, HeldKey]] = []
+        """A heap of the keys by the time of their renewal. Removed keys stay until they come first."""
+        self._numbers = count()
+        self._check_at = 0.0
+        self._wake: Callable[[], object] = _nothing
+        self._wakes_at = 0.0
+        """When `run()` looks at the keys again without `_wake()`."""
         self._lock = RLock()
         self._is_running = False
 
@@ -180,67 +255,131 @@ class Keeper:
         """Keep a key from now on. Return whether the caller has to start `run()`, because it is not running."""
         with self._lock:
             self._held.add(held)
-            is_running, self._is_running = self._is_running, True
-        if self._changes is not None and held.time.renew_at < self._wakes_at:
-            self._changes.stop()
-        return not is_running
+            self._enqueue(held)
+            if held.time.renew_at < self._wakes_at:
+                self._interrupt()
+            return not self._is_running
 
     def remove(self, held: HeldKey) -> None:
         """Stop renewing a key."""
-        self._held.discard(held)
+        with self._lock:
+            self._held.discard(held)
+            if not self._held:
+                self._interrupt()
+
+    def _enqueue(self, held: HeldKey) -> None:
+        heappush(self._queue, (held.time.renew_at, next(self._numbers), held))
+
+    def _interrupt(self) -> None:
+        wake, self._wake = self._wake, _nothing
+        wake()
 
     async def run(self) -> None:
-        """Renew keys until none is left, or until the client is closed."""
+        """Renew keys until none is left, or until the client is closed. If it is running already, return at once."""
+        with self._lock:
+            if self._is_running:
+                return
+            self._is_running = True
+        self._check_at = now() + CHECK_S
         try:
-            while (first := self._first()) is not None:
-                if now() >= first.time.renew_at:
-                    await self._renew()
-                else:
-                    await self._watch(first)
-        except ClientClosed:
+            while (step := self._next_step()) is not None:
+                await step()
+        except BaseException:
             self._is_running = False
+            raise
+
+    def _next_step(self) -> Callable[[], Awaitable[None]] | None:
+        """Return what to do now; None: `run()` ends. A key that is added from now on interrupts a wait."""
+        with self._lock:
+            self._wake = _nothing
+            try:
+                signal = self._dispatcher.network.scope().signal()
+            except ClientClosed as error:
+                self.failure, self._is_running = error, False
+                return None
+            if (first := self._first()) is None:
+                self._is_running = False
+                return None
+            moment = now()
+            watch_at = first.watch_at if len(self._held) == 1 else math.inf
+            renew_at = first.time.renew_at if watch_at <= moment else min(first.time.renew_at, self._check_at)
+            if renew_at <= moment:
+                return self._renew
+            if watch_at <= moment:
+                changes = ChangeReader(self._dispatcher, first.key, math.inf, SILENCE_S)
+                self._wake, self._wakes_at = changes.stop, math.inf
+                return partial(self._watch, first, changes, Deadline(renew_at - moment))
+            self._wake, self._wakes_at = signal.give, min(renew_at, watch_at)
+            return partial(signal.wait, Deadline(self._wakes_at - moment))
 
     def _first(self) -> HeldKey | None:
-        """Return the key that must be renewed first. If there is none, `run()` ends."""
+        """Return the key that must be renewed first. Forget the keys before it, which are removed or lost."""
+        while self._queue:
+            held = self._queue[0][2]
+            if held in self._held and not held.time.is_lost(now()):
+                return held
+            heappop(self._queue)
+            self._forget(held)
+        return None
+
+    def _forget(self, held: HeldKey) -> None:
+        if held in self._held:
+            self._held.remove(held)
+            held.on_lost()
+
+    def _take_batch(self) -> list[HeldKey]:
+        """Take the keys for one request out of the queue: those that are due, and the next ones up to CHECKED_KEYS."""
+        batch: list[HeldKey] = []
+        size, moment = 0, now()
         with self._lock:
-            self._held = {held for held in self._held if not held.time.is_lost(now())}
-            self._is_running = bool(self._held)
-            return min(self._held, key=_renew_at, default=None)
+            while len(batch) < KEPT_KEYS_MAX and size < kv.CHANGED_KEY_BYTES_MAX:
+                held = self._first()
+                if held is None or (len(batch) >= CHECKED_KEYS and held.time.renew_at > moment):
+                    break
+                batch.append(heappop(self._queue)[2])
+                size += len(held.key)
+        return batch
 
     async def _renew(self) -> None:
-        held = sorted(self._held, key=_renew_at)[:KEPT_KEYS_MAX]
-        patience = Deadline(min(one.time.patience for one in held))
+        if not (batch := self._take_batch()):
+            return
+        patience = Deadline(min(held.time.patience for held in batch))
         sent = now()
         try:
-            ttls = await _renew(self._dispatcher, [(one.key, one.token) for one in held], patience)
-        except ClientClosed:
-            raise
+            ttls = await _renew(self._dispatcher, [(held.key, held.token) for held in batch], patience)
+            self.failure, self._check_at = None, sent + CHECK_S
+            for held, ttl in zip(batch, ttls, strict=True):
+                held.time.take_answer(sent, ttl, now())
+                held.watch_at = min(held.watch_at, sent)
         except ClientError as error:
             self.failure = error
             # A refusal may have come at once.
-            await self._dispatcher.network.sleep(max(patience.remaining(), PAUSE_S))
-            return
-        self.failure = None
-        for one, ttl in zip(held, ttls, strict=True):
-            one.time.take_answer(sent, ttl, now())
+            await self._dispatcher.network.sleep(min(max(patience.remaining(), PAUSE_S), REST_S))
+        finally:
+            with self._lock:
+                for held in batch:
+                    if held.time.is_lost(now()):
+                        self._forget(held)
+                    else:
+                        self._enqueue(held)
 
-    async def _watch(self, held: HeldKey) -> None:
-        """Wait until a key must be renewed. If it is deleted before, renew it at once: the answer is what counts."""
-        self._wakes_at = held.time.renew_at
-        changes = self._changes = ChangeReader(self._dispatcher, held.key, math.inf, SILENCE_S)
-        if self._first() is not held:
-            # Another key was added before `add()` could stop these changes.
-            return
+    async def _watch(self, held: HeldKey, changes: ChangeReader, deadline: Deadline) -> None:
+        """Wait for changes of a key until the deadline."""
         try:
-            found = await changes.next(held.seen, Deadline(held.time.renew_at - now()))
-        except ClientClosed:
+            found = await changes.next(held.seen, deadline)
+        except ClientError:
             if not changes.is_stopped:
-                raise
+                # Renewals do not depend on the watch, and take its place.
+                held.watch_at = math.inf
             return
         if found is None:
             return
-        if found.lost_before > held.seen or any(c.key == held.key and c.value is None for c in found.changes):
-            held.time.renew_at = now()
+        values = [change.value for change in found.changes if change.key == held.key]
+        if None in values:
+            held.time.lose()
+        elif values or found.lost_before > held.seen:
+            # It may be gone, or have another TTL.
+            held.watch_at, self._check_at = math.inf, 0.0
         held.seen = found.through
 
 
@@ -277,7 +416,3 @@ async def _renew(dispatcher: Dispatcher, keys: Sequence[tuple[bytes, int]], dead
     """Renew keys with these tokens, and return their TTLs in seconds; 0 for a key that is lost."""
     answer = await dispatcher.call(KeepAlive(0, [*keys]), deadline)
     return [ttl_ms / 1000 for ttl_ms in answer.ttls_ms]
-
-
-def _renew_at(held: HeldKey) -> float:
-    return held.time.renew_at

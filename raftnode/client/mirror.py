@@ -50,16 +50,24 @@ class CopiedMapping(Mapping[Text, bytes]):
         wanted, copy = as_bytes("key", key), self._readable_copy()
         if not copy.could_have(wanted):
             raise ValueError(f"{key!r} does not begin with the prefix of this mirror")
-        return copy.items[wanted]
+        # Without the lock, another thread could see one change of a transaction, and then miss the next.
+        with copy.lock:
+            return copy.items[wanted]
 
     def __contains__(self, key: object) -> bool:
-        return (key.encode() if isinstance(key, str) else key) in self._readable_copy().items
+        copy = self._readable_copy()
+        with copy.lock:
+            return (key.encode() if isinstance(key, str) else key) in copy.items
 
     def __iter__(self) -> Iterator[bytes]:
-        return iter(list(self._readable_copy().items))
+        copy = self._readable_copy()
+        with copy.lock:
+            return iter(list(copy.items))
 
     def __len__(self) -> int:
-        return len(self._readable_copy().items)
+        copy = self._readable_copy()
+        with copy.lock:
+            return len(copy.items)
 
     def keys(self) -> KeysView[bytes]:
         """Return all keys, at one revision."""

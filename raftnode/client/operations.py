@@ -3,21 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
-from raftnode.client.arguments import Reading, Text, as_bytes, as_consistency, as_ttl_ms, check_integer
+from raftnode.client.arguments import Reading, Text, as_bytes, as_consistency, as_ttl_ms, check_integer, require_integer
 from raftnode.client.errors import ClientError, Conflict, NoNodeAnswers, OutcomeUnknown
 from raftnode.client.history import History, read_history
 from raftnode.client.locking import put_as_holder, result_as_holder
+from raftnode.client.locks import HeldLock
 from raftnode.client.store import Store
 from raftnode.client.transactions import Condition, Operation, transaction
 from raftnode.wire import kv
 from raftnode.wire.client import MemberStatus, NodeStatus, Request
 from raftnode.wire.kv import KeyValue, Transacted
 from raftnode.wire.kv import PutResult as Written
-
-if TYPE_CHECKING:
-    from raftnode.client.locks import HeldLock
 
 # Named here, because a method is called `list`.
 Members = list[MemberStatus]
@@ -59,6 +57,8 @@ class Operations:
             command = kv.PutExpiring(name, content, as_ttl_ms(ttl), expected_revision)
         if locked is None:
             return await self._store.write(command, Written, timeout)
+        if not isinstance(locked, HeldLock):
+            raise TypeError(f"locked must be the result of lock(), not {type(locked).__name__}")
         locked.check()
         token = locked.token
         done = await self._store.write(put_as_holder(locked.key, token, command), kv.Transacted, timeout)
@@ -128,7 +128,7 @@ class Operations:
 
         Raises Refused if the value is not a number, or the sum is outside the range of a signed 64-bit integer.
         """
-        check_integer("by", by)
+        require_integer("by", by)
         return (await self._store.write(kv.Increment(as_bytes("key", key), by), kv.IncrementResult, timeout)).value
 
     async def txn(

@@ -192,6 +192,9 @@ class Scope:
 
     def __init__(self, calls_max: int, signal: type[Signal]) -> None:
         self.forks = forks()
+        self.signal = signal
+        self.keeper: object = None
+        """The `SharedKeeper` that renews the locks; None: there was none yet."""
         self.turns = Turns(calls_max, signal)
         self.searches: Joint[Answers[StatusResult]] = Joint(signal)
         """Searches for the leader."""

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 
-from raftnode.client.arguments import Text, as_bytes, as_ttl_ms, check_integer
+from raftnode.client.arguments import Text, as_bytes, as_ttl_ms, require_integer
 from raftnode.wire import kv
 
 T = TypeVar("T")
@@ -40,7 +40,7 @@ class Unchanged(NamedTuple):
 
     def encoded(self) -> kv.Condition:
         """Return it as the nodes read it. Raises TypeError, ValueError, Refused."""
-        check_integer("revision", self.revision, least=0)
+        require_integer("revision", self.revision, least=0)
         return kv.ModRevisionIs(as_bytes("key", self.key), self.revision)
 
 
@@ -75,7 +75,7 @@ class Increment(NamedTuple):
 
     def encoded(self) -> kv.Operation:
         """Return it as the nodes read it. Raises TypeError, ValueError, Refused."""
-        check_integer("by", self.by)
+        require_integer("by", self.by)
         return kv.Increment(as_bytes("key", self.key), self.by)
 
 
@@ -95,15 +95,19 @@ Operation: TypeAlias = Put | Delete | Increment | Get
 
 def transaction(when: Iterable[Condition], then: Iterable[Operation], otherwise: Iterable[Operation]) -> kv.Transact:
     """Return the command of a transaction. Raises TypeError, ValueError, Refused."""
-    conditions = [_checked("when", each, Condition, "Value or Absent").encoded() for each in when]
+    conditions = [each.encoded() for each in _checked("when", when, Condition, "Value or Absent")]
     operations = [
-        [_checked(name, each, Operation, "Put or Get").encoded() for each in given]
+        [each.encoded() for each in _checked(name, given, Operation, "Put or Get")]
         for name, given in (("then", then), ("otherwise", otherwise))
     ]
     return kv.Transact(conditions, *operations)
 
 
-def _checked(name: str, item: T, kinds: Any, examples: str) -> T:
-    if not isinstance(item, kinds):
-        raise TypeError(f"{name} must have items such as {examples}, not {type(item).__name__}")
-    return item
+def _checked(name: str, items: Iterable[T], kinds: Any, examples: str) -> Iterator[T]:
+    # A single condition or operation is a tuple, and so it is iterable too.
+    if not isinstance(items, Iterable) or isinstance(items, Condition | Operation):
+        raise TypeError(f"{name} must be a list, not {type(items).__name__}")
+    for item in items:
+        if not isinstance(item, kinds):
+            raise TypeError(f"{name} must have items such as {examples}, not {type(item).__name__}")
+        yield item

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 import raftnode.client
-from raftnode.client import AsyncClient, Client, NotTrusted
+from raftnode.client import AsyncClient, Client, NotTrusted, Unchanged, Value
 from raftnode.client.errors import ConnectionDenied, denied_error
 from raftnode.wire import client as wire
 from raftnode.wire.hello import REJECT_TLS_REQUIRED
@@ -37,6 +37,18 @@ def client() -> Iterator[Client]:
         (lambda c: c.cas("k", "1", 2.5), "value must be bytes or str, not float"),
         (lambda c: c.incr("n", 1.5), "by must be an int, not float"),
         (lambda c: c.incr("n", True), "by must be an int, not bool"),
+        (lambda c: c.incr("n", None), "by must be an int, not NoneType"),
+        (lambda c: c.put("k", "v", locked="lock"), "locked must be the result of lock(), not str"),
+        (lambda c: c.put("k", "v", ttl="30s"), "ttl must be a number of seconds, not str"),
+        (lambda c: c.lock("k", ttl=None), "ttl must be a number of seconds, not NoneType"),
+        (lambda c: c.lock("k", wait=False), "wait must be a number of seconds, not bool"),
+        (lambda c: c.lock("k", slots=None), "slots must be an int, not NoneType"),
+        (lambda c: c.keep("k", None), "value must be bytes or str, not NoneType"),
+        (lambda c: c.txn(when=Value("a", "1")), "when must be a list, not Value"),
+        (lambda c: c.txn(otherwise=None), "otherwise must be a list, not NoneType"),
+        (lambda c: c.txn(when=[Unchanged("a", None)]), "revision must be an int, not NoneType"),
+        (lambda c: c.history(5), "key must be bytes or str, not int"),
+        (lambda c: c.delete_prefix(None), "prefix must be bytes or str, not NoneType"),
         (lambda c: c.list(5), "prefix must be bytes or str, not int"),
         (lambda c: c.list(start=5), "start must be bytes or str, not int"),
         (lambda c: c.list(limit="5"), "limit must be an int, not str"),
@@ -82,6 +94,9 @@ def test_a_wrong_type_is_an_error_at_once(client: Client, call: Callable[[Any], 
         (lambda c: c.get("k", consistency="linear"), "consistency must be 'linearizable' or 'local', not 'linear'"),
         (lambda c: c.incr("n", 1 << 70), "by must be from -9223372036854775808 to 9223372036854775807"),
         (lambda c: c.get("k", consistency=["local"]), "consistency must be 'linearizable' or 'local', not ['local']"),
+        (lambda c: c.lock("k", ttl=601), "ttl must be a number of seconds above 0, and at most 600, not 601"),
+        (lambda c: c.keep("k", "v", ttl=0), "ttl must be a number of seconds above 0"),
+        (lambda c: c.lock("k", slots=0), "slots must be from 1 to 1000, not 0"),
         (lambda c: c.mirror(silence=-1), "silence must be a number of seconds from 0 on, not -1"),
         (lambda c: c.list(limit=1 << 70), "limit must be from -9223372036854775808 to 9223372036854775807"),
         (lambda c: c.put("k", "v", expected_revision=-1), "expected_revision must be from 0 to"),
@@ -115,7 +130,7 @@ def test_every_class_that_help_names_can_be_imported_from_the_client() -> None:
     # Of the standard library, or an example's.
     known |= {"Iterable", "Iterator", "Mapping", "Sequence", "PathLike", "TypeVar", "T", "ItemsView", "KeysView"}
     known |= {"ValuesView"}
-    internal = {"PartReader", "ChangeQueue", "Copy", "Store", "Keepers", "Callable"}
+    internal = {"PartReader", "ChangeQueue", "Copy", "Store", "Callable"}
     unknown: dict[str, set[str]] = {}
     for name, value in public_functions():
         texts = [inspect.getdoc(value) or ""]

@@ -1,5 +1,6 @@
 """Locks over scripted nodes: who gets one, how it is kept, and how its holder learns that it is lost."""
 
+import itertools
 import threading
 from collections.abc import Iterator
 from typing import Any
@@ -8,10 +9,12 @@ import pytest
 
 from raftnode.client.blocking import BlockingNetwork, run
 from raftnode.client.cluster import Dispatcher
+from raftnode.client.errors import NotAllowed
 from raftnode.client.guard import ClusterGuard
-from raftnode.client.holding import now
+from raftnode.client.holding import HoldTime, now
 from raftnode.client.locking import Contender, HeldKey, Keeper, write_as_holder
 from raftnode.client.transport import Deadline
+from raftnode.machine.kv.machine import KvMachine
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from tests.support.fake_node import HANG_UP, SILENCE, FakeCluster, Reply
@@ -158,7 +161,7 @@ def keeper(dispatcher: Dispatcher) -> Iterator[Keeper]:
 
 def keep(keeper: Keeper, *keys: HeldKey) -> threading.Thread:
     thread = threading.Thread(target=lambda: run(keeper.run()))
-    assert [keeper.add(held) for held in keys] == [True, *[False] * (len(keys) - 1)]
+    assert all(keeper.add(held) for held in keys)
     thread.start()
     return thread
 
@@ -236,3 +239,145 @@ def test_only_the_holder_can_write(nodes: FakeCluster, dispatcher: Dispatcher) -
     record = nodes.machine.record(KEY)
     assert record is not None
     assert record.create_revision == again.token
+
+
+def test_a_wait_for_a_key_that_is_older_than_the_history_writes_nothing(
+    nodes: FakeCluster, dispatcher: Dispatcher
+) -> None:
+    """Every watch from the key's revision has a gap. If that meant "try again", waiting would fill the log."""
+    nodes.machine = KvMachine(changes_max=2)
+    nodes.machine.raise_level(2)
+    acquire(dispatcher)
+    for _ in range(5):
+        nodes.machine.apply(nodes.append(b"", "put"), kv.encode(kv.Put(b"other", b"")))
+    assert run(contender(dispatcher).acquire(0.2, 5)) is None
+    assert nodes.count(wire.Write) == 2
+    assert nodes.count(wire.Watch) <= 3
+
+
+def test_an_outage_does_not_prolong_a_wait(
+    nodes: FakeCluster, dispatcher: Dispatcher, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The key is free, but no leader takes the write. The timeout is only for the first answer."""
+    monkeypatch.setattr("raftnode.client.locking.LAST_S", 0.05)
+    acquire(dispatcher)
+    other = contender(dispatcher)
+    assert run(other.acquire(0, 5)) is None
+    delete(nodes, KEY)
+    nodes.leader = 0
+    timeout = Deadline(20)
+    assert run(other.acquire(0.1, timeout.seconds)) is None
+    assert not timeout.passed
+    assert other.failure is not None
+    nodes.leader = 1
+    assert run(other.acquire(30, 5)) is not None
+
+
+def test_a_wait_goes_on_after_an_attempt_with_an_unknown_outcome(
+    nodes: FakeCluster, dispatcher: Dispatcher, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("raftnode.client.locking.REST_S", 0.01)
+    acquire(dispatcher)
+    other = contender(dispatcher)
+    assert run(other.acquire(0, 5)) is None
+    delete(nodes, KEY)
+    failures = [wire.Failed(0, wire.ErrorCode.INTERNAL, "broken")]
+    nodes.interfere = lambda _node, request: failures.pop() if failures and isinstance(request, wire.Write) else None
+    assert run(other.acquire(30, 5)) is not None
+
+
+def test_a_failed_acquisition_leaves_no_key(nodes: FakeCluster, dispatcher: Dispatcher) -> None:
+    """The key was created, but the renewal that must follow a repetition fails."""
+
+    def interfere(_node: int, request: Any) -> Reply | None:
+        if isinstance(request, wire.KeepAlive):
+            return wire.Failed(0, wire.ErrorCode.DENIED, "no")
+        return HANG_UP if isinstance(request, wire.Write) and nodes.count(wire.Write) == 1 else None
+
+    nodes.interfere = interfere
+    with pytest.raises(NotAllowed):
+        run(contender(dispatcher).acquire(0, 5))
+    assert nodes.machine.record(KEY) is None
+
+
+def test_a_tiny_ttl_does_not_become_none(nodes: FakeCluster, dispatcher: Dispatcher) -> None:
+    """The key would stay for ever."""
+    refusal = wire.Failed(0, wire.ErrorCode.DENIED, "no")
+    nodes.interfere = lambda _node, request: refusal if isinstance(request, wire.KeepAlive) else None
+    with pytest.raises(NotAllowed):
+        run(contender(dispatcher, ttl=1e-6).attempt(Deadline(5)))
+    assert nodes.ttl_ms(KEY) == 1
+
+
+def test_renewals_go_on_if_the_watch_is_refused(nodes: FakeCluster, dispatcher: Dispatcher, keeper: Keeper) -> None:
+    held = acquire(dispatcher, ttl=600)
+    renewed = threading.Event()
+
+    def interfere(_node: int, request: Any) -> Reply | None:
+        if isinstance(request, wire.KeepAlive):
+            renewed.set()
+        return wire.Failed(0, wire.ErrorCode.DENIED, "no") if isinstance(request, wire.Watch) else None
+
+    nodes.interfere = interfere
+    keep(keeper, held)
+    assert renewed.wait(10)
+
+
+def test_the_deletion_of_any_of_several_keys_is_noticed(
+    nodes: FakeCluster, dispatcher: Dispatcher, keeper: Keeper
+) -> None:
+    """Long before its renewal. The second key is added while the first is watched."""
+    first, second = (run(contender(dispatcher, ttl=600, slots=2).attempt(Deadline(5))) for _ in range(2))
+    assert first is not None
+    assert second is not None
+    lost, watched = threading.Event(), after(nodes, wire.Watch, 1)
+    second.on_lost = lost.set
+    keep(keeper, first)
+    assert watched.wait(10)
+    assert not keeper.add(second)
+    delete(nodes, second.key)
+    assert lost.wait(10)
+    assert second.time.is_lost(now())
+    assert not first.time.is_lost(now())
+
+
+def test_a_shorter_ttl_that_somebody_sets_is_noticed(
+    nodes: FakeCluster, dispatcher: Dispatcher, keeper: Keeper
+) -> None:
+    held = acquire(dispatcher, ttl=600)
+    nodes.machine.apply(nodes.append(b"", "put"), kv.encode(kv.PutExpiring(KEY, b"", 60_000)))
+    watched_again = after(nodes, wire.Watch, 2)
+    keep(keeper, held)
+    assert watched_again.wait(10)
+    assert held.time.until < now() + 60
+
+
+def test_a_keeper_can_run_again_after_any_exception(
+    dispatcher: Dispatcher, keeper: Keeper, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """And a caller that was interrupted before it started `run()` does not keep the next one from it."""
+    monkeypatch.setattr(dispatcher, "call", lambda *_: 1 / 0)
+    assert keeper.add(HeldKey(b"a", 1, HoldTime(30, 5, now() - 10)))
+    assert keeper.add(HeldKey(b"b", 2, HoldTime(30, 5, now())))
+    with pytest.raises(ZeroDivisionError):
+        run(keeper.run())
+    assert keeper.add(HeldKey(b"c", 3, HoldTime(30, 5, now())))
+
+
+@pytest.mark.parametrize(("keys", "key_bytes", "requests"), [(3000, 8, 3), (48, 65536, 3)])
+def test_many_keys_need_few_requests_and_little_work(
+    nodes: FakeCluster,
+    keeper: Keeper,
+    monkeypatch: pytest.MonkeyPatch,
+    keys: int,
+    key_bytes: int,
+    requests: int,
+) -> None:
+    """A request fits into a frame, and the keeper looks at each key only a few times. These keys do not exist."""
+    looks = itertools.count()
+    monkeypatch.setattr("raftnode.client.locking.now", lambda: 100.0 + 0 * next(looks))
+    for number in range(keys):
+        keeper.add(HeldKey(b"%0*d" % (key_bytes, number), 1, HoldTime(600, 5, -101.0)))
+    run(keeper.run())
+    assert nodes.count(wire.KeepAlive) == requests
+    assert next(looks) < 5 * keys

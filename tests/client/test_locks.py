@@ -1,6 +1,7 @@
 """lock(), keep() and txn() of both clients, and writes that only the holder of a lock can make."""
 
 import asyncio
+import signal
 import threading
 from collections.abc import Callable, Coroutine, Iterator
 from typing import Any
@@ -11,6 +12,7 @@ from raftnode.client import (
     Absent,
     AsyncClient,
     Client,
+    ClientClosed,
     Conflict,
     Delete,
     Get,
@@ -21,11 +23,14 @@ from raftnode.client import (
     Refused,
     Unchanged,
     Value,
+    copying,
 )
+from raftnode.client.holding import now
+from raftnode.client.transport import Deadline
 from raftnode.wire import client as wire
 from raftnode.wire import kv
-from tests.support.fake_node import FakeCluster
-from tests.support.programs import run_program
+from tests.support.fake_node import SILENCE, FakeCluster, Reply
+from tests.support.programs import in_threads, run_program
 
 KEY = b"cron/report"
 
@@ -48,9 +53,9 @@ def has(nodes: FakeCluster, key: bytes) -> bytes | None:
 
 def until(condition: Callable[[], object]) -> None:
     """Wait until this is true."""
-    event = threading.Event()
+    deadline = Deadline(30)
     while not condition():
-        event.wait(0.005)
+        assert deadline.pause(0.005)
 
 
 def test_a_lock_has_one_holder_at_a_time(nodes: FakeCluster, client: Client) -> None:
@@ -111,7 +116,7 @@ def test_without_renewals_check_raises_in_time(nodes: FakeCluster, client: Clien
 
     def work() -> None:
         with client.lock(KEY, ttl=0.3) as lock:
-            client._keepers.remove(lock._holding())
+            lock._keeper.remove(lock._holding())
             until(lambda: _is_lost(lock))
             raise ZeroDivisionError
 
@@ -138,6 +143,7 @@ def test_a_fork_does_not_hold_the_lock(nodes: FakeCluster) -> None:
                     print(error, flush=True)
         if not child:
             os._exit(0)
+        client.close()
     """
     assert run_program(nodes, program) == ["this process is a fork of the process that holds the lock", "held True"]
 
@@ -266,3 +272,193 @@ def test_a_task_can_keep_a_key(nodes: FakeCluster) -> None:
         assert has(nodes, b"api/h1") is None
 
     asynchronously(nodes, body)
+
+
+def test_threads_take_and_release_locks_while_they_are_renewed(
+    nodes: FakeCluster, client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """One thread renews them all the time, and survives it."""
+    monkeypatch.setattr("raftnode.client.locking.CHECK_S", 0.0)
+
+    def work() -> None:
+        for _ in range(10):
+            with client.lock("slot", slots=3) as lock:
+                lock.check()
+
+    with client.lock("a"), client.lock("b"):
+        assert in_threads(*[work] * 4) == [None] * 4
+        before = nodes.count(wire.KeepAlive)
+        until(lambda: nodes.count(wire.KeepAlive) > before + 1)
+
+
+def test_a_lock_that_one_thread_waits_for_is_in_use(nodes: FakeCluster, client: Client) -> None:
+    """If two threads shared it, a holder that has lost the lock would check that of the next holder."""
+    lock = client.lock(KEY, wait=10)
+
+    def wait() -> None:
+        with lock:
+            pass
+
+    waiter = threading.Thread(target=wait)
+    with client.lock(KEY):
+        waiter.start()
+        until(lambda: nodes.count(wire.Write) == 2)
+        with pytest.raises(RuntimeError, match="in use"):
+            lock.__enter__()
+    waiter.join()
+
+
+def test_an_interrupted_acquisition_leaves_no_key(nodes: FakeCluster, client: Client) -> None:
+    """The write was applied, and Ctrl-C comes before its answer."""
+
+    def interrupt(node: int, request: Any) -> Reply | None:
+        if not isinstance(request, wire.Write) or nodes.log:
+            return None
+        nodes._answer(node, request)
+        signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGUSR1)
+        return SILENCE
+
+    nodes.interfere = interrupt
+    before = signal.signal(signal.SIGUSR1, signal.default_int_handler)
+    try:
+        lock = client.lock(KEY, wait=0)
+        with pytest.raises(KeyboardInterrupt), lock:
+            threading.Event().wait(30)
+    finally:
+        signal.signal(signal.SIGUSR1, before)
+    assert has(nodes, KEY) is None
+    with lock:
+        pass
+
+
+def test_a_cancelled_acquisition_leaves_no_key(nodes: FakeCluster) -> None:
+    async def body(client: AsyncClient) -> None:
+        def cancel(node: int, request: Any) -> Reply | None:
+            if not isinstance(request, wire.Write) or nodes.log:
+                return None
+            nodes._answer(node, request)
+            task.get_loop().call_soon_threadsafe(task.cancel)
+            return SILENCE
+
+        nodes.interfere = cancel
+        task = asyncio.create_task(client.lock(KEY).__aenter__())
+        with pytest.raises(asyncio.CancelledError):
+            await task
+        assert has(nodes, KEY) is None
+
+    asynchronously(nodes, body)
+
+
+def test_the_key_of_a_lost_lock_is_released_too(nodes: FakeCluster, client: Client) -> None:
+    """It can outlive an outage, and the next holder would wait for a whole TTL."""
+    with pytest.raises(LockLost, match="stood still"), client.lock(KEY) as lock:
+        lock._holding().time.until = now()
+    assert has(nodes, KEY) is None
+
+
+def test_a_kept_key_that_outlives_an_outage_goes_on_without_a_gap(nodes: FakeCluster, client: Client) -> None:
+    with client.keep("api/h1", "127.0.0.1:80", ttl=0.6) as kept:
+        nodes.leader = 0
+        until(lambda: kept.failure is not None)
+        nodes.leader = 1
+        until(lambda: kept.failure is None)
+        assert len(client.history("api/h1").changes) == 1
+    assert has(nodes, b"api/h1") is None
+
+
+def test_a_kept_key_that_another_client_has_replaced_is_left_to_it(nodes: FakeCluster, client: Client) -> None:
+    with client.keep("api/h1", "old") as old:
+        with nodes._writing:
+            change(nodes, kv.Delete(b"api/h1"))
+            change(nodes, kv.PutExpiring(b"api/h1", b"new", 30_000))
+        until(lambda: isinstance(old.failure, LockTaken))
+    assert has(nodes, b"api/h1") == b"new"
+
+
+def test_a_closed_client_takes_no_lock_and_renews_again_when_it_is_opened(nodes: FakeCluster, client: Client) -> None:
+    with client.lock("a"):
+        client.close()
+    with pytest.raises(ClientClosed), client.lock("b"):
+        pass
+    with client, client.keep("b", "", ttl=0.6):
+        until(lambda: nodes.count(wire.KeepAlive))
+
+
+def test_closing_the_client_cancels_the_block_in_time(nodes: FakeCluster) -> None:
+    async def body(client: AsyncClient) -> None:
+        async def work() -> None:
+            async with client.lock(KEY, ttl=0.3):
+                await client.close()
+                await asyncio.sleep(20)
+
+        with pytest.raises(LockLost, match="cancelled"):
+            await work()
+
+    asynchronously(nodes, body)
+
+
+def test_a_block_is_cancelled_soon_after_a_suspension(nodes: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The clock of the event loop does not count that time."""
+    monkeypatch.setattr("raftnode.client.async_locks.LOOK_S", 0.01)
+
+    async def body(client: AsyncClient) -> None:
+        async def work() -> None:
+            async with client.lock(KEY, ttl=600):
+                await asyncio.sleep(0.03)
+                monkeypatch.setattr("raftnode.client.async_locks.now", lambda: now() + 600)
+                await asyncio.sleep(20)
+
+        with pytest.raises(LockLost, match="cancelled"):
+            await work()
+
+    asynchronously(nodes, body)
+
+
+def test_the_locks_of_an_event_loop_share_their_renewals(nodes: FakeCluster) -> None:
+    """One client serves two loops. The loss of a lock cancels only its own block, and no task is left at the end."""
+    client = AsyncClient(nodes.endpoints)
+
+    async def main(name: bytes) -> list[type]:
+        async def hold(key: bytes) -> None:
+            async with client.lock(key):
+                await entered.wait()
+                if key.endswith(b"0"):
+                    await client.delete(key)
+                    try:
+                        await asyncio.sleep(20)
+                    finally:
+                        lost.set()
+                await lost.wait()
+
+        entered, lost = asyncio.Barrier(5), asyncio.Event()
+        ends = await asyncio.gather(*(hold(b"%b%d" % (name, n)) for n in range(5)), return_exceptions=True)
+        await asyncio.wait_for(asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()}), 10)
+        return [type(end) for end in ends]
+
+    ends = in_threads(lambda: asyncio.run(main(b"a")), lambda: asyncio.run(main(b"b")))
+    assert ends == [[LockLost, *[type(None)] * 4]] * 2
+    renewals = [request for request in nodes.nodes[1].requests if isinstance(request, wire.KeepAlive)]
+    assert max(len(request.keys) for request in renewals) == 5
+
+
+def test_a_mirror_does_not_show_half_a_transaction(
+    nodes: FakeCluster, client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Other threads look while the mirror has applied one of two changes. They have to wait."""
+    seen: list[object] = []
+    apply = copying._apply
+
+    with client.mirror() as copy:
+        looks = (lambda: len(copy) == 2, lambda: len(list(iter(copy))) == 2, lambda: "b" in copy, lambda: copy.get("b"))
+        readers = [threading.Thread(target=lambda look=look: seen.append(bool(look()))) for look in looks]
+
+        def apply_slowly(items: dict[bytes, bytes], change: kv.Change) -> None:
+            apply(items, change)
+            for reader in readers if change.key == b"a" else ():
+                reader.start()
+                reader.join(0.02)
+
+        monkeypatch.setattr(copying, "_apply", apply_slowly)
+        client.txn(then=[Put("a", "1"), Put("b", "2")])
+        until(lambda: len(seen) == len(looks))
+    assert seen == [True] * len(looks)
