@@ -55,7 +55,16 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 def pytest_collection_finish() -> None:
-    """Leave the thousands of collected tests out of every later search for garbage; forked children copy less, too."""
+    freeze_survivors()
+
+
+@pytest.fixture(autouse=True, scope="module")
+def _survivors_of_earlier_files() -> None:
+    freeze_survivors()
+
+
+def freeze_survivors() -> None:
+    """Leave the collected tests and their reports out of later searches for garbage; forked children copy less, too."""
     gc.collect()
     gc.freeze()
 
