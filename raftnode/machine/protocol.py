@@ -15,10 +15,14 @@ class CommandRefused(RaftError):
 
 
 class LevelNeeded(CommandRefused):
-    """A command that may enter the log once the cluster has feature level `level`."""
+    """A command that may enter the log once the cluster has feature level `level`.
 
-    def __init__(self, level: int) -> None:
+    `result_bytes` is what `check()` would return at that level.
+    """
+
+    def __init__(self, level: int, result_bytes: int = 0) -> None:
         self.level = level
+        self.result_bytes = result_bytes
         super().__init__(f"this command needs feature level {level}, which this cluster does not have yet")
 
 

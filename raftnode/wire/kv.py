@@ -424,7 +424,7 @@ def _describe(command: KvCommand | GetKey) -> str:
         case Put(key=key, value=value, expected_revision=revision):
             return f"put {printable(key)} ({counted(len(value), 'byte')}){_if_revision(revision)}"
         case PutExpiring(key=key, value=value, ttl_ms=ttl_ms, expected_revision=revision):
-            ttl = f"a TTL of {ttl_ms / 1000:g} s" if ttl_ms else "no TTL"
+            ttl = f"a TTL of {ttl_ms / 1000:.13g} s" if ttl_ms else "no TTL"
             return f"put {printable(key)} ({counted(len(value), 'byte')}) with {ttl}{_if_revision(revision)}"
         case CompareAndSet(key=key, expected=expected, value=value):
             condition = "absent" if expected is None else printable(expected)

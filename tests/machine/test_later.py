@@ -128,7 +128,7 @@ def test_a_transaction_reads_64_kib_at_most() -> None:
     machine = later_machine(b"a", b"b", value=bytes(40_000))
     before = machine.digest()
     command = Transact([], [Put(b"c", b""), GetKey(b"a"), GetKey(b"b")], [GetKey(b"a")])
-    assert machine.check(encode(command)) > 80_000
+    assert machine.check(encode(command)) == 64 * 1024
     result = apply(machine, 3, command)
     assert isinstance(result, BadCommand)
     assert "the limit is 65536" in result.reason

@@ -98,6 +98,29 @@ def events(cluster: Cluster, kind: str, node: int = 1) -> list[EventRecord]:
     return [record for record in found if record.type == kind]
 
 
+def test_prefixes_hold_for_every_key_of_a_transaction_a_deletion_and_a_renewal() -> None:
+    """A condition and a branch that is not taken count too. What is denied raises no feature level."""
+    cluster = Cluster(1)
+    cluster.leader()
+    client = join(cluster, "app", "writer", prefixes=(b"app/",))
+    own = kv.Put(b"app/a", b"")
+    operations = [kv.GetKey(b"x"), kv.Put(b"x", b""), kv.Delete(b"x"), kv.Increment(b"x"), kv.PutExpiring(b"x", b"", 0)]
+    conditions = [kv.ValueIs(b"x", None), kv.ModRevisionIs(b"x", 0), kv.CreateRevisionIs(b"x", 0)]
+    for command in (
+        *(kv.Transact([], [own, operation]) for operation in operations),
+        *(kv.Transact([], [own], [operation]) for operation in operations),
+        *(kv.Transact([condition], [own]) for condition in conditions),
+        *(kv.DeletePrefix(prefix) for prefix in (b"", b"app", b"x")),
+        kv.PutExpiring(b"x", b"", 6000),
+    ):
+        denied(client.ask(1, wire.Write(client.next_id(), 0, 1, 0, kv.encode(command))))
+        denied(client.ask(1, wire.EvaluateWrite(client.next_id(), kv.encode(command))))
+    denied(client.ask(1, wire.KeepAlive(client.next_id(), [(b"app/a", 1), (b"x", 1)])))
+    assert not cluster.levels
+    allowed = kv.encode(kv.DeletePrefix(b"app/"))
+    assert isinstance(client.ask(1, wire.Write(client.next_id(), 0, 1, 0, allowed)), wire.Written)
+
+
 def test_each_request_is_allowed_to_the_roles_in_the_table_and_to_no_other() -> None:
     """Generated from all types of requests and all roles; nothing of what was denied is in the log."""
     assert set(ALLOWED) == set(get_args(AnyRequest))

@@ -1,17 +1,22 @@
 """Keys end when their time is over, never earlier, and only because of the node that leads now."""
 
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
-from raftnode.core.errors import NotLeader
+from raftnode.core.errors import NotLeader, ProposalRejected
+from raftnode.core.node import RaftNode
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.replica.requests.expiry import Ends
+from raftnode.replica.requests.replies import Replies
 from raftnode.wire import client as wire
 from raftnode.wire.client import ErrorCode, KeepAlive, KeptAlive, Written
 from raftnode.wire.entries import WriteEntry, decode_entry
 from raftnode.wire.kv import (
+    KEY_BYTES_MAX,
     Clock,
+    Delete,
     Expire,
     KvCommand,
     Put,
@@ -25,7 +30,7 @@ from raftnode.wire.kv import (
 )
 from tests.replica.requests.parts import Parts
 from tests.replica.test_replica_full import fill, make_room
-from tests.support.replicas import SETTINGS, Client, Cluster, failed, get, local_value, value_of
+from tests.support.replicas import SETTINGS, Client, Cluster, failed, get, local_value, put, value_of
 
 TTL = 6.0
 """The least: three of the longest election timeouts."""
@@ -281,3 +286,128 @@ def test_a_renewal_that_was_confirmed_is_not_answered_after_the_leadership_is_lo
         parts.expiry.settle(KeepAlive(1, [(b"k", 1)]))
     parts.lead()
     assert parts.expiry.settle(KeepAlive(1, [(b"k", 1)])) == 0
+
+
+def test_a_long_time_is_not_stretched_by_the_leader_that_stays() -> None:
+    """Each minute of the cluster clock takes a minute, however long its entry takes: the delays would add up."""
+    cluster = Cluster(settings=SLOW)
+    cluster.network.delay = (0.1, 0.1)
+    ask(cluster, cluster.client(), PutExpiring(b"session", b"", 3600_000))
+    times = machine_of(cluster, cluster.leader()).times
+    steps = []
+    for minute in (1, 2, 3):
+        cluster.run_until(lambda: times.clock_ms == minute * 60_000, 70.0)  # noqa: B023
+        steps.append(cluster.clock.now)
+    assert 120.0 <= steps[2] - steps[0] < 120.01
+
+
+def test_a_deleted_key_costs_the_leader_nothing_any_more() -> None:
+    """Neither memory until its time would be over, nor entries for the cluster clock."""
+    cluster = Cluster(1)
+    client = cluster.client()
+    lock(cluster, client, ttl=600.0)
+    for number in range(150):
+        for command in (PutExpiring(b"%d" % number, b"", 10**10 if number % 2 else 500_000), Delete(b"%d" % number)):
+            client.ask(1, wire.Write(client.next_id(), 0, 1, 0, encode(command)))
+    cluster.run_for(61.0)
+    expiry = cluster.replica(1).requests.expiry
+    assert (len(expiry._short), len(expiry._long)) == (1, 0)
+    assert len(expiry._short._heap) + len(expiry._long._heap) < 140
+    assert Clock(60_000) not in commands(cluster)
+
+
+def test_a_long_renewal_whose_entry_is_replaced_is_not_answered_as_done() -> None:
+    """The next leader's entry is applied at its index."""
+    cluster = Cluster()
+    client = cluster.client()
+    token = ask(cluster, client, PutExpiring(b"session", b"", 700_000))
+    old = cluster.leader()
+    core = cluster.replica(old).node
+    cluster.network.delay = (0.01, 0.01)
+    others = cluster.followers(old)
+    request = client.send(old, renewal(client, (b"session", token)))
+    cluster.run_for(0.015)
+    # The confirmations are on their way back.
+    for other in others:
+        cluster.nodes[old].links[other] = False
+    cluster.run_until(lambda: core.last_log_index > token, what="a Renew")
+    cluster.leader(but=[old])
+    cluster.run_for(0.1)
+    for other in others:
+        cluster.nodes[old].links[other] = True
+    cluster.run_until(lambda: client.answer(request) is not None, what="an answer")
+    assert Renew([(b"session", token)]) not in commands(cluster)
+    assert failed(client.answer(request)).code is ErrorCode.NOT_LEADER
+
+
+def test_the_renewal_of_long_keys_fits_into_entries() -> None:
+    """One entry with all keys of a request might not fit into a message, which would end the leader."""
+    cluster = Cluster(1, segment_bytes=1 << 24)
+    client = cluster.client()
+    keys = [(b"%02d" % number).ljust(KEY_BYTES_MAX) for number in range(17)]
+    named = [(key, ask(cluster, client, PutExpiring(key, b"", 700_000))) for key in keys]
+    answer = client.ask(1, renewal(client, *named, *named))
+    assert answer == KeptAlive(answer.id, [700_000] * 34)
+    assert [len(command.keys) for command in commands(cluster) if isinstance(command, Renew)] == [16, 1]
+
+
+def test_long_renewals_that_no_quorum_stores_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Followers with full disks still confirm the leader."""
+    monkeypatch.setattr("raftnode.replica.requests.expiry.RENEWING_BYTES_MAX", 500)
+    cluster = Cluster()
+    client = cluster.client()
+    token = ask(cluster, client, PutExpiring(b"session", b"", 700_000))
+    leader = cluster.leader()
+    for follower in cluster.followers(leader):
+        fill(cluster, follower, room=0)
+    requests = [client.send(leader, renewal(client, (b"session", token))) for _ in range(20)]
+    cluster.run_for(0.5)
+    assert failed(client.answer(requests[-1])).code is ErrorCode.BUSY
+    assert cluster.replica(leader).node.last_log_index < token + 10
+
+
+def test_with_a_full_disk_a_lock_is_renewed_and_ends_when_there_is_room() -> None:
+    """Only a long TTL needs an entry for its renewal."""
+    cluster = Cluster(1)
+    client = cluster.client()
+    token, long = lock(cluster, client), lock(cluster, client, b"session", 700.0)
+    fill(cluster, 1, room=0)
+    client.send(1, put(client, b"k"))
+    cluster.run_for(TTL / 2)
+    answer = client.ask(1, renewal(client, (b"lock", token)))
+    assert answer == KeptAlive(answer.id, [6000])
+    assert failed(client.ask(1, renewal(client, (b"session", long)))).code is ErrorCode.NO_SPACE
+    cluster.run_for(2 * TTL)
+    assert is_there(cluster)
+    make_room(cluster, 1)
+    cluster.run_for(1.5)
+    assert not is_there(cluster)
+
+
+def test_keys_end_although_requests_never_stop(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each turn leaves some requests to the next one."""
+    cluster = Cluster(1)
+    client = cluster.client()
+    lock(cluster, client)
+    monkeypatch.setattr("raftnode.replica.requests.router.REQUESTS_AT_ONCE", 1)
+    monkeypatch.setattr(Replies, "slice_is_over", True)
+    replica = cluster.replica(1)
+    client.send(1, put(client, b"k"))
+    for _ in range(80):
+        client.send(1, put(client, b"k"))
+        cluster.clock.now += 0.1
+        replica.turn()
+    assert machine_of(cluster, 1).record(b"lock") is None
+
+
+def test_a_transfer_that_fails_does_not_prolong_a_key(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The leader can propose nothing meanwhile."""
+    cluster = Cluster()
+    client = cluster.client()
+    lock(cluster, client)
+    with monkeypatch.context() as patch:
+        patch.setattr(RaftNode, "propose_batch", Mock(side_effect=ProposalRejected("a transfer is under way")))
+        cluster.run_for(TTL + 1)
+    assert is_there(cluster)
+    cluster.run_for(0.5)
+    assert not is_there(cluster)

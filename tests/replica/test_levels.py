@@ -2,15 +2,26 @@
 
 import pytest
 
-from raftnode.core.types import EntryKind
+from raftnode.core.types import EntryKind, NodeRole
+from raftnode.daemon.join import members_configuration
 from raftnode.storage.data_dir import DataDirError, read_identity
 from raftnode.wire import client as wire
 from raftnode.wire.client import ErrorCode, GetStatus, StatusResult, Written
 from raftnode.wire.codes import Refusal
 from raftnode.wire.hello import REJECT_VERSION
-from raftnode.wire.kv import Deleted, DeletePrefix, KvCommand, PutExpiring, decode_result, encode
+from raftnode.wire.kv import (
+    BadCommand,
+    Deleted,
+    DeletePrefix,
+    GetKey,
+    KvCommand,
+    PutExpiring,
+    Transact,
+    decode_result,
+    encode,
+)
 from tests.support.filesystem import Fault
-from tests.support.replicas import DATA, Client, Cluster, failed, local_value, put
+from tests.support.replicas import DATA, Client, Cluster, add_learner, change, failed, local_value, put, remove
 
 
 def write(client: Client, command: KvCommand) -> wire.Write:
@@ -208,3 +219,77 @@ def test_a_dry_run_needs_no_level_and_raises_none() -> None:
     answer = client.ask(leader, wire.EvaluateWrite(client.next_id(), encode(DeletePrefix(b"tmp/"))))
     assert failed(answer).reason_code == Refusal.OLD_MEMBER
     assert not cluster.levels
+
+
+def test_a_new_leader_refuses_nothing_for_a_level_that_its_log_has() -> None:
+    """It has not applied the entry yet, and a member has not been up since its start."""
+    cluster = Cluster()
+    client = cluster.client()
+    client.ask(cluster.leader(), lock(client, b"first"))
+    for node in cluster.nodes:
+        cluster.crash(node, keep=lambda piece: False)
+    cluster.network.delay = (0.05, 0.05)
+    cluster.restart(1)
+    cluster.restart(2)
+    cluster.run_until(lambda: any(cluster.replica(node).node.role is NodeRole.LEADER for node in (1, 2)))
+    leader = cluster.replica(1).node.leader_id or 2
+    assert cluster.replica(leader).machine.level == 1
+    assert failed(client.ask(leader, lock(client))).code is ErrorCode.BUSY
+    assert isinstance(client.ask(cluster.leader(), lock(client)), Written)
+
+
+@pytest.mark.parametrize("level", [1, 2])
+def test_a_new_member_takes_part_only_if_it_knows_the_level(level: int) -> None:
+    """An older version is told to upgrade, and gets nothing until then."""
+    cluster = Cluster()
+    client = cluster.client()
+    leader = cluster.leader()
+    client.ask(leader, lock(client))
+    added = client.ask(leader, change(client, add_learner(4)))
+    assert isinstance(added, wire.MembersChanged)
+    new = cluster.format(4, members_configuration(added.members), "learner")
+    new.level = level
+    new.start()
+    if level == 1:
+        cluster.run_for(1.0)
+        assert {rejected.code for rejected in new.rejections} == {REJECT_VERSION}
+        assert new.running.node.last_log_index == 0
+        restart(cluster, 4, 2)
+    cluster.settle()
+    assert stored_level(cluster, 4) == 2
+    assert new.running.machine.digest() == cluster.replica(leader).machine.digest()
+
+
+def test_an_older_member_that_was_removed_prevents_nothing() -> None:
+    """The leader still remembers what it said."""
+    cluster = Cluster()
+    client = cluster.client()
+    leader = cluster.leader()
+    old = cluster.followers(leader)[0]
+    restart(cluster, old, 1)
+    cluster.settle()
+    assert isinstance(client.ask(leader, change(client, remove(old), force=True)), wire.MembersChanged)
+    assert isinstance(client.ask(leader, lock(client)), Written)
+
+
+def test_a_write_with_wrong_numbers_raises_no_level() -> None:
+    """There is no way back from it."""
+    cluster = Cluster(1)
+    client = cluster.client()
+    answer = client.ask(cluster.leader(), wire.Write(client.next_id(), 7, 0, 0, lock(client).command))
+    assert failed(answer).code is ErrorCode.BAD_REQUEST
+    assert not cluster.levels
+
+
+def test_a_transaction_that_reads_too_much_is_told_so() -> None:
+    """BUSY would make the client repeat it until its timeout."""
+    cluster = Cluster(1, segment_bytes=1 << 22)
+    client = cluster.client()
+    client.ask(cluster.leader(), lock(client))
+    client.ask(1, put(client, b"large", bytes(1 << 19)))
+    opened = client.ask(1, wire.OpenSession(client.next_id()))
+    assert isinstance(opened, wire.SessionOpened)
+    command = encode(Transact([], [GetKey(b"large")] * 128))
+    answer = client.ask(1, wire.Write(client.next_id(), opened.session, 1, 0, command))
+    assert isinstance(answer, Written)
+    assert isinstance(decode_result(answer.result), BadCommand)

@@ -23,6 +23,7 @@ from raftnode.wire.kv import (
     KEY_BYTES_MAX,
     LATER_LEVEL,
     LIST_ITEMS_MAX,
+    TRANSACT_READ_BYTES_MAX,
     BadCommand,
     Changes,
     Clock,
@@ -129,10 +130,14 @@ class KvMachine:
         check_limits(parsed, len(command))
         check_least_ttl(parsed, self.ttl_ms_min)
         if self.level < LATER_LEVEL:
-            raise LevelNeeded(LATER_LEVEL)
+            raise LevelNeeded(LATER_LEVEL, self._result_bytes(parsed))
+        return self._result_bytes(parsed)
+
+    def _result_bytes(self, parsed: PutExpiring | DeletePrefix | Transact) -> int:
         if isinstance(parsed, Transact):
             size = max(read_bytes(parsed.then, self._records), read_bytes(parsed.otherwise, self._records))
-            return size if size >= LARGE_READ_BYTES else 0
+            # A transaction that reads more gets a short refusal.
+            return min(size, TRANSACT_READ_BYTES_MAX) if size >= LARGE_READ_BYTES else 0
         if isinstance(parsed, DeletePrefix) or parsed.expected_revision is None:
             return 0
         packed = self._records.get(parsed.key)

@@ -160,7 +160,8 @@ class KvLoader(FrameLoader):
     def _add_times(self, times: list[tuple[bytes, int, int]]) -> None:
         self._last_expiring = _check_order(self._last_expiring, [key for key, _, _ in times])
         for key, ttl_ms, deadline in times:
-            if not 0 < ttl_ms <= TTL_MS_MAX or (ttl_ms > SHORT_TTL_MS_MAX) != (deadline > 0):
+            fits = 0 < deadline <= INDEX_MAX if ttl_ms > SHORT_TTL_MS_MAX else deadline == 0
+            if not 0 < ttl_ms <= TTL_MS_MAX or not fits:
                 raise SerializationError(f"a key-value snapshot has an impossible TTL: {ttl_ms} ms until {deadline}")
             if self._records.get(key) is None:
                 raise SerializationError("a key-value snapshot has a TTL without its key")
@@ -179,8 +180,10 @@ def _checked(header: KvHeader) -> KvHeader:
         raise SerializationError(
             f"a key-value snapshot of feature level {header.level}; this program knows {FEATURE_LEVEL}"
         )
-    if (header.level == 1) != (header.format_version == KV_FORMAT_VERSION) or not 0 <= header.clock_ms <= INDEX_MAX:
+    if header.level < 1 or (header.level == 1) != (header.format_version == KV_FORMAT_VERSION):
         raise SerializationError(f"a key-value snapshot of format {header.format_version} has level {header.level}")
+    if not 0 <= header.clock_ms <= INDEX_MAX or (header.level == 1 and header.expiring):
+        raise SerializationError(f"a key-value snapshot of level {header.level} has impossible times")
     return header
 
 

@@ -34,7 +34,7 @@ class Times:
         self.count = len(self.pages)
         """How many keys have a TTL. Other writes only look whether this is 0."""
         self.started: list[bytes] | None = None
-        """The keys whose TTL has begun lately, which a leader takes from here; None: this node does not lead."""
+        """The keys whose TTL has begun or ended lately, for the leader; None: this node does not lead."""
 
     def find(self, key: bytes) -> tuple[int, int]:
         """Return a key's TTL (0: it lives until it is deleted) and its deadline (0: only the leader knows it)."""
@@ -64,6 +64,8 @@ class Times:
         if self.find(key)[0]:
             self.pages.delete(key)
             self.count -= 1
+            if self.started is not None:
+                self.started.append(key)
 
     def is_before_deadline(self, key: bytes) -> bool:
         """Return whether a key with a long TTL must live on."""

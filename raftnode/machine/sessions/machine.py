@@ -149,12 +149,13 @@ class SessionMachine:
         if len(command) > COMMAND_BYTES_MAX:
             message = f"the command has {len(command)} bytes; the limit is {COMMAND_BYTES_MAX}"
             raise CommandRefused(message, too_large=True)
-        result_bytes = self.inner.check(command)
         if session == NO_SESSION:
+            self.inner.check(command)
             return 0
+        # This comes first, because a command that needs a feature level counts as valid.
         if not 0 <= acknowledged < sequence:
             raise CommandRefused(_numbers_refused(sequence, acknowledged))
-        return result_bytes
+        return self.inner.check(command)
 
     @property
     def result_bytes_max(self) -> int:

@@ -16,7 +16,8 @@ the log. Its renewal is an entry, too.
 """
 
 from collections import deque
-from heapq import heappop, heappush
+from collections.abc import Iterator
+from heapq import heapify, heappop, heappush
 from typing import Final
 
 from raftnode.core.errors import NotLeader, ProposalRejected
@@ -26,6 +27,8 @@ from raftnode.machine.kv.pages import PagesLeft
 from raftnode.machine.sessions.machine import NO_SESSION, SessionMachine, encode_write
 from raftnode.replica.durability import Durability
 from raftnode.replica.part import Home, Part
+from raftnode.replica.requests.writes import ENTRY_OVERHEAD_BYTES, UncommittedBytes
+from raftnode.storage.wal import LogFullError
 from raftnode.wire.client import KeepAlive, KeptAlive
 from raftnode.wire.kv import (
     CHANGED_KEY_BYTES_MAX,
@@ -52,7 +55,13 @@ NEXT_SECONDS: Final = 0.01
 """How long after an entry that ends as many keys as possible the next one may follow."""
 
 PROPOSED_MAX: Final = 4
-"""How many of this module's entries may wait for a quorum before it ends further keys."""
+"""How many Expire entries may wait for a quorum."""
+
+RENEWING_BYTES_MAX: Final = 16 * 1024 * 1024
+"""How many bytes of Renew entries may wait for a quorum. Further renewals of long TTLs are answered BUSY."""
+
+STALE_MIN: Final = 64
+"""A heap is built anew if it has this many more outdated times than keys."""
 
 PAGES_AT_ONCE: Final = 10
 """How many pages of TTLs a new leader reads in one turn. A key that was not read yet does not end."""
@@ -76,6 +85,17 @@ class Ends:
             looked_at = end
             heappush(self._heap, (end, key))
         self._ends[key] = end, looked_at
+        self._tidy()
+
+    def discard(self, key: bytes) -> None:
+        """Forget the end of a key, if it has one."""
+        if self._ends.pop(key, None) is not None:
+            self._tidy()
+
+    def _tidy(self) -> None:
+        if len(self._heap) > 2 * len(self._ends) + STALE_MIN:
+            self._heap = [(looked_at, key) for key, (_, looked_at) in self._ends.items()]
+            heapify(self._heap)
 
     def pop(self, now: float) -> bytes | None:
         """Remove and return a key whose time is over; None: there is none."""
@@ -105,7 +125,11 @@ class Expiry(Part):
         """The time of this module, in seconds."""
         self._clock_ms = 0
         self._clock_since = 0.0
-        """The cluster clock, and when this node noticed that it has this time."""
+        """The cluster clock, and when this node proposed this time or else noticed it."""
+        self._clock_proposed = (0, 0)
+        """The term and the resulting time of the last Clock that this node proposed."""
+        self._looked_at = 0.0
+        """When this node last looked for keys whose time is over."""
         self._term = 0
         """The term whose state the following fields are; 0: this node does not lead, or has not begun to."""
         self._short, self._long = Ends(), Ends()
@@ -116,6 +140,7 @@ class Expiry(Part):
         """The log index of the entry that is to end a key, if it is not applied yet."""
         self._proposed: deque[tuple[int, list[bytes]]] = deque()
         """These entries with their keys."""
+        self._renewing = UncommittedBytes()
 
     @property
     def has_work(self) -> bool:
@@ -128,7 +153,10 @@ class Expiry(Part):
         self._now += min(seen - self._seen_at, STEP_MAX)
         self._seen_at = seen
         if self._machine.times.clock_ms != self._clock_ms:
-            self._clock_ms, self._clock_since = self._machine.times.clock_ms, self._now
+            self._clock_ms = self._machine.times.clock_ms
+            # Its own entry counts from the proposal. Otherwise each minute would be longer by the time of a commit.
+            if self._clock_proposed != (self._node.current_term, self._clock_ms):
+                self._clock_since = self._now
 
     def _leads(self) -> bool:
         """Return whether this node leads and has applied an entry of its term. If so, follow the machine's state."""
@@ -162,15 +190,20 @@ class Expiry(Part):
             self._unread.clear()
         self._under_way.clear()
         self._proposed.clear()
+        self._renewing.clear()
         self._machine.times.started = None
 
     def _start(self, key: bytes) -> None:
-        """Let the TTL of a key begin now, if it has one."""
+        """Let the TTL of a key begin now. Forget the key if it has none any more."""
         ttl_ms, deadline = self._machine.times.find(key)
         if deadline:
             self._long.set(key, deadline)
-        elif ttl_ms and key not in self._under_way:
+        else:
+            self._long.discard(key)
+        if ttl_ms and not deadline and key not in self._under_way:
             self._short.set(key, self._now + ttl_ms / 1000)
+        else:
+            self._short.discard(key)
 
     # Renewals.
 
@@ -187,19 +220,30 @@ class Expiry(Part):
         """Return the last entry that must be applied before `answer()`, now that a quorum has confirmed this leader.
 
         0: there is none. Raises NotLeader if that has changed since, because the end of a key may be under way that is
-        forgotten here; ProposalRejected if a long TTL cannot be renewed now.
+        forgotten here. Raises ProposalRejected or LogFullError if a long TTL cannot be renewed now.
         """
         if not self._leads():
             raise NotLeader(self._node.leader_id)
         machine = self._machine
-        long = [
-            (key, created)
+        long = {
+            key: created
             for key, created in request.keys
             if machine.times.find(key)[1] and machine.revisions(key)[0] == created
-        ]
+        }
         if long:
-            return self._propose(Renew(long), [])
+            return self._renew_in_log(long)
         return max((self._under_way.get(key, 0) for key, _ in request.keys), default=0)
+
+    def _renew_in_log(self, keys: dict[bytes, int]) -> int:
+        """Propose the renewal of keys with a long TTL, and return the index of its last entry."""
+        if self._durability.full:
+            raise LogFullError("the renewal of a long TTL needs a log entry")
+        self._renewing.committed(self._node.commit_index)
+        if (waiting := self._renewing.size_bytes) >= RENEWING_BYTES_MAX:
+            raise ProposalRejected(f"{waiting} bytes of renewals wait for a quorum already", temporary=True)
+        index = max(self._propose(Renew(part)) for part in _in_entries(keys))
+        self._renewing.add(index, sum(map(len, keys)) + ENTRY_OVERHEAD_BYTES * len(keys))
+        return index
 
     def answer(self, request: KeepAlive) -> KeptAlive:
         """Answer a renewal after `settle()`: a key that is there now was renewed when the request arrived."""
@@ -212,8 +256,11 @@ class Expiry(Part):
 
     # Ends.
 
-    def end_keys(self) -> None:
-        """Propose the end of keys whose time is over. Called in each turn, after its requests."""
+    def end_keys(self, *, requests_wait: bool = False) -> None:
+        """Propose the end of keys whose time is over. Called in each turn, after its requests.
+
+        If further `requests_wait`, a renewal may be among them. Then keys end a little later, but they do end.
+        """
         if (not self._machine.times.count and not self._term) or not self._leads():
             return
         if self._unread:
@@ -221,41 +268,71 @@ class Expiry(Part):
                 # These are the pages of the beginning, so only their keys are of use.
                 for key in self._unread.pop():
                     self._start(key)
-        if self._durability.full:
-            return
-        over = self._pop_over() if len(self._proposed) < PROPOSED_MAX else []
-        try:
-            if over:
-                self._propose(Expire([(key, self._machine.revisions(key)[1]) for key in over]), over)
-            if self._long and self._now - self._clock_since >= CLOCK_STEP_MS_MAX / 1000:
-                self._propose(Clock(CLOCK_STEP_MS_MAX), [])
-                self._clock_since = self._now
-        except (ProposalRejected, NotLeader):
-            # A transfer is under way. The next leader lets all TTLs begin again, and so does this one if it fails.
-            for key in over:
-                self._start(key)
         if self._machine.times.count:
-            self._alarm.set(self._seen_at + (NEXT_SECONDS if len(over) == CHANGED_KEYS_MAX else EXACT_SECONDS))
+            self._alarm.set(self._seen_at + EXACT_SECONDS)
+        if self._durability.full or (requests_wait and self._now - self._looked_at <= STEP_MAX):
+            return
+        if len(self._proposed) < PROPOSED_MAX:
+            self._expire(self._pop_over())
+        if self._long:
+            self._advance_clock()
+
+    def _expire(self, over: list[bytes]) -> None:
+        """Propose the end of these keys."""
+        if len(over) == CHANGED_KEYS_MAX:
+            self._alarm.set(self._seen_at + NEXT_SECONDS)
+        else:
+            self._looked_at = self._now
+        if not over:
+            return
+        try:
+            index = self._propose(Expire([(key, self._machine.revisions(key)[1]) for key in over]))
+        except ProposalRejected:
+            # A transfer is under way. If it fails, these keys are still due.
+            for key in over:
+                deadline = self._machine.times.find(key)[1]
+                (self._long if deadline else self._short).set(key, deadline or self._now)
+            return
+        self._under_way.update(dict.fromkeys(over, index))
+        self._proposed.append((index, over))
+
+    def _advance_clock(self) -> None:
+        """Propose the next minute of the cluster clock when it is over, and not later: the delays would add up."""
+        if (left := self._clock_since + CLOCK_STEP_MS_MAX / 1000 - self._now) > 0:
+            self._alarm.set(self._seen_at + max(left, NEXT_SECONDS / 10))
+            return
+        try:
+            self._propose(Clock(CLOCK_STEP_MS_MAX))
+        except ProposalRejected:
+            return  # a transfer is under way: this leader or the next one does it afterwards
+        self._clock_since = self._now
+        self._clock_proposed = (self._term, self._clock_ms + CLOCK_STEP_MS_MAX)
 
     def _pop_over(self) -> list[bytes]:
         """Return keys whose time is over, as many as one entry can end."""
         over: list[bytes] = []
         size = 0
-        times = self._machine.times
-        for ends, now in ((self._short, self._now), (self._long, float(times.clock_ms))):
+        for ends, now in ((self._short, self._now), (self._long, float(self._machine.times.clock_ms))):
             while len(over) < CHANGED_KEYS_MAX and size <= CHANGED_KEY_BYTES_MAX - KEY_BYTES_MAX:
                 if (key := ends.pop(now)) is None:
                     break
-                ttl_ms, deadline = times.find(key)
-                # The key may be gone, or have a TTL of the other kind now.
-                if ttl_ms and deadline <= times.clock_ms and (deadline > 0) == (ends is self._long):
-                    over.append(key)
-                    size += len(key)
+                over.append(key)
+                size += len(key)
         return over
 
-    def _propose(self, command: LaterCommand, ending: list[bytes]) -> int:
-        """Propose a command that is to end these keys, and return its index. Raises NotLeader, ProposalRejected."""
-        index = self._node.propose_batch([encode_write(NO_SESSION, 0, 0, encode(command))])
-        self._under_way.update(dict.fromkeys(ending, index))
-        self._proposed.append((index, ending))
-        return index
+    def _propose(self, command: LaterCommand) -> int:
+        """Propose a command, and return its index. Raises ProposalRejected."""
+        return self._node.propose_batch([encode_write(NO_SESSION, 0, 0, encode(command))])
+
+
+def _in_entries(keys: dict[bytes, int]) -> Iterator[list[tuple[bytes, int]]]:
+    """Give keys with their revisions, as many at a time as one entry may have."""
+    part: list[tuple[bytes, int]] = []
+    size = 0
+    for key, revision in keys.items():
+        if len(part) == CHANGED_KEYS_MAX or size + len(key) > CHANGED_KEY_BYTES_MAX:
+            yield part
+            part, size = [], 0
+        part.append((key, revision))
+        size += len(key)
+    yield part

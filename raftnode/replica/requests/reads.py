@@ -19,6 +19,7 @@ from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.part import Home, Part
 from raftnode.replica.requests.expiry import Expiry
 from raftnode.replica.requests.replies import Replies, memory_short, refusal
+from raftnode.storage.wal import LogFullError
 from raftnode.wire.client import Answer, ErrorCode, EvaluateWrite, KeepAlive, Read, ReadResult
 
 LinearizableRequest = Read | EvaluateWrite | KeepAlive
@@ -30,8 +31,8 @@ class WaitingRead(msgspec.Struct, gc=False):
     client: Hashable
     request: LinearizableRequest
     deadline: float
-    is_settled: bool = False
-    """Whether `Expiry.settle()` was called for this KeepAlive."""
+    settled_in: int = 0
+    """The term in which `Expiry.settle()` was called for this KeepAlive; 0: it was not."""
 
 
 class Reads(Part):
@@ -197,7 +198,7 @@ class Reads(Part):
             if index <= applied:
                 self._counters["reads"] += len(reads)
                 for read in reads:
-                    if type(read.request) is KeepAlive and not read.is_settled:
+                    if type(read.request) is KeepAlive:
                         if later := self._settle(read, read.request):
                             waiting.append((later, [read]))
                     else:
@@ -209,15 +210,22 @@ class Reads(Part):
     def _settle(self, read: WaitingRead, request: KeepAlive) -> int:
         """Answer a confirmed renewal, or return the entry that it must wait for."""
         try:
-            later = self._expiry.settle(request)
+            if read.settled_in not in (0, self._node.current_term):
+                # Another leader's entry may have taken the place of the one that it waited for.
+                raise NotLeader(self._node.leader_id)
+            later = 0 if read.settled_in else self._expiry.settle(request)
         except NotLeader:
             # Like a read without a barrier: it is redirected, or waits for another leader.
+            read.settled_in = 0
             self._waiting.append(read)
+            return 0
+        except LogFullError:
+            self._replies.fail_no_space(read.client, request.id)
             return 0
         except ProposalRejected as error:
             self._replies.fail(read.client, request.id, ErrorCode.BUSY, str(error))
             return 0
-        read.is_settled = True
+        read.settled_in = self._node.current_term
         if later > self._node.last_applied:
             return later
         self.serve(read.client, request)

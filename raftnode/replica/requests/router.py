@@ -194,9 +194,7 @@ class Router(Part):
         if self.statuses:
             self.statuses.retry()
         self.writes.propose()
-        if not inbox:
-            # Otherwise a renewal may still wait there.
-            self.expiry.end_keys()
+        self.expiry.end_keys(requests_wait=bool(inbox))
         if self.reads.wait_for_leader:
             self.reads.open_barrier()
         return inbox

@@ -31,6 +31,7 @@ from raftnode.replica.part import Home, Part
 from raftnode.replica.requests.replies import Replies, refusal
 from raftnode.wire import client as wire
 from raftnode.wire.client import UNKNOWN, ErrorCode, session_full
+from raftnode.wire.codes import Refusal
 
 UNCOMMITTED_BYTES_MAX: Final = 64 * 1024 * 1024
 """The most bytes of commands on a leader that may wait for a quorum. Further writes are answered BUSY."""
@@ -174,7 +175,7 @@ class Writes(Part):
         except LevelNeeded as error:
             if not self._has_room(client, request.id) or not self._has_level(client, request.id, error.level, by):
                 return
-            result_bytes = 0
+            result_bytes = error.result_bytes if request.session else 0
         except CommandRefused as error:
             self._replies.answer(client, refusal(request.id, error))
             return
@@ -195,7 +196,7 @@ class Writes(Part):
             self._machine.inner.check(request.command)
         except LevelNeeded as error:
             if (obstacle := self._levels.obstacle(error.level)) is not None:
-                self._replies.refuse(client, request.id, *obstacle)
+                self._refuse_level(client, request.id, *obstacle)
                 return False
         except CommandRefused as error:
             self._replies.answer(client, refusal(request.id, error))
@@ -210,8 +211,15 @@ class Writes(Part):
             self._replies.fail(client, request_id, ErrorCode.BUSY, str(error))
             return False
         if obstacle is not None:
-            self._replies.refuse(client, request_id, *obstacle)
+            self._refuse_level(client, request_id, *obstacle)
         return obstacle is None
+
+    def _refuse_level(self, client: Hashable, request_id: int, code: Refusal, reason: str) -> None:
+        if self._node.last_applied < self._node.term_start_index:
+            # An entry that is not applied yet may have raised the level.
+            self._replies.fail(client, request_id, ErrorCode.BUSY, "this new leader has not applied its log yet")
+        else:
+            self._replies.refuse(client, request_id, code, reason)
 
     def _has_room(self, client: Hashable, request_id: int) -> bool:
         """Return whether one more entry may wait for a quorum. If not, answer the client NO_SPACE or BUSY."""
