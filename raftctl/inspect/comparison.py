@@ -304,9 +304,21 @@ class Comparison:
             if agreed := self._agreed(digests):
                 found.count, found.index, found.agreed = agreed.count, index, agreed.sha256.hex()
                 return True
+            self._compare_times(digests)
             if all(failed.code is not ErrorCode.BUSY for failed in digests.failed.values()):
                 break
         return False
+
+    def _compare_times(self, digests: Answers[KeysDigest]) -> None:
+        """Note the members that have the same keys as the others, but other times to live. Only digests show that."""
+        known = {s.name: digests.answers[s.address] for s in self.active if s.address in digests.answers}
+        groups = group_by_content({name: digest.times_sha256 for name, digest in known.items()})
+        if len(groups) > 1 and len(known) == len(self.active) and len({d.sha256 for d in known.values()}) == 1:
+            shown = {name: digest.times_sha256.hex()[:12] for name, digest in known.items()}
+            text = "; ".join(f"{', '.join(group.names)}: sha256 {shown[group.names[0]]}" for group in groups)
+            wrong = wrong_members(groups)
+            members = tuple(sorted(wrong or known))
+            self._note(Difference("keys", members, f"the times to live of the keys: {text}", undecided=not wrong))
 
     def _compare_page(self, found: KeysFound, start: bytes) -> bytes | None:
         """Compare the keys from `start` on, and return where the next page begins; None after the last."""

@@ -1,6 +1,6 @@
 """The interface of a replicated state machine, so that another one can replace the key-value store."""
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from typing import Protocol, runtime_checkable
 
 from raftnode.core.errors import RaftError
@@ -121,6 +121,9 @@ class DigestedMachine(Protocol):
 
         The caller may apply commands between two pieces: it gets the state at the first one.
         """
+
+    def times_input(self) -> Generator[bytes, None, None]:
+        """Like `digest_input()`, for the keys' times to live. It gives nothing if the machine can have none."""
 
 
 @runtime_checkable

@@ -672,11 +672,15 @@ class LogDigest(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=73):
 
 
 class KeysDigest(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=74):
-    """`sha256` is that of `raftnode.wire.digests.keys_digest_input()` for all `count` keys in their order."""
+    """`sha256` is that of `raftnode.wire.digests.keys_digest_input()` for all `count` keys in their order.
+
+    `times_sha256` is that of the cluster clock and the keys' times to live. It is empty at feature level 1.
+    """
 
     id: int
     count: int
     sha256: bytes
+    times_sha256: bytes = b""
 
 
 class MembersChanged(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=66):

@@ -13,6 +13,11 @@ def log_digest_input(entries: Iterable[LogEntry]) -> bytes:
     return b"".join([b"%d %d %d %d\n%b" % (e.index, e.term, e.kind, len(e.data), e.data) for e in entries])
 
 
+def times_digest_input(times: Iterable[tuple[bytes, int, int]]) -> bytes:
+    """Return the bytes to hash: for each key a line with its length, its TTL and its deadline, then the key."""
+    return b"".join([b"%d %d %d\n%b" % (len(key), ttl_ms, deadline, key) for key, ttl_ms, deadline in times])
+
+
 def keys_digest_input(records: Iterable[KeyFields]) -> bytes:
     """Return the bytes to hash: for each key a line with its length, that of its value, its create_revision,
     mod_revision and version, then the key and the value.

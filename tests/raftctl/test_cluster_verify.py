@@ -175,6 +175,17 @@ def test_another_entry_on_one_member_is_found(
     assert cli("log range 8 8 --node n3").code == 0
 
 
+def test_other_times_to_live_on_one_member_are_found(written: FakeCluster, cli: Cli) -> None:
+    """Its keys are the same."""
+    keys = bytes.fromhex(cli("cluster verify -o json").json["keys"]["sha256"])
+    other = on(3, wire.GetKeysDigest, lambda _cluster, _request: wire.KeysDigest(0, 12, keys, b"other"))
+    written.interfere = other(written)
+    got = cli("cluster verify -o json")
+    (difference,) = got.json["differences"]
+    assert (got.code, difference["what"], difference["members"]) == (3, "keys", ["n3"])
+    assert "times to live" in cli("cluster verify").err
+
+
 def test_a_leader_that_differs_from_most_is_the_one_that_differs(written: FakeCluster, cli: Cli) -> None:
     """What most hold is what counts; the leader's entry where none is held by more."""
     written.interfere = on(1, wire.GetLog, other_entry(2, data=b"x"))(written)

@@ -32,7 +32,7 @@ def verify(ctx: CommandContext) -> None:
 
     The command only reads, and clients may continue to write: committed entries never change, and the members' keys are
     compared as of the same entry. If constant writes prevent that, each member's keys are compared with the leader's
-    keys, read before and after them.
+    keys, read before and after them, and without their times to live.
 
     --timeout limits how long the members may take to reach the same state, and then how long a member may take for each
     page. The exit codes are:

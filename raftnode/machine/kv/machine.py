@@ -1,7 +1,7 @@
 """The key-value store: the records of the keys, and a short history for watches."""
 
 import hashlib
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import suppress
 from typing import Final
 
@@ -12,10 +12,17 @@ from raftnode.machine.kv.pages import PAGE_KEYS_MAX, Pages
 from raftnode.machine.kv.past import Past
 from raftnode.machine.kv.plans import KeyChange, State, check_least_ttl, check_limits, plan, read_bytes
 from raftnode.machine.kv.record import NUMBERS_BYTES, mod_revision, numbers_at, pack_numbers, unpack
-from raftnode.machine.kv.snapshot import RECORD_OVERHEAD_BYTES, KvLoader, KvSnapshot, Loaded, read_in_batches
+from raftnode.machine.kv.snapshot import (
+    RECORD_OVERHEAD_BYTES,
+    KvLoader,
+    KvSnapshot,
+    Loaded,
+    read_in_batches,
+    read_times,
+)
 from raftnode.machine.kv.times import Times
 from raftnode.machine.protocol import CommandRefused, LevelNeeded, load_all
-from raftnode.wire.digests import keys_digest_input
+from raftnode.wire.digests import keys_digest_input, times_digest_input
 from raftnode.wire.frame import UNREADABLE
 from raftnode.wire.kv import (
     ANSWER_BYTES_MAX,
@@ -354,6 +361,17 @@ class KvMachine:
             yield from map(keys_digest_input, read_in_batches(pages))
         finally:
             # Also if the caller does not read all.
+            pages.clear()
+
+    def times_input(self) -> Generator[bytes, None, None]:
+        """Give the cluster clock and all TTLs as they are at the first piece; nothing at feature level 1."""
+        if self.level < LATER_LEVEL:
+            return
+        pages = self.times.pages.read_all()
+        try:
+            yield b"%d\n" % self.times.clock_ms
+            yield from map(times_digest_input, read_times(pages))
+        finally:
             pages.clear()
 
     def _list(self, query: List) -> ListResult:

@@ -68,11 +68,11 @@ class KvSnapshot:
                 yield from frame_chunks(KvBatch(cast(list[KeyValue], batch)))
             else:
                 yield b""
-        for times in _read_times(self._times):
+        for times in read_times(self._times):
             yield from frame_chunks(KvTimes(times))
 
 
-def _read_times(pages: PagesLeft) -> Iterator[list[tuple[bytes, int, int]]]:
+def read_times(pages: PagesLeft) -> Iterator[list[tuple[bytes, int, int]]]:
     """Give the keys with a TTL in their order, about CHUNK_BYTES at a time."""
     batch: list[tuple[bytes, int, int]] = []
     size = 0

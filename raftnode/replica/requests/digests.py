@@ -5,6 +5,7 @@ each node begins as soon as it has applied the entry, and goes on to apply other
 """
 
 from collections.abc import Generator, Hashable
+from contextlib import closing
 from dataclasses import dataclass
 from functools import partial
 from hashlib import sha256
@@ -142,8 +143,13 @@ def _digest_log(request: GetLogDigest, node: RaftNode) -> Work:
 
 def _digest_keys(request_id: int, machine: DigestedMachine) -> Work:
     digest, count = sha256(), len(machine)
-    for number, piece in enumerate(machine.digest_input()):
-        digest.update(piece)
-        if number % PIECES_AT_ONCE == 0:
-            yield
-    return KeysDigest(request_id, count, digest.digest())
+    with closing(machine.times_input()) as times:
+        # The first piece keeps the times as they are now, at the same entry as the keys.
+        clock = next(times, b"")
+        of_times = sha256(clock)
+        for pieces, update in ((machine.digest_input(), digest.update), (times, of_times.update)):
+            for number, piece in enumerate(pieces):
+                update(piece)
+                if number % PIECES_AT_ONCE == 0:
+                    yield
+    return KeysDigest(request_id, count, digest.digest(), of_times.digest() if clock else b"")

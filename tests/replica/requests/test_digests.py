@@ -11,7 +11,7 @@ from raftnode.replica.requests.digests import AWAIT_SECONDS, Digests
 from raftnode.wire import client as wire
 from raftnode.wire.client import ErrorCode
 from raftnode.wire.digests import log_digest_input
-from raftnode.wire.kv import Put, encode
+from raftnode.wire.kv import Put, PutExpiring, encode
 from tests.replica.requests.parts import Parts
 
 
@@ -58,6 +58,21 @@ def test_a_long_digest_of_the_log_takes_many_turns(monkeypatch: pytest.MonkeyPat
     stage.digests.of_log("c", wire.GetLogDigest(1, 1, 10))
     assert stage.turns() == 5
     assert stage.parts.desk.take() == [("c", wire.LogDigest(1, expected))]
+
+
+def test_the_times_to_live_have_a_digest_of_the_same_moment(monkeypatch: pytest.MonkeyPatch) -> None:
+    """They are read after the keys."""
+    monkeypatch.setattr(digests, "PIECES_AT_ONCE", 1)
+    stage = Stage()
+    stage.machine.raise_level(2)
+    stage.machine.apply(2000, encode(PutExpiring(b"a", b"", 6000)))
+    stage.machine.apply(2001, encode(PutExpiring(b"bc", b"", 700_000)))
+    stage.digests.of_keys("c", wire.GetKeysDigest(1, 3))
+    stage.machine.apply(2002, encode(PutExpiring(b"a", b"", 7000)))
+    stage.turns()
+    ((_, answer),) = stage.parts.desk.take()
+    assert isinstance(answer, wire.KeysDigest)
+    assert answer.times_sha256 == sha256(b"0\n1 6000 0\na2 700000 760000\nbc").digest()
 
 
 def test_a_digest_of_the_keys_is_of_the_moment_after_its_entry(monkeypatch: pytest.MonkeyPatch) -> None:
