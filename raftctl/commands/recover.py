@@ -57,6 +57,9 @@ def recover(
     this command. If nodes are on other machines, the commands use ssh(1) and scp(1): they stop the remaining nodes
     there, copy the files for the new nodes, and start them.
 
+    If the cluster had locks, the commands wait for the longest time to live before the new cluster starts, because a
+    holder whose lock was not saved may be at work until then. Lost nodes that still run must be stopped before that.
+
     Standard output has only the commands, so that a shell can run them from a pipe or a file. If the directories are
     those of a quorum, the commands are printed as comments. The states of a directory are:
 
@@ -98,6 +101,7 @@ def recover(
                 "voters_here": voters.here if voters else [],
                 "voters_missing": voters.missing if voters else [],
                 "quorum_here": voters is not None and voters.quorum,
+                "longest_ttl_ms": max(survivor.longest_ttl_ms for survivor in survivors) or None,
                 "directories": records,
                 "commands": [c for step in steps for c in step.commands],
             },

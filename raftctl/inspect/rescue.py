@@ -1,5 +1,6 @@
 """Builds the commands that save the data after a lost majority, and form a new cluster from it with the same TLS."""
 
+import math
 import os
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -93,6 +94,8 @@ def _find_authority(survivors: Sequence[Survivor]) -> str:
 SKIP_INDEXES: Final = 1_000_000
 """More entries than the lost nodes can have had after the best directory's last one: clients may know them."""
 
+SKIP_TOKENS: Final = 2**40
+"""The same for a cluster that may have had locks: a token that is given twice defeats fencing."""
 
 NO_ADDRESS: Final = "HOST:PORT"
 """Stands in the new cluster file for an address that is not known."""
@@ -142,6 +145,7 @@ def rescue_steps(
     ]
     text = render(best.cluster_name or "recovered", cluster_id, nodes)
     is_here = not any(places.hosts.values())
+    skip = SKIP_TOKENS if any(survivor.level > 1 for survivor in survivors) else SKIP_INDEXES
     return [
         Step(
             "Save the best directory. Do not restart the survivors before this has succeeded.",
@@ -156,14 +160,27 @@ def rescue_steps(
         Step(
             "Make its data directories." if is_here else "Make its data directories, all of them here.",
             tuple(
-                f"raftctl snapshot restore {quote(snapshot)} -f {quote(cluster_file)} --skip-indexes {SKIP_INDEXES} "
+                f"raftctl snapshot restore {quote(snapshot)} -f {quote(cluster_file)} --skip-indexes {skip} "
                 f"--name {quote(n.name)}"
                 for n in nodes
             ),
         ),
         *_protect(read_protection(survivors, [n.address for n in nodes if n.address != NO_ADDRESS]), folder, nodes),
+        *_outwait_locks(survivors),
         *_start(places, folder, [n.name for n in nodes]),
     ]
+
+
+def _outwait_locks(survivors: Sequence[Survivor]) -> list[Step]:
+    """Return the step that waits for the holders of locks, which the saved data may lack."""
+    seconds = math.ceil(max(survivor.longest_ttl_ms for survivor in survivors) / 1000)
+    if not seconds:
+        return []
+    purpose = (
+        f"The longest TTL that a lock can have had is {seconds} s, as far as these directories show. Start the new "
+        "cluster no earlier than that after the old one's last node stopped: until then, a holder may be at work."
+    )
+    return [Step(purpose, (f"sleep {seconds}",))]
 
 
 def _stop(places: Places, snapshot: str) -> list[Step]:

@@ -1,6 +1,7 @@
 """Reads a snapshot of the key-value store as a stream: counts, and sizes by key prefix."""
 
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 from raftnode.wire.frame import FrameDecoder, FrameError
@@ -12,6 +13,7 @@ from raftnode.wire.snapshot import (
     InnerChunk,
     KvBatch,
     KvHeader,
+    KvPart,
     KvTimes,
     Part,
     Record,
@@ -97,6 +99,30 @@ def read_contents(
         )
     store.finish()
     return contents
+
+
+def read_level(chunks: Iterable[bytes]) -> int:
+    """Return the feature level of a snapshot, from its beginning. It is 1 for a snapshot of another state machine."""
+    with suppress(FrameError):
+        if isinstance(header := next(_store_parts(chunks), None), KvHeader):
+            return header.level
+    return 1
+
+
+def read_ttls(chunks: Iterable[bytes]) -> Iterator[tuple[bytes, int]]:
+    """Give the keys of a snapshot that have a time to live, with its milliseconds. Raises FrameError."""
+    for part in _store_parts(chunks):
+        if isinstance(part, KvHeader) and not part.expiring:
+            return
+        if isinstance(part, KvTimes):
+            yield from ((key, ttl_ms) for key, ttl_ms, _ in part.times)
+
+
+def _store_parts(chunks: Iterable[bytes]) -> Iterator[KvPart]:
+    decoder = FrameDecoder()
+    for part in _parts(chunks, lambda size: None):
+        if isinstance(part, InnerChunk):
+            yield from map(decode_kv_part, decoder.feed(part.data))
 
 
 def prefix_of(key: bytes, depth: int, separator: bytes) -> bytes:

@@ -5,11 +5,16 @@ of its entries to be committed. Later entries may have been acknowledged or not,
 """
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, NamedTuple
 
 from raftctl.inspect.data_dir import members_record, read_again
+from raftctl.inspect.snapshot_contents import read_ttls
 from raftnode.config.errors import UsageError, permission_denied
+from raftnode.wire import kv
+from raftnode.wire.entries import WriteEntry, decode_entry
+from raftnode.wire.frame import FrameError
 
 WHOLE: Final = "whole"
 DAMAGED: Final = "damaged"
@@ -44,6 +49,10 @@ class Survivor:
     formatted_at: str = ""
     known_instances: Mapping[int, str] = field(default_factory=dict)
     """The instance id under which it first met each other node."""
+    level: int = 1
+    """The highest feature level that it shows."""
+    longest_ttl_ms: int = 0
+    """The longest time to live in its snapshot or log that a lock can have; 0: there is none."""
 
     @property
     def usable(self) -> bool:
@@ -87,19 +96,42 @@ def _read(data_dir: str) -> Survivor:
                 instance_id=identity.instance_id,
                 formatted_at=identity.created_at,
                 known_instances=_known_instances(data_dir),
+                level=identity.level,
             )
         extent = find_extent(reader, found)
         if extent is None or not extent.last.index:
             empty = "its log is empty: it was never used, or it was wiped"
             return survivor if reasons else replace(survivor, state=EMPTY, reasons=(empty,))
+        # Without identity.json, the level is not known.
+        ttls = _ttls(reader, extent) if identity is None or identity.level > 1 else set()
         return replace(
             survivor,
+            level=max(survivor.level, kv.LATER_LEVEL if ttls else 1),
+            longest_ttl_ms=max((ttl_ms for ttl_ms in ttls if ttl_ms <= kv.SHORT_TTL_MS_MAX), default=0),
             cluster_id=survivor.cluster_id or (extent.base.cluster_id if extent.base else ""),
             last_term=extent.last.term,
             last_index=extent.last.index,
             committed_index=extent.committed_index,
             members=replay(reader, extent, extent.last.index).configuration,
         )
+
+
+def _ttls(reader: Any, extent: Any) -> set[int]:
+    """Return the times to live in the snapshot and the log of a DataDirReader's Extent."""
+    from raftnode.storage.filesystem import RealFilesystem
+    from raftnode.storage.snapshot_file import read_chunks
+
+    found: set[int] = set()
+    # The data of another state machine has none.
+    if extent.base is not None:
+        with suppress(FrameError):
+            found.update(ttl_ms for _, ttl_ms in read_ttls(read_chunks(extent.base, RealFilesystem())))
+    for entry in reader.entries(1 if extent.base is None else extent.base.index + 1, extent.last.index):
+        with suppress(FrameError):
+            if entry.is_command and isinstance(data := decode_entry(entry.data), WriteEntry):
+                operations = kv.operations_of(kv.decode_command(data.command))
+                found.update(each.ttl_ms for each in operations if isinstance(each, kv.PutExpiring))
+    return found
 
 
 def _known_instances(data_dir: str) -> dict[int, str]:

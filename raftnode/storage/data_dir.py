@@ -124,18 +124,20 @@ def format_data_dir(
     fs: Filesystem | None = None,
     instance_id: str | None = None,
     origin: str = "",
+    level: int = 1,
     wall_clock: Callable[[], float] = time.time,
 ) -> Identity:
     """Make a node's data directory. Raises DataDirError if it already holds data.
 
     `origin` names the snapshot that a restored log begins with. It is the same for all first members of a cluster.
+    `level` is the feature level of that snapshot.
     """
     if capacity not in CAPACITIES:
         raise ValueError(f"capacity is {capacity!r}: it is one of {', '.join(CAPACITIES)}")
     fs, path = fs or RealFilesystem(), fspath(path)
     _check_unused(fs, path)
     identity = Identity(
-        FORMAT_VERSION,
+        FORMAT_VERSION if level == 1 else FORMAT_LATER,
         cluster_id,
         cluster_name,
         node_id,
@@ -145,6 +147,7 @@ def format_data_dir(
         capacity,
         configuration,
         rfc3339(wall_clock()),
+        level,
     )
     fs.make_directory(path)
     fs.make_directory(posixpath.join(path, data_files.SNAPSHOTS))

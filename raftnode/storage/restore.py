@@ -52,13 +52,14 @@ def restore_data_dir(
     address: str,
     voters: Mapping[int, bytes],
     skip_indexes: int = 0,
+    level: int = 1,
     progress: Callable[[int], None] = lambda size: None,
 ) -> tuple[Identity, StoredSnapshot]:
     """Make a new data directory from `source`; return its identity and its snapshot.
 
     `voters` are the new cluster's members, each with its context. The log continues `skip_indexes` after the snapshot's
-    index. `progress` is called with how many bytes of state were written. Raises DataDirError as `check_unused()` does,
-    SnapshotDamaged, StorageError; then nothing is left behind.
+    index. `level` is the snapshot's feature level. `progress` is called with how many bytes of state were written.
+    Raises DataDirError as `check_unused()` does, SnapshotDamaged, StorageError; then nothing is left behind.
     """
     fs, path = RealFilesystem(), posixpath.normpath(fspath(path))
     check_unused(path)
@@ -80,6 +81,7 @@ def restore_data_dir(
             capacity="voter",
             configuration=configuration,
             fs=fs,
+            level=level,
             origin=f"{index}-{source.term}-{source.checksum:08x}",
         )
         store = SnapshotStore(posixpath.join(part, data_files.SNAPSHOTS), fs, cluster_id=cluster_id)

@@ -405,10 +405,14 @@ def values_written(command: KvCommand) -> list[tuple[bytes, bytes]]:
     return []
 
 
+def operations_of(command: KvCommand) -> tuple[KvCommand | GetKey, ...]:
+    """Return the operations on both sides of a transaction, or else the command itself."""
+    return (*command.then, *command.otherwise) if isinstance(command, Transact) else (command,)
+
+
 def increments(command: KvCommand, key: bytes) -> bool:
     """Return whether `command` may add to the number at `key`."""
-    operations = (*command.then, *command.otherwise) if isinstance(command, Transact) else (command,)
-    return any(isinstance(operation, Increment) and operation.key == key for operation in operations)
+    return any(isinstance(operation, Increment) and operation.key == key for operation in operations_of(command))
 
 
 def describe_command(command: bytes) -> str:

@@ -184,6 +184,7 @@ def test_the_longest_log_of_the_highest_term_is_the_best(tmp_path: Path, cli: Cl
         "voters_here",
         "voters_missing",
         "quorum_here",
+        "longest_ttl_ms",
         "directories",
         "commands",
     ]

@@ -46,6 +46,14 @@ def test_only_what_was_written_since_may_differ(live: Page, changed: int, differ
     assert bool(found.difference) == bool(difference)
 
 
+def test_keys_that_end_or_change_together_are_no_difference() -> None:
+    """The lock has ended in the restored cluster only. One entry of the live cluster has deleted two keys."""
+    found = Rehearsal(10, frozenset([b"lock"]), keys_per_entry=1000)
+    found.compare(page(12, {"a": 3, "b": 7}), page(11, {"lock": 5}), None)
+    found.finish()
+    assert (found.changed, found.difference) == (2, "")
+
+
 def test_a_backup_is_compared_with_its_own_cluster_only(cluster: FakeCluster, tmp_path: Path, cli: Cli) -> None:
     """Exit 8 before anything is restored, with the way to do without."""
     file = make_snapshot(tmp_path, log_entries(20)).path

@@ -22,8 +22,10 @@ from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
 from raftctl.commands.cluster.securing import issue_all, new_pki
-from raftctl.commands.snapshot.files import head_record, opened, restore_node, sha256_of
+from raftctl.commands.snapshot.files import head_record, opened, sha256_of
+from raftctl.commands.snapshot.restoring import level_of, restore_node
 from raftctl.inspect.comparison import KeysFound, Page, first_surplus, item_text, page_query, read_page
+from raftctl.inspect.snapshot_contents import read_ttls
 from raftctl.local.cluster_files import local_credentials
 from raftctl.local.credentials import load_credentials
 from raftctl.local.processes import Child, raftnode_command, start_node, wait_for_answers, wait_for_leader
@@ -50,6 +52,7 @@ from raftnode.config.settings import template
 from raftnode.wire.client import Consistency, Read
 from raftnode.wire.counted import counted
 from raftnode.wire.frame import FrameError
+from raftnode.wire.kv import CHANGED_KEYS_MAX
 
 if TYPE_CHECKING:
     from raftnode.client.trust import Trust
@@ -61,6 +64,10 @@ class Rehearsal:
 
     index: int
     """The last entry that the backup includes."""
+    expiring: frozenset[bytes] = frozenset()
+    """The keys of the backup that have a time to live. They may end in the restored cluster while it is read."""
+    keys_per_entry: int = 1
+    """How many keys one entry of the live cluster can change."""
     backup: KeysFound = field(default_factory=KeysFound)
     live: KeysFound = field(default_factory=KeysFound)
     live_index: int = 0
@@ -73,6 +80,9 @@ class Rehearsal:
     def compare(self, backup: Page, live: Page, end: bytes | None) -> None:
         """Compare the keys of both sides up to `end`; None: to the last one."""
         self.live_index = live.applied
+        if self.expiring:
+            left = {key: item for key, item in live.items.items() if key in backup.items or key not in self.expiring}
+            live = live._replace(items=left)
         wrong = first_surplus(Page(self.index, backup.items, None), live, end)
         if wrong is not None and not self.difference:
             self.difference = (
@@ -83,21 +93,20 @@ class Rehearsal:
         self.changed += sum(backup.items.get(key) != live.items.get(key) for key in keys)
 
     def finish(self) -> None:
-        """Check the totals: one entry can change one key at most."""
+        """Check the totals: the entries after the backup must be enough for the keys that changed."""
         written = max(self.live_index - self.index, 0)
-        if self.changed > written and not self.difference:
+        if self.changed > written * self.keys_per_entry and not self.difference:
             differ = "1 key differs" if self.changed == 1 else f"{self.changed} keys differ"
             self.difference = f"{differ}, though the live cluster has only {counted(written, 'entry')} after the backup"
 
 
 def read_both(
-    restored: Cluster, live: Cluster | None, index: int, timeout: float, progress: Callable[[str], None]
-) -> Rehearsal:
-    """Read all keys of the restored cluster, and compare them with the live one's. Raises CommandError.
+    restored: Cluster, live: Cluster | None, found: Rehearsal, timeout: float, progress: Callable[[str], None]
+) -> None:
+    """Read all keys of the restored cluster into `found`, and compare them with the live one's. Raises CommandError.
 
     `timeout` is how long each page may take.
     """
-    found = Rehearsal(index)
     start: bytes | None = b""
     while start is not None:
         backup = read_keys(restored, start, timeout)
@@ -111,7 +120,6 @@ def read_both(
         start = None if end is None else end + b"\0"
     if live is not None:
         found.finish()
-    return found
 
 
 def _add(keys: KeysFound, page: Page, end: bytes | None) -> None:
@@ -153,8 +161,9 @@ def rehearse(
     if it fails or is interrupted. The node uses TLS if the extra raftctl[tls] is installed.
 
     If --endpoint, the environment or a context names the live cluster, the command also says how many entries the
-    backup is behind, and compares the keys. A key that was not written since the backup must be the same in both. The
-    live cluster is only read. --timeout limits how long the new node may take to lead, and then for each page of keys.
+    backup is behind, and compares the keys. A key that was not written since the backup must be the same in both. Keys
+    whose time to live ends during the rehearsal are left out. The live cluster is only read. --timeout limits how long
+    the new node may take to lead, and then for each page of keys.
 
     The exit codes are:
 
@@ -170,15 +179,20 @@ def rehearse(
     """
     with (
         tell_if_interrupted(lambda: LEFT),
-        opened(file, None) as (stored, _),
+        opened(file, None) as (stored, chunks),
         _live_cluster(ctx, stored.cluster_id, compare=compare) as (live, view),
     ):
         sha256 = sha256_of(file)
         behind = None if view is None or view.leader is None else view.leader.commit_index - stored.index
+        found = Rehearsal(stored.index)
+        if view is not None and view.leader is not None and view.leader.level > 1:
+            found.keys_per_entry = CHANGED_KEYS_MAX
         begun = time.monotonic()
         with _restored(ctx, stored) as restored:
             restore_s = time.monotonic() - begun
-            found = read_both(restored, live, stored.index, ctx.timeout, ctx.progress())
+            if live is not None and level_of(stored) > 1:
+                found.expiring = frozenset(key for key, _ in read_ttls(chunks))
+            read_both(restored, live, found, ctx.timeout, ctx.progress())
             read_s = time.monotonic() - begun - restore_s
     if behind is not None and behind < 0:
         found.difference = f"the live cluster ends {counted(-behind, 'entry')} before the backup: it has lost them"

@@ -6,8 +6,10 @@ from typing import Annotated
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.commands.snapshot.files import head_record, opened, restore_node, sha256_of
+from raftctl.commands.snapshot.files import head_record, opened, sha256_of
+from raftctl.commands.snapshot.restoring import level_of, restore_node
 from raftctl.inspect.data_dir import storage_errors
+from raftctl.inspect.rescue import SKIP_TOKENS
 from raftctl.local.cluster_files import find_lost_data, load_cluster_file
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text, format_bytes
@@ -48,6 +50,11 @@ def restore(
     from after the snapshot, the new cluster must not use the same indexes and revisions again. Then give every node the
     same --skip-indexes, larger than the number of entries that the old cluster wrote after the snapshot.
 
+    If the old cluster had feature level 2 (locks, keys that expire, transactions), --skip-indexes is 2^40 unless it is
+    given and above 0, because the tokens of locks must never repeat. If that cluster ran for a while after an earlier
+    restore of the same snapshot, give twice as much. Start the new cluster no earlier than the longest time to live of
+    a lock after the old cluster's last node stopped: until then, a holder may still be at work.
+
     Example: raftctl snapshot restore backup.snap -f new/cluster.toml --name n1
     """
     cluster = load_cluster_file(cluster_file, data_dirs=data_dir is None)
@@ -59,6 +66,8 @@ def restore(
         _check_unused(path)
         check_never_ran(find_lost_data(cluster, node, Path(path)), "restoring")
         sha256 = sha256_of(file)
+        if level_of(stored) > 1:
+            skip_indexes = skip_indexes or SKIP_TOKENS
         if dry_run:
             for _ in chunks:
                 pass

@@ -41,6 +41,7 @@ from raftnode.wire.kv import (
     Transact,
     Transacted,
     ValueIs,
+    operations_of,
 )
 
 
@@ -94,8 +95,7 @@ def check_limits(command: LaterCommand, size: int) -> None:
 
 def check_least_ttl(command: LaterCommand, least_ms: int) -> None:
     """Raise CommandRefused if `command` sets a TTL below `least_ms`, three of the longest election timeouts."""
-    operations = (*command.then, *command.otherwise) if isinstance(command, Transact) else (command,)
-    for operation in operations:
+    for operation in operations_of(command):
         if isinstance(operation, PutExpiring) and 0 < operation.ttl_ms < least_ms:
             raise CommandRefused(
                 f"the TTL is {operation.ttl_ms / 1000:g} s; the least is {least_ms / 1000:g} s, which is 3 times "

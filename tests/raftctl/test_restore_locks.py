@@ -1,0 +1,67 @@
+"""Restore and recovery of a cluster that had locks: no token repeats, no old holder overlaps, no old version starts."""
+
+from contextlib import closing
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from raftnode.config.cluster_file import ClusterNode, render
+from raftnode.core.types import EntryKind, LogEntry
+from raftnode.machine.sessions.machine import encode_write
+from raftnode.storage.data_dir import FORMAT_LATER, DataDir, read_identity
+from raftnode.storage.wal import Wal
+from raftnode.wire.entries import LevelEntry
+from raftnode.wire.kv import PutExpiring, Transact, encode
+from tests.raftctl.conftest import Cli
+from tests.raftctl.data_dirs import make_data_dir
+
+
+@pytest.fixture
+def data_dir(tmp_path: Path) -> Path:
+    """15 entries. The last ones take a lock of 45 s, and write a key that lives for a day."""
+    path = make_data_dir(tmp_path / "old", commit=12)
+    commands = [Transact([], [PutExpiring(b"lock", b"", 45_000)]), PutExpiring(b"session", b"", 86_400_000)]
+    with closing(Wal.open(path / "wal")) as wal, closing(DataDir.open(path)) as opened:
+        opened.raise_level(2)
+        wal.append([LogEntry(2, 13, msgspec.msgpack.encode(LevelEntry(2, "")), EntryKind.LEVEL)])
+        wal.append([LogEntry(2, at, encode_write(0, 1, 0, encode(c))) for at, c in enumerate(commands, start=14)])
+        wal.note_commit(15)
+        wal.sync()
+    return path
+
+
+@pytest.mark.parametrize(("option", "skipped"), [("", 2**40), ("--skip-indexes 7", 7)])
+def test_a_restored_log_continues_far_ahead_and_at_the_level_of_the_snapshot(
+    data_dir: Path, tmp_path: Path, cli: Cli, option: str, skipped: int
+) -> None:
+    """Recovering from the new directory finds the TTL in its snapshot."""
+    assert cli(f"snapshot save {tmp_path}/a.snap --data-dir {data_dir}").code == 0
+    node = ClusterNode(1, "n1", "127.0.0.1:7001", Path("n1"))
+    (tmp_path / "cluster.toml").write_text(render("new", "new-id", [node]))
+    got = cli(f"snapshot restore {tmp_path}/a.snap -f {tmp_path}/cluster.toml --name n1 {option} -o json")
+    assert got.json["first_log_index"] == 15 + skipped + 1
+    identity = read_identity(got.json["data_dir"])
+    assert (identity.format_version, identity.level) == (FORMAT_LATER, 2)
+    assert cli(f"log verify --data-dir {got.json['data_dir']}").code == 0
+    assert cli(f"recover {got.json['data_dir']} -o json").json["longest_ttl_ms"] == 45_000
+
+
+@pytest.mark.parametrize("has_identity", [True, False])
+def test_recovery_waits_for_the_longest_lock(data_dir: Path, cli: Cli, has_identity: bool) -> None:
+    """A TTL above ten minutes is not that of a lock."""
+    if not has_identity:
+        (data_dir / "identity.json").unlink()
+    commands = cli(f"recover {data_dir} -o json").json["commands"]
+    assert commands.index("sleep 45") < min(at for at, command in enumerate(commands) if "cluster up" in command)
+    restores = [command for command in commands if "snapshot restore" in command]
+    assert restores
+    assert all(f"--skip-indexes {2**40} " in command for command in restores)
+
+
+def test_the_log_and_the_snapshot_show_the_later_entries(data_dir: Path, tmp_path: Path, cli: Cli) -> None:
+    """A long TTL is written in digits."""
+    shown = cli(f"log range 13 15 --data-dir {data_dir} -o wide").out
+    assert all(words in shown for words in ("level to 2", "a TTL of 45 s", "a TTL of 86400 s"))
+    assert cli(f"snapshot save {tmp_path}/a.snap --data-dir {data_dir}").code == 0
+    assert cli(f"snapshot inspect {tmp_path}/a.snap").code == 0
