@@ -6,8 +6,9 @@ they could connect to it.
 
 import enum
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import pairwise
 from typing import Final, NamedTuple
 
 from raftctl.story.outages import INF, number_of
@@ -146,7 +147,8 @@ def find_activities(events: Iterable[EventRecord]) -> list[Activity]:
                     other.note(at, Doing.UNKNOWN)
     for other in found.values():
         _end_untold(other, runs)
-    blind = contacts.blind()
+    # Followers know who leads, but only the leader knows who follows.
+    blind = {Doing.LEADS: contacts.blind(), Doing.FOLLOWS: _without_leader(found.values())}
     seen = (_without(activity, blind) if activity.is_missing else activity for activity in found.values())
     return sorted(_joined(seen), key=lambda found: _natural(found.node))
 
@@ -220,14 +222,24 @@ class _Contacts:
         return [*found, (since, INF)] if since < INF else found
 
 
-def _without(activity: Activity, blind: Sequence[tuple[float, float]]) -> Activity:
-    """Return what others know about a node, without the times in which they had no contact themselves."""
+def _without_leader(activities: Iterable[Activity]) -> list[tuple[float, float]]:
+    """Return the times in which no node with known events led."""
+    spans = (pair for a in activities if not a.is_missing for pair in pairwise([*a.spans, Span(INF, Doing.UNKNOWN)]))
+    found, since = [], -INF
+    for begun, ended in sorted((span.begun, later.begun) for span, later in spans if span.doing is Doing.LEADS):
+        if since < begun:
+            found.append((since, begun))
+        since = max(since, ended)
+    return [*found, (since, INF)] if since < INF else found
+
+
+def _without(activity: Activity, unseen: Mapping[Doing, Sequence[tuple[float, float]]]) -> Activity:
+    """Return what others know about a node, without the times in which they could not see it do that."""
     seen = Activity(activity.node, [], activity.missing_until)
     ends = [span.begun for span in activity.spans[1:]] + [INF]
     for span, until in zip(activity.spans, ends, strict=True):
         seen.note(span.begun, span.doing)
-        if span.doing not in (Doing.LEADS, Doing.FOLLOWS):
-            continue
+        blind = unseen.get(span.doing, ())
         first = bisect_right(blind, span.begun, key=lambda times: times[1])
         for begun, ended in blind[first : bisect_left(blind, until, key=lambda times: times[0])]:
             seen.note(max(begun, span.begun), Doing.UNKNOWN)

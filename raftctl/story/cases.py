@@ -4,7 +4,7 @@ Several faults of one node may overlap. Each is a separate case with a beginning
 if the node's process ends.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -134,6 +134,8 @@ class Case:
     """When the node's process did not run."""
     parts: list[tuple[float, float]] = field(default_factory=list)
     """The times in which the node knew no leader, although one led, oldest first."""
+    outlasts_leader: bool = False
+    """Whether the last of `parts` ends because the leader was lost, and not because the node found it."""
     _since: dict[str, float] = field(default_factory=dict)
 
     @property
@@ -173,7 +175,7 @@ class Case:
         if self.away or paused:
             return self.away + sum(seconds for seconds in paused if isinstance(seconds, int | float))
         lost_leader = any(event.data.get("from") is not None for event in self.having("leader.changed"))
-        return self.cut_off or (self.lasting if lost_leader and not self.elections else 0.0)
+        return self.cut_off or (self.lasting if lost_leader and not (self.elections or self.outlasts_leader) else 0.0)
 
     @property
     def times(self) -> tuple[float, float]:
@@ -231,10 +233,10 @@ class Case:
         return self.begun - JOIN_S <= ended and (bool(self.open) or self.last + JOIN_S >= begun)
 
     def add_part(self, begun: float, ended: float) -> None:
-        """Add a time in which the node knew no leader. If it had one for a moment only, it is still the same time."""
+        """Add a time in which the node knew no leader."""
         joined: list[tuple[float, float]] = []
         for since, until in sorted([*self.parts, (begun, ended)]):
-            if joined and since - joined[-1][1] < APART_S:
+            if joined and since <= joined[-1][1]:
                 since, until = joined[-1][0], max(until, joined.pop()[1])
             joined.append((since, until))
         self.parts = joined
@@ -382,7 +384,19 @@ class Cases:
                     case.open.clear()
                     case.last, case.is_removed = at, True
 
-    def add_way(self, way: Way) -> None:
+    def date_back(self, node: str, since: float) -> None:
+        """Note that the others have missed a node since before they reported it."""
+        if (case := self._latest.get((node, "", "contact"))) is not None:
+            case.begun = min(case.begun, since)
+
+    def finish(self, missing: Iterable[str], at: float) -> None:
+        """Note that the events end. A leader that was just elected has not reported yet which nodes are still down."""
+        for node in missing:
+            case = self._latest.get((node, "", "contact"))
+            if case is not None and max(case.last, at - JOIN_S) < case.unconfirmed:
+                case.opens("impaired", at)
+
+    def add_way(self, way: Way) -> Case:
         """Add what a node did while it knew no leader although there was one. This may have been long ago."""
         begun = min(way.begun, *(_begun(event, at) for event, at in zip(way.events, way.times, strict=True)))
         removed_at = next((at for at in self._removals.get(way.node, []) if at >= way.times[-1]), INF)
@@ -397,6 +411,7 @@ class Cases:
             case.last, case.is_removed = removed_at, True
         elif way.is_open:
             case.open.add("impaired")
+        return case
 
     def _begin(self, case: Case, about: str) -> Case:
         """Add a new case, which becomes the latest one unless it is old."""

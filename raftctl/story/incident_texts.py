@@ -64,12 +64,12 @@ def tell(case: Case, heard: Collection[str]) -> Story | None:
     story = story or _about_stall(case) or (_about_leader(case, heard) if case.elections else _about_trouble(case))
     if story is None:
         return None
-    follows = [part for election in case.elections for part in _after(election)]
+    follows = [part for election in case.elections for part in _after(election, with_outage=not case.outages)]
     if case.node and (story.code != "quorum.lost" or not case.elections):
         either = " either" if case.fault in ("run", "pause") else ""
         follows[:0] = case.others.without(case.node).texts(either=either)
     if case.outages:
-        follows.append(_no_writes(case.outages))
+        follows.append(_no_writes(case.all_outages))
     if refusal and case.is_refused_late:
         follows.append(f"later {refusal.text}")
     return story._replace(text="; ".join([story.text, *follows, *_how_it_ended(case)]))
@@ -81,7 +81,7 @@ def tell_repeated(cases: Sequence[tuple[Case, Story]]) -> Story:
     when = f"at {_names(times)}" if len(times) <= TIMES_MAX else f"from {times[0]} to {times[-1]}"
     text = f"{first.node} lost the leadership {len(cases)} times, {when}: {story.cause or UNEXPLAINED}"
     if outages := [outage for case, _ in cases for outage in case.all_outages]:
-        text += f"; {_no_writes(outages)}{' in all' if len(outages) > 1 else ''}"
+        text += f"; {_no_writes(outages)}"
     return Story("leader.flapping", text, story.cause)
 
 
@@ -138,7 +138,7 @@ def _about_cluster(case: Case, starts: Sequence[EventRecord]) -> Story:
         how = (
             f"{ended[str(*after)]}, and started again" if len(after) == 1 and after <= ended.keys() else "started again"
         )
-        later = f" after {lasting(case.away)}" if case.away else ""
+        later = f" {'within' if len(nodes) > 1 else 'after'} {lasting(case.away)}" if case.away else ""
         return Story("cluster.started", f"{names} {were} {how}{later}")
     entries = {str(event.data["snapshot_index"]) for event in starts if event.data.get("snapshot_index")}
     origin = f", with a snapshot of entry {_names(sorted(entries))}" if entries else ""
@@ -263,13 +263,14 @@ def _about_trouble(case: Case) -> Story | None:
     if cut_off := case.having("leader.unreachable"):
         return Story("leader.unreachable", f"a majority could not connect to {node}, which led: {_reason(cut_off[0])}")
     leaders = [event.data.get(name) for event in case.having("leader.changed") for name in ("from", "to")]
-    if leader := next((leader for leader in leaders if leader not in (None, node)), None):
-        # A leader leads its term without a break.
+    if led := " or ".join(dict.fromkeys(str(leader) for leader in leaders if leader not in (None, node))):
         when = f"since {rfc3339(case.parts[-1][0] if case.parts else case.begun)}"
         when = when if case.open else f"for {lasting(case.lasting)}"
         if len(case.parts) > 1:
             when = f"{len(case.parts)} times, {f'the last time {when}' if case.open else f'{when} in all'}"
-        text = f"{node} had no leader {when}, although {leader} led all the time"
+        text = f"while {led} led, {node} had no leader {when}"
+        if case.outlasts_leader:
+            text += "; it still had none when the others lost theirs"
         return Story("node.unreachable", f"{text}; {_who_answered(case)}", f"{node} had no leader")
     if lost := case.having("quorum.lost"):
         return Story("quorum.lost", f"{node} missed a majority of the voters: {_reason(lost[0])}")
@@ -323,9 +324,9 @@ def _about_members(case: Case) -> Story:
     return Story("members.changed", f"{case.node} {_names(steps.values())}{by}")
 
 
-def _after(election: Election) -> list[str]:
+def _after(election: Election, *, with_outage: bool) -> list[str]:
     """Return the effects of the loss of a leader."""
-    outage = [_no_writes([election.outage])] if election.outage else []
+    outage = [_no_writes([election.outage])] if election.outage and with_outage else []
     if not election.winner:
         return [*outage, "nobody has been elected since"]
     return [f"{election.winner} {'took over' if election.handed_over else 'was elected'}", *outage]
@@ -339,12 +340,8 @@ def _no_writes(outages: Sequence[Outage]) -> str:
         return f"nobody could write since {rfc3339(outages[-1].begun)}{missing}"
     if unknown := [outage for outage in outages if outage.since_unknown]:
         return f"nobody could write until {rfc3339(unknown[-1].ended)}; no event says since when{missing}"
-    if unknown := [outage for outage in outages if outage.until_unknown]:
-        return (
-            f"nobody could write from {rfc3339(unknown[-1].begun)} on; this has ended, but no event says when{missing}"
-        )
-    about = "at least" if absent else "about"
-    return f"nobody could write for {about} {lasting(sum(outage.seconds for outage in outages))}{missing}"
+    about, in_all = "at least" if absent else "about", " in all" if len(outages) > 1 else ""
+    return f"nobody could write for {about} {lasting(sum(outage.seconds for outage in outages))}{in_all}{missing}"
 
 
 def no_witness(nodes: Collection[str]) -> str:
@@ -371,6 +368,9 @@ def _how_it_ended(case: Case) -> list[str]:
             return [f"others saw {node} again after {lasting(case.cut_off)}"]
         if case.elections[0].winner and not case.elections[0].asked and not case.having("node.started"):
             return [f"no event says when {node} was back"]
+    if "full" in case.lasted and not case.having("storage.full"):
+        # A leader knows of another node's disk only while it leads, so it does not know for how long that was full.
+        return [f"{node} had room again at {event.ts}" for event in case.having("member.recovered")[-1:]]
     if "full" in case.lasted:
         lasted = lasting(case.lasted["full"])
         if case.ended_with_run:

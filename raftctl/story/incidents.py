@@ -119,9 +119,13 @@ def find_incidents(events: Sequence[EventRecord]) -> list[Incident]:
         story = tell(case, heard)
         if story is not None:
             found.append((case, story))
-    outages = [outage for case, _ in found for outage in case.all_outages]
-    blind = [times for times in blind_times(events) if not _is_known(*times, outages)] if missing_nodes(events) else []
+    blind = unknown_times(events, [outage for case, _ in found for outage in case.all_outages])
     return [incident_of(case, story, positions, blind) for case, story in _join_repeated(found)]
+
+
+def unknown_times(events: Sequence[EventRecord], outages: Sequence[Outage]) -> list[tuple[float, float]]:
+    """Return the times in which only the missing events could show whether anybody could write."""
+    return [times for times in blind_times(events) if not _is_known(*times, outages)] if missing_nodes(events) else []
 
 
 def _is_known(begun: float, ended: float, outages: Iterable[Outage]) -> bool:
@@ -176,6 +180,7 @@ def _sort(events: Sequence[EventRecord]) -> list[Case]:
     for way in strays:
         cases.add_way(way)
     missing = missing_nodes(events)
+    cases.finish(missing, max(map(seconds_of, events[-1:]), default=INF))
     without_writes = outages.found(missing)
     _part(cases, held, without_writes)
     for election in held:
@@ -191,7 +196,7 @@ def _part(cases: Cases, elections: Iterable[Election], outages: Iterable[Outage]
     for election in elections:
         for way in election.split(lost_at.get(election.term, -INF)):
             way.until = lost_at[election.term]
-            cases.add_way(way)
+            cases.add_way(way).outlasts_leader = True
     cases.found.sort(key=lambda case: case.begun)
 
 
@@ -363,9 +368,15 @@ def _with_outages(cases: list[Case], outages: Iterable[Outage], contacts: Contac
         known = {case.node for case in about if case.fault in ("run", "pause")}
         about = [case for case in about if case.fault != "contact" or case.node not in known]
         nearest = min(about, key=lambda case: (outage.event not in case.events, abs(case.begun - outage.begun)))
+        others, event = _others(cases, contacts, nearest.node, outage), outage.event
+        is_older = nearest.node not in ("", outage.node) and nearest.begun < outage.begun - CLOCKS_BEAR_S
+        if is_older and not any(others) and event is not None and event.type == "writes.resumed":
+            # Writes had gone on without that node, so something else stopped them.
+            nearest = Case(outage.node, outage.begun, outage.ended)
+            others = _others(cases, contacts, outage.node, outage)
+            cases.append(nearest)
         nearest.outages.append(outage)
-        nearest.others = _others(cases, contacts, nearest.node, outage)
-        event = outage.event
+        nearest.others = others
         if event is not None and event.type != "leader.changed" and event not in nearest.events:
             nearest.events.append(event)
     return cases
@@ -488,7 +499,7 @@ def _find_cause(cases: Sequence[Case], election: Election) -> Case | None:
 def _together(cases: Sequence[Case]) -> Case:
     """Return one case of the whole cluster, without elections."""
     whole = Case("", min(case.begun for case in cases), max(case.last for case in cases))
-    whole.away = max(case.away for case in cases)
+    whole.away = max(case.away for case in cases) if all(case.away for case in cases) else 0.0
     for case in cases:
         whole.events += case.events
         whole.open |= case.open

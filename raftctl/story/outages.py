@@ -46,7 +46,6 @@ class Outage:
         node: The leader when it ended, or the leader before it if it has not ended.
         missing: The nodes whose events are missing and could show that it lasted longer, or that it has ended.
         since_unknown: Whether no event shows when it began. `begun` is then any time at which writes were impossible.
-        until_unknown: Whether it has ended, but no event shows when. `ended` is then equal to `begun`.
         event: The event that shows its end; None: it has not ended.
     """
 
@@ -56,7 +55,6 @@ class Outage:
     node: str = ""
     missing: tuple[str, ...] = ()
     since_unknown: bool = False
-    until_unknown: bool = False
     event: EventRecord | None = None
 
     @property
@@ -87,10 +85,6 @@ class _Reign:
     """Whether `bound` is when another node last heard from this one."""
     is_bounded: bool = False
     """Whether `bound` is when the voters of the next leader were last in contact with this one."""
-    was_lost: bool = False
-    """Whether it ended without a successor: the leader's events show that it was killed, or lost its majority."""
-    begins_later: bool = False
-    """Whether it began at an unknown time after `since`, because the nodes that follow this leader were away before."""
     heard_until: float = -INF
     """When a node that followed it last heard from it."""
     replaced_at: float = INF
@@ -170,8 +164,10 @@ class Outages:
             case "quorum.lost" if node not in self._open and node in self._left:
                 self._seekers.add(node)
             case "quorum.lost" if node in self._open:
-                reign = self._open[node]
-                reign.powerless_since = max([reign.since, *self._impaired.values()] if self._impaired else [at])
+                reign, seconds = self._open[node], number_of(event, "no_writes_seconds")
+                # Earlier releases do not say since when.
+                since = max(self._impaired.values(), default=at) if seconds is None else at - seconds
+                reign.powerless_since = max(reign.since, since)
             case "quorum.recovered":
                 self._seekers.discard(node)
                 if node in self._open:
@@ -236,11 +232,9 @@ class Outages:
                 left, heard_at = self._left.get(event.node, (event.node, at))
                 if was_apart or left == event.node or self._paused_until(event.node) >= heard_at:
                     # The node was away itself, so it does not show how long the others had no leader.
-                    last = self._reigns[-1:]
-                    ended = [min(reign.until, reign.bound) for reign in last]
+                    ended = [min(reign.until, reign.bound) for reign in self._reigns[-1:]]
                     self._end_others(at, left, None)
-                    new = self._reign(str(leader), min([at, *ended]), event.term)
-                    new.begins_later = any(reign.was_lost for reign in last)
+                    self._reign(str(leader), min([at, *ended]), event.term)
                 else:
                     self._end_others(at, left, heard_at)
                     self._reign(str(leader), at, event.term)
@@ -314,7 +308,6 @@ class Outages:
             self._elected.discard(node)
             return
         reign = self._reign(node)
-        reign.was_lost = role_cause(event) not in (RoleCause.TRANSFER, RoleCause.MEMBERS)
         silent = number_of(event, "no_writes_seconds")
         if silent is None:
             # This is an earlier release, which recorded a long pause just before.
@@ -348,8 +341,6 @@ class Outages:
             elif reign is not None and reign.is_measured and until == ended:
                 # The others noticed the end a moment after they had last heard from the node.
                 until = min(until, reign.bound)
-            if reign is not None:
-                reign.was_lost = True
             self._close(event.node, until, is_sure=True)
 
     def _close(self, node: str, until: float, *, is_sure: bool) -> None:
@@ -376,7 +367,7 @@ class Outages:
         outages: list[Outage] = []
         last: _Piece | None = None
         for piece in sorted((p for reign in self._reigns for p in self._pieces(reign)), key=lambda piece: piece.since):
-            if last is not None and (piece.since > last.until or piece.follows_late(last)):
+            if last is not None and piece.since > last.until:
                 outages.append(self._between(last, piece, missing))
             if last is None or piece.until >= last.until:
                 last = piece
@@ -409,11 +400,8 @@ class Outages:
         is_unknown = is_vague and not reign.is_bounded and not (is_missing and next is None)
         absent = tuple(sorted({reign.node, *missing})) if is_missing else ()
         if next is None:
-            # The missing nodes may have elected another leader.
             return Outage(last.until, INF, 0, reign.node, tuple(missing), is_unknown)
         term = next.reign.term if next.event is next.reign.ready else 0
-        if next.follows_late(last):
-            return Outage(last.until, last.until, term, next.reign.node, tuple(missing), until_unknown=True)
         return Outage(last.until, next.since, term, next.reign.node, absent, is_unknown, event=next.event)
 
     def _pieces(self, reign: _Reign) -> Iterator["_Piece"]:
@@ -430,7 +418,7 @@ class Outages:
                 break
             if ended > since:
                 since, event = ended, stall
-        if since < reign.powerless_since < end == INF:
+        if since <= reign.powerless_since < end == INF:
             yield _Piece(since, reign.powerless_since, reign, event, ends_reign=False)
         elif since < end:
             yield _Piece(since, end, reign, event, ends_reign=True)
@@ -444,10 +432,6 @@ class _Piece(NamedTuple):
     reign: _Reign
     event: EventRecord | None
     ends_reign: bool
-
-    def follows_late(self, last: "_Piece") -> bool:
-        """Whether it follows after an unknown time, because no event shows when it began."""
-        return self.reign.begins_later and last.reign.was_lost and last.until == self.since == self.reign.since
 
 
 def number_of(event: EventRecord, name: str) -> float | None:

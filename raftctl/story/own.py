@@ -1,6 +1,6 @@
-"""Tells what one node did and noticed, from its own events: for `--node` and `--data-dir`.
+"""Tells what each node did and noticed: for `--node` and `--data-dir`, and if a majority's events are missing.
 
-Its events do not show what befell the others. A leader that falls silent was stopped, cut off or slow, and the
+A node's events do not show what befell the others. A leader that falls silent was stopped, cut off or slow, and the
 others may have elected the next one long ago. So a sentence names no cause that lies in another node. It says that
 nobody could write only if the node led before and after.
 """
@@ -15,7 +15,7 @@ from raftctl.story.elections import LEADERSHIP
 from raftctl.story.incident_texts import Story, about_stepping_down, lasting, tell
 from raftctl.story.incidents import Incident, incident_of
 from raftctl.story.outages import INF, LOOK_S, Outage, number_of
-from raftctl.story.runs import Runs
+from raftctl.story.runs import Runs, heard_ago
 from raftctl.story.timeline import CLOCKS_BEAR_S, seconds_of, with_names
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import EventRecord
@@ -120,10 +120,18 @@ def _lost_ago(events: Sequence[EventRecord]) -> float:
 
 
 def find_own_incidents(events: Iterable[EventRecord]) -> list[Incident]:
-    """Return the incidents in one node's events, oldest first. They have the codes of `find_incidents()`."""
-    events = with_names(events)
+    """Return the incidents in each node's events, oldest first. They have the codes of `find_incidents()`."""
+    by_node: dict[str, list[EventRecord]] = {}
+    for event in with_names(events):
+        by_node.setdefault(event.node, []).append(event)
+    return sorted((found for own in by_node.values() for found in _incidents_of(own)), key=lambda found: found.start)
+
+
+def _incidents_of(events: Sequence[EventRecord]) -> list[Incident]:
+    """Return the incidents in one node's events."""
     runs, searches, outages = Runs(), _Searches(), list[Outage]()
     cases, connected, paused, is_removed = Cases(runs), dict[str, list[float]](), -INF, False
+    elected, added = INF, dict[str, float]()
     for event in events:
         at = seconds_of(event)
         runs.take(event, at)
@@ -137,6 +145,7 @@ def find_own_incidents(events: Iterable[EventRecord]) -> list[Incident]:
                 searches.take(event, at)
             if event.type == "leader.changed" and event.data.get("to") is not None:
                 cases.leader_elected(at, event.term)
+                elected = at
             continue
         match event.type:
             case "node.removed":
@@ -145,6 +154,8 @@ def find_own_incidents(events: Iterable[EventRecord]) -> list[Incident]:
                 searches.end(at)
             case "peer.connected":
                 connected.setdefault(str(event.data.get("peer")), []).append(at)
+            case "member.added":
+                added[str(event.data.get("member"))] = at
             case "writes.resumed":
                 since = at - (number_of(event, "after_seconds") or 0.0)
                 outages.append(Outage(since, at, node=event.node, event=event))
@@ -153,6 +164,10 @@ def find_own_incidents(events: Iterable[EventRecord]) -> list[Incident]:
             case "node.stopped" | "node.failed":
                 searches.end(at)
         cases.take(event, at)
+        if event.type == "member.impaired" and event.data.get("state") == "down" and heard_ago(event) is None:
+            # It has not heard from the member since it began to lead it.
+            member = str(event.data.get("member"))
+            cases.date_back(member, max(elected, added.get(member, -INF)))
     searches.finish()
     found = _with_outages(cases.found + searches.troubles, outages)
     return _told(events, found, searches.found, connected)
@@ -191,8 +206,7 @@ def _told(
     found: list[Incident] = []
     alone: list[_Search] = []
     for search in searches:
-        causes = (c for c in faults if c.begun - FINDS_S <= search.begun and search.ended <= c.last + FINDS_S)
-        if (cause := next(causes, None)) is not None:
+        if (cause := next((case for case in faults if _explains(case, search)), None)) is not None:
             explained.setdefault(cause, []).append(search)
         elif search.before or search.ended - search.begun > FINDS_S:
             alone.append(search)
@@ -217,7 +231,14 @@ def _told(
         case = Case(search.node, search.begun, last, events=search.events, fault="contact")
         incident = incident_of(case, search.tell(), positions, blind)
         found.append(replace(incident, elections=_elections([search]), away_seconds=0.0, is_over=search.ended < INF))
-    return sorted(found, key=lambda incident: incident.start)
+    return found
+
+
+def _explains(fault: Case, search: _Search) -> bool:
+    """Whether a search is an effect of a fault. Only a leader that is being stopped ends its search before."""
+    hands_over = search.before == search.node and bool(fault.having("node.stopped"))
+    is_near = fault.begun - FINDS_S <= search.begun and search.ended <= fault.last + FINDS_S
+    return is_near and (hands_over or search.ended >= fault.begun)
 
 
 def _elections(searches: Iterable[_Search]) -> int:

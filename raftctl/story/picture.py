@@ -12,6 +12,7 @@ A column shows the shortest of the things that happened in it, so that short eve
 
 from collections.abc import Callable, Iterable, Sequence
 from itertools import pairwise
+from textwrap import wrap
 from typing import Final
 
 from raftctl.output.table import cell_width
@@ -25,12 +26,14 @@ from raftnode.config.values import rfc3339
 WIDTH_MIN: Final = 40
 """If there are fewer columns beside the names, the names are printed above their rows."""
 WIDTH_MAX: Final = 160
+NOTES_WIDTH_MIN: Final = 80
 TICKS_APART: Final = 16
 LISTED_MAX: Final = 10
 """How many of the longest outages are listed below the timeline."""
 
 NO_WRITES: Final = "no writes"
 _SIGN: Final = "X"
+_BLIND: Final = "~"
 _MEANING: Final = {
     Doing.LEADS: "leads",
     Doing.FOLLOWS: "follows",
@@ -49,11 +52,13 @@ def draw(
     *,
     columns: int,
     clock: Callable[[str], str],
+    blind: Sequence[tuple[float, float]] = (),
 ) -> str:
     """Return the timeline from `begin` to `end`, for a terminal with this many `columns`.
 
-    `clock` formats a time from `rfc3339()` for people.
+    `clock` formats a time from `rfc3339()` for people. `blind`: when no event shows whether anybody could write.
     """
+    outages = [outage for outage in outages if outage.begun <= end and outage.ended >= begin]
     names = [escape_text(activity.node) for activity in activities]
     margin = max(map(cell_width, [*names, NO_WRITES])) + 2
     is_beside = columns - margin >= WIDTH_MIN
@@ -63,9 +68,9 @@ def draw(
     step = max(end - begin, 0.001 * width) / width
     times = [begin + step * column for column in range(width + 1)]
     rows = [_row(activity, times) for activity in activities]
-    # An outage without a known end is shown, too.
     cut = [(outage.begun, max(outage.ended, outage.begun + MOMENT_S)) for outage in outages]
-    rows.append("".join(_SIGN if _overlaps(cut, a, b) else " " for a, b in pairwise(times)))
+    signs = (_SIGN if _overlaps(cut, a, b) else _BLIND if _overlaps(blind, a, b) else " " for a, b in pairwise(times))
+    rows.append("".join(signs))
     # Tenths of a second are too coarse for the width of a column.
     width_text = f"{step:.2f}s" if 0.1 <= step < 1.0 else lasting(step)
     lines = [
@@ -78,24 +83,27 @@ def draw(
         else:
             lines += [name, (" " * margin + row).rstrip()]
     used = [f"{sign} {meaning}" for sign, meaning in _MEANING.items() if any(sign in row for row in rows[:-1])]
-    lines.append(", ".join([*used, f"{_SIGN} {NO_WRITES}"] if outages else used))
+    notes = [", ".join([*used, f"{_SIGN} {NO_WRITES}"] if outages else used)]
+    if _BLIND in rows[-1]:
+        notes.append(f"{_BLIND} these events do not show whether anybody could write")
+    elif not outages:
+        notes.append("no event shows a time without writes")
     if untold := [
         name
         for name, a in zip(names, activities, strict=True)
         if _overlaps([time[:2] for time in a.untold], begin, end)
     ]:
-        lines.append(f"no event says when {name_list(untold)} went down: blank until the next start")
-    if not outages:
-        lines.append("no event shows a time without writes")
-    lines += _listed(outages, clock)
+        notes.append(f"no event says when {name_list(untold)} went down: blank until the next start")
+    notes += _listed(outages, clock)
     missing: dict[float, list[str]] = {}
     for name, activity in zip(names, activities, strict=True):
         if activity.missing_until > begin:
             missing.setdefault(activity.missing_until, []).append(name)
     for until, absent in sorted(missing.items(), reverse=True):
         when = "" if until == INF else f" until {clock(rfc3339(until))}"
-        lines.append(f"the events of {name_list(absent)} are missing{when}: what is known of them is what others saw")
-    return "\n".join(lines)
+        notes.append(f"the events of {name_list(absent)} are missing{when}: what is known of them is what others saw")
+    width = max(columns, NOTES_WIDTH_MIN)
+    return "\n".join([*lines, *(line for note in notes for line in wrap(note, width, break_on_hyphens=False))])
 
 
 def _row(activity: Activity, times: Sequence[float]) -> str:
@@ -140,8 +148,6 @@ def _listed(outages: Sequence[Outage], clock: Callable[[str], str]) -> list[str]
         since = clock(rfc3339(outage.begun))
         if outage.ended == INF:
             lines.append(f"{NO_WRITES} since {since}")
-        elif outage.until_unknown:
-            lines.append(f"{NO_WRITES} from {since} on; this has ended, but no event says when")
         elif outage.since_unknown:
             lines.append(f"{NO_WRITES} until {clock(rfc3339(outage.ended))}; no event says since when")
         else:

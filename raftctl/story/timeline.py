@@ -50,6 +50,7 @@ _MEMBERS: Final = {
 _NODES: Final = _MEMBERS | {"node.refused": ("peer",), "peer.refused": ("peer",)}
 """The same for nodes that may not be members."""
 
+_WITHOUT_VOTE: Final = ("learner", "observer")
 
 _EARLIER: Final = "\x1f"
 """Stands between the name and the id of a member if a later member has the same name."""
@@ -125,6 +126,18 @@ def missing_nodes(events: Iterable[EventRecord]) -> list[str]:
         elif event.type == "member.added":
             removed.discard(str(event.data.get("member")))
     return sorted(members - heard - removed)
+
+
+def is_minority(events: Sequence[EventRecord]) -> bool:
+    """Return whether the voters with events are no majority, so that they do not know what the cluster did."""
+    is_voter = dict[str, bool]()
+    for event in events:
+        if event.type == "role.changed":
+            is_voter[event.node] = event.data.get("now") not in _WITHOUT_VOTE
+        elif event.type in MEMBER_CHANGES:
+            is_voter[str(event.data.get("member"))] = event.data.get("kind") not in _WITHOUT_VOTE
+    missing = sum(is_voter.get(node, True) for node in missing_nodes(events))
+    return missing > 0 and missing >= sum(is_voter.get(node, True) for node in {event.node for event in events})
 
 
 def in_order(streams: Iterable[Sequence[EventRecord]], offsets: Mapping[str, float]) -> Iterator[EventRecord]:

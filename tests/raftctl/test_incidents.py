@@ -208,7 +208,7 @@ def all_killed(cluster: Cluster, leader: int) -> None:
         (
             follower_cut_off,
             "node.unreachable",
-            ("n1 had no leader for 15.1s, although n2 led all the time; at first, no other voter answered it"),
+            ("while n2 led, n1 had no leader for 15.1s; at first, no other voter answered it"),
         ),
         (
             disk_full,
@@ -272,7 +272,7 @@ def test_a_leader_that_handed_over_and_is_still_stopped_was_not_lost() -> None:
 
 
 def test_nodes_that_were_killed_one_after_another_are_one_incident() -> None:
-    """The leader missed the first one before it was killed too."""
+    """The leader missed the first one before it was killed too. No event says for how long the last one was down."""
     cluster, leader = quiet_cluster()
     for node in (*cluster.followers(leader)[:1], leader, *cluster.followers(leader)[1:]):
         cluster.kill(node)
@@ -281,9 +281,7 @@ def test_nodes_that_were_killed_one_after_another_are_one_incident() -> None:
         cluster.restart(node)
     cluster.run_for(6.0)
     _, found = find_incidents(timeline(cluster))
-    assert found.text.startswith(
-        "n1, n2 and n3 were killed, or went down with the machine, and started again after 9.0s;"
-    )
+    assert found.text.startswith("n1, n2 and n3 were killed, or went down with the machine, and started again;")
 
 
 def test_a_node_that_connects_late_because_it_was_stopped_has_no_wrong_clock() -> None:
@@ -334,7 +332,7 @@ def test_a_flapping_cable_is_told_without_the_times_in_which_it_worked() -> None
         cluster.heal()
         cluster.run_for(4.0)
     *_, found = find_incidents(timeline(cluster))
-    assert found.text == ("n1 had no leader 3 times, for 12.3s in all, although n2 led all the time; no event says why")
+    assert found.text == ("while n2 led, n1 had no leader 3 times, for 12.3s in all; no event says why")
     assert found.away_seconds == pytest.approx(12.0, abs=0.5)
 
 

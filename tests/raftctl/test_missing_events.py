@@ -11,12 +11,16 @@ from msgspec.structs import replace
 
 from raftctl.story.activity import Doing, find_activities
 from raftctl.story.incidents import find_incidents, outages_of
+from raftctl.story.outages import INF
 from raftctl.story.own import find_own_incidents
 from raftctl.story.picture import draw
+from raftctl.story.timeline import is_minority
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import EventRecord
 from tests.raftctl.conftest import Cli
 from tests.support.fake_node import FakeCluster
+
+AT_9 = rfc3339(9.0)
 
 ALL_KILLED = """
      1 n2 1 leader.changed    from=null to=n1
@@ -160,7 +164,7 @@ def picture(events: list[EventRecord], end: float) -> dict[str, str]:
     drawn = draw(
         find_activities(events), outages_of(find_incidents(events)), 0.0, end, columns=11 + int(end), clock=str
     )
-    lines = drawn.splitlines()
+    lines = [line.ljust(11) for line in drawn.splitlines()]
     rows = {line[:9].strip(): line[11:] for line in lines[2:] if line.startswith(("n1 ", "n2 ", "n3 ", "no writes  "))}
     return rows | {"below": "\n".join(lines[3 + len(rows) :])}
 
@@ -178,15 +182,32 @@ def test_writes_stopped_when_the_next_leader_and_its_voters_were_killed() -> Non
     assert "no writes from 1970-01-01T00:00:10.100Z for at least 7.9s" in drawn["below"]
 
 
-def test_a_node_that_has_lost_all_others_says_since_when() -> None:
-    """It cannot know what they do. Neither the leader nor the other one is drawn at work."""
-    events = story(TWO_STOPPED)
-    *_, found = find_incidents(events)
-    since = "nobody could write since 1970-01-01T00:00:10.000Z (the events of n1 and n2 are missing)"
-    assert f"; {since}; nobody has been elected since" in found.text
-    drawn = picture(events, 40.0)
-    assert (drawn["n1"], drawn["n2"]) == (" " + "-" * 9, " " + "L" * 9 + "." * 30)
-    assert (drawn["n3"], drawn["no writes"]) == (" " + "-" * 9 + "?" * 30, " " * 10 + "X" * 30)
+@pytest.mark.parametrize("text", [TWO_STOPPED, CUT_OFF.partition("    19 n2")[0]], ids=["follower", "leader"])
+def test_a_minority_does_not_know_whether_the_others_write(text: str, cluster: FakeCluster, cli: Cli) -> None:
+    """Its events are the same if it is cut off itself, together with the machine that asks."""
+    events = story("1 n3 1 peer.connected peer=n2" + text, "n3")
+    cluster.events = [replace(event, cursor=f"3:{number}") for number, event in enumerate(events, 1)]
+    *_, found = cli("events explain -o json").json["incidents"]
+    assert (found["node"], found["outages"], found["outages_known"], found["over"]) == ("n3", [], False, False)
+    drawn = cli(f"events explain --timeline --until {rfc3339(40.0)}").out
+    (row,) = [line for line in drawn.splitlines() if line.startswith("no writes")]
+    assert row.endswith("~" * 50)
+    assert "X" not in drawn
+
+
+def test_members_without_a_vote_make_no_majority() -> None:
+    """Whether their events are known or missing."""
+    text = """
+         1 n1 1 peer.connected peer=n2
+         1 n1 1 peer.connected peer=n3
+         1 n2 1 peer.connected peer=n1
+         2 n1 1 member.added   member=n4 id=4 index=8 kind=observer
+         3 n1 1 member.added   member=n5 id=5 index=9 kind=learner
+         4 n4 1 peer.connected peer=n1
+         4 n5 1 peer.connected peer=n1
+    """
+    assert not is_minority(story(text, "n1", "n2"))
+    assert is_minority(story(text, "n1", "n4", "n5"))
 
 
 def test_the_last_of_idle_nodes_to_be_killed_is_drawn_as_absent() -> None:
@@ -262,13 +283,15 @@ def test_one_node_does_not_know_whether_anybody_could_write_while_it_was_away(do
     assert (found.outages, found.is_blind) == ((), True)
 
 
-def test_programs_hear_that_an_outage_is_over_although_no_event_says_when(cluster: FakeCluster, cli: Cli) -> None:
-    """Its end is null, as that of one which may still last."""
-    events = [replace(event, cursor=f"3:{number}") for number, event in enumerate(story(CUT_OFF, "n3"))]
-    for known, is_over in ((events[:-2], False), (events, True)):
-        cluster.events = known
-        (outage,) = [o for i in cli("events explain -o json").json["incidents"] for o in i["outages"]]
-        assert (outage["end"], outage["over"]) == (None, is_over)
+def test_a_leader_that_was_cut_off_shows_no_outage_after_the_others_were_replaced() -> None:
+    """Their events are gone for good. They may have elected the next leader at once."""
+    assert not outages_of(find_incidents(story(CUT_OFF + "30 n3 2 member.removed member=n1 id=1 index=9", "n3")))
+
+
+def test_only_a_leader_shows_that_a_node_without_events_follows() -> None:
+    """Another follower keeps its connection to a node that is cut off."""
+    drawn = picture(story(TWO_STOPPED), 40.0)
+    assert (drawn["n1"], drawn["n2"][:10]) == ("", " " + "L" * 9)
 
 
 def test_a_node_that_was_cut_off_does_not_show_what_the_others_did() -> None:
@@ -334,7 +357,7 @@ def test_a_node_that_did_not_answer_was_missed_since_it_was_last_heard() -> None
 
 
 def test_a_leader_that_was_replaced_does_not_know_for_how_long_a_node_was_down() -> None:
-    """It lost its majority and was elected again. The new leader does not report n2, which may be back at any time."""
+    """It lost its majority and was elected again. It has not reported n2 again yet, whose events are missing."""
     down = """
          1 n1 1 leader.changed  from=null to=n1
         10 n1 1 member.impaired member=n2 state=down reason=silence
@@ -342,7 +365,7 @@ def test_a_leader_that_was_replaced_does_not_know_for_how_long_a_node_was_down()
         18 n1 2 leader.changed  from=null to=n1
     """
     texts = [incident.text for incident in find_incidents(story(down)) if incident.node == "n2"]
-    assert texts == ["n2 did not answer n1, which led; no event says why"]
+    assert texts == ["n2 did not answer n1, which led; no event says why; n2 may still be away"]
 
 
 def test_a_removed_node_keeps_its_name() -> None:
@@ -488,6 +511,7 @@ def test_a_node_that_did_not_run_itself_saw_the_end_of_another_one_late(known: s
 def test_a_removed_member_worked_until_then_although_the_next_one_of_its_name_came_late() -> None:
     """It was neither absent when it was removed, nor since the election before, of which it recorded nothing now."""
     removed = """
+         1 n2 1   leader.changed    from=null to=n2
          1 n1 1   leader.changed    from=null to=n2
          2 n1 1   peer.connected    peer=n3
         12 n1 2   leader.changed    from=n2 to=n1
@@ -551,3 +575,84 @@ def test_a_removed_node_reports_no_outage_of_the_others() -> None:
     """)
     assert not outages_of(find_own_incidents(events))
     assert picture(events, 40.0)["n2"] == " " + "L" * 19
+
+
+def test_a_leader_that_never_had_a_majority_with_room_takes_no_writes() -> None:
+    """Both disks were full before it was elected."""
+    events = story("""
+         1 n1 1 storage.full   reason=no-room
+         2 n2 1 storage.full   reason=no-room
+         3 n3 2 leader.changed from=null to=n3
+         3 n3 2 leader.ready
+         7 n3 2 quorum.lost    reason=n1-and-n2-are-full
+    """)
+    assert [(outage.begun, outage.ended) for outage in outages_of(find_incidents(events))] == [(3.0, INF)]
+
+
+def test_an_outage_that_lasts_began_when_the_leader_says_and_not_when_the_disks_were_full() -> None:
+    """A log has room for some more entries then."""
+    (outage,) = outages_of(find_incidents(story(TWO_FULL.rstrip() + " no_writes_seconds=0.5")))
+    assert (outage.begun, outage.ended) == (23.5, INF)
+
+
+@pytest.mark.parametrize(
+    ("then", "end"),
+    [("leader.changed from=n2 to=n3", ""), ("member.recovered member=n1 was=full", f"; n1 had room again at {AT_9}")],
+)
+def test_a_leader_does_not_know_for_how_long_another_disk_was_full(then: str, end: str) -> None:
+    """It may have been full before the election, and after the next one."""
+    events = story(f"""
+         1 n2 2 leader.changed  from=null to=n2
+         3 n2 2 member.impaired member=n1 state=full reason=no-room
+         9 n2 2 {then}
+    """)
+    (text,) = [incident.text for incident in find_own_incidents(events) if incident.node == "n1"]
+    assert text.partition("; the events of")[0] == f"the disk of n1 was full: no-room{end}"
+
+
+def test_a_new_leader_missed_a_node_since_its_election() -> None:
+    """It reports that an election timeout later."""
+    events = story("""
+         1 n1 2 leader.changed   from=null to=n1
+         3 n1 2 member.impaired  member=n3 state=down reason=silence
+         9 n1 2 member.recovered member=n3 was=down
+    """)
+    (found,) = find_own_incidents(events)
+    assert (found.start, found.text) == (rfc3339(1.0), "n1, which led, had no contact with n3 for about 8.0s")
+
+
+def test_an_election_just_before_a_stop_is_not_its_effect() -> None:
+    """As in a rolling restart: the node led when it was stopped."""
+    events = story("""
+         1.0 n2 1 leader.changed from=null to=n1
+         7.0 n2 2 leader.changed from=n1 to=n2
+         9.0 n2 3 leader.changed from=n2 to=n3
+         9.1 n2 3 node.stopped
+    """)
+    _, stopped = find_own_incidents(events)
+    assert "; it led before and followed n3 after" in stopped.text
+
+
+def test_each_time_without_a_leader_counts_however_soon_the_next_one_comes() -> None:
+    """And the time in between does not."""
+    events = story("""
+         1.0 n1 1 leader.changed from=null to=n1
+         1.0 n3 1 leader.changed from=null to=n1
+        11.0 n3 1 leader.changed from=n1 to=null silent_seconds=1.0
+        13.0 n3 1 leader.changed from=null to=n1
+        14.5 n3 1 leader.changed from=n1 to=null silent_seconds=1.0
+        16.5 n3 1 leader.changed from=null to=n1
+    """)
+    assert "n3 had no leader 2 times, for 6.0s in all" in find_incidents(events)[-1].text
+
+
+def test_a_node_that_was_down_long_before_is_not_the_cause_of_an_outage() -> None:
+    """The two others had worked without it."""
+    events = story("""
+         1 n3 1 leader.changed  from=null to=n3
+         1 n3 1 leader.ready
+        10 n3 1 member.impaired member=n1 state=down reason=silence
+        20 n3 1 writes.resumed  after_seconds=1.5 cause=voters
+    """)
+    (found,) = [incident for incident in find_incidents(events) if incident.outages]
+    assert (found.code, found.node, found.start) == ("writes.stopped", "n3", rfc3339(18.5))

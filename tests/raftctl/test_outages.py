@@ -238,17 +238,17 @@ def test_the_events_of_one_node_never_tell_more_than_a_writer_measures(fault: Fa
 
 
 def test_an_outage_that_still_lasts_has_no_end() -> None:
-    """Both followers are gone, and nobody can be elected."""
+    """One follower is gone and the other one is cut off, so nobody can be elected."""
     story = Story()
     gone_at = story.cluster.clock.now
-    for node in story.followers:
-        story.cluster.kill(node)
+    story.cluster.kill(story.followers[0])
+    story.cluster.network.cut(story.leader, story.followers[1])
     story.write_for(10.0)
     events = timeline(story.cluster)
     *_, outage = outages_of(find_incidents(events))
     assert (outage.begun, outage.ended) == (pytest.approx(gone_at, abs=TOLERANCE_S), INF)
     (text,) = [incident.text for incident in find_incidents(events) if incident.outages]
-    since = f"; nobody could write since {rfc3339(outage.begun)} (the events of n1 and n3 are missing)"
+    since = f"; nobody could write since {rfc3339(outage.begun)} (the events of n1 are missing)"
     assert text.endswith(f"{since}; nobody has been elected since")
 
 
@@ -399,6 +399,6 @@ def test_nodes_that_were_all_killed_are_named_once() -> None:
     """They are what the incident is about."""
     _, found = find_incidents(night(all_killed)[0])
     assert found.text == (
-        "n1, n2 and n3 were killed, or went down with the machine, and started again after 4.2s; n2 was elected; "
+        "n1, n2 and n3 were killed, or went down with the machine, and started again within 4.2s; n2 was elected; "
         "nobody could write for about 5.2s"
     )

@@ -277,7 +277,8 @@ def one_link_cut_then_restarted(cluster: Cluster, leader: int) -> None:
         (
             one_link_cut_then_restarted,
             [
-                "n1 had no leader for 10.0s, although n2 led all the time; other voters answered it",
+                "while n2 led, n1 had no leader for 10.0s; it still had none when the others lost theirs; "
+                "other voters answered it",
                 "n2 was restarted; n3 took over; nobody could write for about 2ms; n2 was away for 0.5s",
             ],
         ),

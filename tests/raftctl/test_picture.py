@@ -118,3 +118,17 @@ def test_a_node_that_answers_is_drawn_by_its_own_events(type: str, data: dict[st
     others = [event for event in events if event.node != "n1"]
     lost = "L" if type == "peer.connected" else "."
     assert picture([*others, last], end + 10.0)[2][-1] == lost
+
+
+def test_outages_at_other_times_are_not_listed() -> None:
+    """An incident is shown completely, but the picture only has its range."""
+    events, end = night()
+    assert picture(events, end, begin=end - 5.0)[-1] == "no event shows a time without writes"
+
+
+def test_a_long_list_of_missing_nodes_is_wrapped() -> None:
+    """The notes fit into 80 columns too."""
+    events, end = night()
+    names = {"n2": f"{NAME}002", "n3": f"{NAME}003"}
+    lines = picture([renamed(event, names) for event in events if event.node == "n1"], end)
+    assert f"the events of {NAME}002 and {NAME}003 are missing" in " ".join(lines)

@@ -1,7 +1,6 @@
 """raftctl events explain."""
 
 import sys
-import time
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Annotated, Any, Final
@@ -18,11 +17,12 @@ from raftctl.output.report import Column, list_report
 from raftctl.output.table import terminal_columns
 from raftctl.story.activity import find_activities
 from raftctl.story.clocks import with_right_times
-from raftctl.story.incidents import Incident, find_incidents, outages_of
+from raftctl.story.incidents import Incident, find_incidents, outages_of, unknown_times
 from raftctl.story.outages import INF, Outage
 from raftctl.story.own import find_own_activities, find_own_incidents
 from raftctl.story.picture import draw
-from raftctl.story.timeline import missing_nodes, seconds_of
+from raftctl.story.timeline import is_minority, missing_nodes, seconds_of
+from raftnode.config.text import name_list
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import EventRecord
 
@@ -49,11 +49,11 @@ def explain(
 
     The restart of a node, or the loss of a leader, is one line here and a dozen in `raftctl events list`. Every
     sentence rests on recorded events. An incident that is partly between --since and --until is shown completely. -o
-    json and -o jsonl add the events of each incident, and when it made writes impossible. If `over` is true there and
-    `end` is null, no event says when that ended.
+    json and -o jsonl add the events of each incident, and when it made writes impossible.
 
-    With --node or --data-dir, it tells what that node did and noticed. One node's events do not show what befell the
-    others. Where they do not show whether anybody could write, the sentence says so, and `outages_known` is false.
+    With --node or --data-dir, or if most voters do not answer, it tells what each node did and noticed. A node's events
+    do not show what befell the others. Where they do not show whether anybody could write, the sentence says so, and
+    `outages_known` is false.
 
     Example: raftctl events explain --since 12h --timeline
     """
@@ -67,16 +67,18 @@ def explain(
     found = read_range(ctx, everything, node=node, data_dir=data_dir, about=range)
     events = with_right_times((shown.event for shown in found.events), found.clock_offsets)
     gaps = [gap for gap in found.gaps if range.since is None or not gap.before or gap.before > rfc3339(range.since)]
-    # The only member of a cluster knows everything.
-    is_partial = (node is not None or data_dir is not None) and bool(missing_nodes(events))
+    # The only member of a cluster knows everything. A minority may be cut off while the others work.
+    is_partial = bool(missing_nodes(events)) if node is not None or data_dir is not None else is_minority(events)
     all_incidents = find_own_incidents(events) if is_partial else find_incidents(events)
     incidents = [incident for incident in all_incidents if _is_within(incident, range)]
-    outages = outages_of(incidents)
+    outages = outages_of(all_incidents)
     quiet = "" if incidents else _nothing(range, events[0].ts if events else "")
     if quiet and is_partial:
-        quiet = f"{events[0].node} recorded no incident in that time; its last event is of {events[-1].ts}"
-    # A recording ends with its last event; live nodes continue until now.
-    last = seconds_of(events[-1]) if events and (ctx.output.origin or data_dir is not None) else time.time()
+        nodes = sorted({event.node for event in events})
+        whose = "their" if len(nodes) > 1 else "its"
+        quiet = f"{name_list(nodes)} recorded no incident in that time; {whose} last event is of {events[-1].ts}"
+    # The node of a data directory may have ended after its last event; nodes that answer have run until now.
+    last = seconds_of(events[-1]) if events and data_dir is not None else ctx.now
     picture = _picture(events, outages, range, last, is_partial=is_partial) if timeline and events else ""
     data = {"incidents": [_record(incident) for incident in incidents], "gaps": [gap_record(gap) for gap in gaps]}
     title = f"{picture}\n{quiet}" if picture else quiet
@@ -96,7 +98,8 @@ def _picture(
     if end <= begin:
         return ""
     activities = find_own_activities(events) if is_partial else find_activities(events)
-    return draw(activities, outages, begin, end, columns=terminal_columns(), clock=clock)
+    blind = unknown_times(events, outages)
+    return draw(activities, outages, begin, end, columns=terminal_columns(), clock=clock, blind=blind)
 
 
 def _overlaps(outage: Outage, range: Range) -> bool:
@@ -106,11 +109,10 @@ def _overlaps(outage: Outage, range: Range) -> bool:
 def _outage_record(outage: Outage) -> dict[str, Any]:
     """Return a time without writes as JSON."""
     is_over = outage.ended < INF
-    has_end = is_over and not outage.until_unknown
     return {
         "start": None if outage.since_unknown else rfc3339(outage.begun),
-        "end": rfc3339(outage.ended) if has_end else None,
-        "seconds": round(outage.seconds, 3) if has_end and not outage.since_unknown else None,
+        "end": rfc3339(outage.ended) if is_over else None,
+        "seconds": round(outage.seconds, 3) if is_over and not outage.since_unknown else None,
         "at_least": outage.at_least,
         "over": is_over,
     }
