@@ -211,3 +211,30 @@ def test_processes_share_a_rate_limit(cluster: ProcessCluster) -> None:
     allowed = Counter(re.findall(r"^(\S+) allowed$", text, re.MULTILINE))
     # At the end of a second, each process may have one request that belongs to the next one.
     assert max(allowed.values()) <= 5 + 2, allowed
+
+
+def test_one_scheduler_works_at_a_time(cluster: ProcessCluster) -> None:
+    """No interval gets two jobs: after a change of the leader, a lost lock, and Ctrl-C."""
+    with (
+        Client(cluster.endpoints, timeout=READY_SECONDS) as client,
+        Program(cluster, "scheduler-a", "scheduler.py", "0.25", "true") as a,
+    ):
+
+        def wait_for_a_job(what: str) -> None:
+            before = len(owners(client))
+            wait_until(what, lambda: len(owners(client)) > before)
+
+        wait_for_a_job("the first process schedules")
+        with killed(cluster, cluster.wait_leader()):
+            wait_for_a_job("it goes on with another leader")
+        client.delete("scheduler/lock")
+        wait_until("it notices the loss", lambda: "standing by" in a.text())
+        wait_for_a_job("it gets the lock again")
+        with Program(cluster, "scheduler-b", "scheduler.py", "0.25", "true") as b:
+            a.process.send_signal(signal.SIGINT)
+            a.process.wait(READY_SECONDS)
+            wait_until("the second process takes over", lambda: "scheduling" in b.text())
+            wait_for_a_job("it schedules")
+        assert {job.version for job in client.list("jobs/")} == {1}
+        client.delete("scheduler/lock")
+        client.delete_prefix("jobs/")

@@ -75,6 +75,9 @@ class AsyncClient(Operations):
         `wait` is how many seconds to wait for it; None: for ever. Raises LockTaken. `value` is what others can read at
         the key, by default this host's name. If this process dies, the lock ends after `ttl` seconds. With `slots`, so
         many clients can have it at a time: they use the keys KEY/1, KEY/2 and so on.
+
+        The first answer may take the client's timeout, and raises as any write does. Later, an outage counts as
+        waiting. The lock is not reentrant, and waiting clients get it in no particular order.
         """
         return AsyncLock(self._store, key, value, ttl=ttl, wait=wait, slots=slots)
 

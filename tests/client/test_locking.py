@@ -166,9 +166,12 @@ def keep(keeper: Keeper, *keys: HeldKey) -> threading.Thread:
     return thread
 
 
-def test_a_held_key_is_renewed(nodes: FakeCluster, dispatcher: Dispatcher, keeper: Keeper) -> None:
+def test_a_held_key_is_renewed(
+    nodes: FakeCluster, dispatcher: Dispatcher, keeper: Keeper, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """One request renews all keys. The thread ends when the last key is released."""
-    keys = [run(contender(dispatcher, ttl=0.6, slots=2).attempt(Deadline(5))) for _ in range(2)]
+    monkeypatch.setattr("raftnode.client.locking.CHECK_S", 0.01)
+    keys = [run(contender(dispatcher, slots=2).attempt(Deadline(5))) for _ in range(2)]
     assert keys[0] is not None
     assert keys[1] is not None
     renewed = after(nodes, wire.KeepAlive, 4)

@@ -3,6 +3,7 @@
 import asyncio
 import signal
 import threading
+import time
 from collections.abc import Callable, Coroutine, Iterator
 from typing import Any
 
@@ -39,6 +40,16 @@ KEY = b"cron/report"
 def nodes() -> Iterator[FakeCluster]:
     with FakeCluster(level=2) as found:
         yield found
+
+
+@pytest.fixture
+def skip(monkeypatch: pytest.MonkeyPatch) -> Callable[[float], None]:
+    """Lets seconds pass for holders, as in a suspended machine. A short TTL instead would end on a busy machine."""
+    skipped: list[float] = []
+    monkeypatch.setattr("raftnode.client.holding.BOOT_CLOCK", lambda: time.monotonic() + sum(skipped))
+    monkeypatch.setattr("raftnode.client.async_locks.LOOK_S", 0.01)
+    monkeypatch.setattr("raftnode.client.locking.CHECK_S", 0.01)
+    return skipped.append
 
 
 def change(nodes: FakeCluster, command: kv.KvCommand) -> None:
@@ -78,9 +89,11 @@ def test_a_lock_has_one_holder_at_a_time(nodes: FakeCluster, client: Client) -> 
         assert lock.token > first
 
 
-def test_locks_are_renewed_while_their_blocks_run(nodes: FakeCluster, client: Client) -> None:
-    with client.lock("a", ttl=0.6) as one, client.lock("b", ttl=0.6) as two:
-        until(lambda: nodes.count(wire.KeepAlive) >= 3)
+def test_locks_are_renewed_while_their_blocks_run(client: Client, skip: Callable[[float], None]) -> None:
+    with client.lock("a") as one, client.lock("b") as two:
+        for _ in range(4):
+            skip(10)
+            until(lambda: all(lock._holding().time.renew_at > now() + 5 for lock in (one, two)))
         one.check()
         two.check()
 
@@ -218,24 +231,23 @@ def test_a_lost_lock_cancels_the_block_of_a_task(nodes: FakeCluster) -> None:
         with pytest.raises(LockLost, match="cancelled"):
             await work()
         await asyncio.sleep(0)
-        async with client.lock(KEY, ttl=0.6) as lock:
-            while nodes.count(wire.KeepAlive) < 3:
-                await asyncio.sleep(0.01)
+        async with client.lock(KEY) as lock:
             lock.check()
         assert has(nodes, KEY) is None
 
     asynchronously(nodes, body)
 
 
-def test_a_task_has_time_to_clean_up_before_its_lock_ends(nodes: FakeCluster) -> None:
-    """The block is cancelled while the lock is still held."""
+def test_a_task_has_time_to_clean_up_before_its_lock_ends(nodes: FakeCluster, skip: Callable[[float], None]) -> None:
+    """The block is cancelled while the lock is still held, also if the event loop's clock has not counted the time."""
 
     async def body(client: AsyncClient) -> None:
         async def work() -> None:
-            async with client.lock(KEY, ttl=0.6) as lock:
-                nodes.leader = 0
+            async with client.lock(KEY) as lock:
+                nodes.interfere = lambda _node, request: SILENCE if isinstance(request, wire.KeepAlive) else None
+                skip(23.5)
                 try:
-                    await asyncio.sleep(20)
+                    await asyncio.sleep(4.5)
                 finally:
                     lock.check()
 
@@ -389,23 +401,6 @@ def test_closing_the_client_cancels_the_block_in_time(nodes: FakeCluster) -> Non
         async def work() -> None:
             async with client.lock(KEY, ttl=0.3):
                 await client.close()
-                await asyncio.sleep(20)
-
-        with pytest.raises(LockLost, match="cancelled"):
-            await work()
-
-    asynchronously(nodes, body)
-
-
-def test_a_block_is_cancelled_soon_after_a_suspension(nodes: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The clock of the event loop does not count that time."""
-    monkeypatch.setattr("raftnode.client.async_locks.LOOK_S", 0.01)
-
-    async def body(client: AsyncClient) -> None:
-        async def work() -> None:
-            async with client.lock(KEY, ttl=600):
-                await asyncio.sleep(0.03)
-                monkeypatch.setattr("raftnode.client.async_locks.now", lambda: now() + 600)
                 await asyncio.sleep(20)
 
         with pytest.raises(LockLost, match="cancelled"):
