@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Any, NamedTuple, TypeAlias, TypeVar
+from typing import TypeVar
+
+from msgspec import Struct
 
 from raftnode.client.arguments import Text, as_bytes, as_ttl_ms, require_integer
 from raftnode.wire import kv
@@ -11,7 +13,23 @@ from raftnode.wire import kv
 T = TypeVar("T")
 
 
-class Value(NamedTuple):
+class Condition(Struct, frozen=True):
+    """A condition of a transaction: Value, Absent or Unchanged."""
+
+    def encoded(self) -> kv.Condition:
+        """Return it as the nodes read it. Raises TypeError, ValueError, Refused."""
+        raise NotImplementedError
+
+
+class Operation(Struct, frozen=True):
+    """An operation of a transaction: Put, Delete, Increment or Get."""
+
+    def encoded(self) -> kv.Operation:
+        """Return it as the nodes read it. Raises TypeError, ValueError, Refused."""
+        raise NotImplementedError
+
+
+class Value(Condition, frozen=True):
     """The condition that a key has this value."""
 
     key: Text
@@ -22,7 +40,7 @@ class Value(NamedTuple):
         return kv.ValueIs(as_bytes("key", self.key), as_bytes("value", self.value))
 
 
-class Absent(NamedTuple):
+class Absent(Condition, frozen=True):
     """The condition that a key does not exist."""
 
     key: Text
@@ -32,7 +50,7 @@ class Absent(NamedTuple):
         return kv.ValueIs(as_bytes("key", self.key), None)
 
 
-class Unchanged(NamedTuple):
+class Unchanged(Condition, frozen=True):
     """The condition that a key was not written after this revision, which is its `mod_revision`."""
 
     key: Text
@@ -44,7 +62,7 @@ class Unchanged(NamedTuple):
         return kv.ModRevisionIs(as_bytes("key", self.key), self.revision)
 
 
-class Put(NamedTuple):
+class Put(Operation, frozen=True):
     """Set a key to a value. `ttl` is the same as in `put()`."""
 
     key: Text
@@ -57,7 +75,7 @@ class Put(NamedTuple):
         return kv.Put(key, value) if self.ttl is None else kv.PutExpiring(key, value, as_ttl_ms(self.ttl))
 
 
-class Delete(NamedTuple):
+class Delete(Operation, frozen=True):
     """Remove a key."""
 
     key: Text
@@ -67,7 +85,7 @@ class Delete(NamedTuple):
         return kv.Delete(as_bytes("key", self.key))
 
 
-class Increment(NamedTuple):
+class Increment(Operation, frozen=True):
     """Add to the decimal number at a key. A missing key counts as 0."""
 
     key: Text
@@ -79,7 +97,7 @@ class Increment(NamedTuple):
         return kv.Increment(as_bytes("key", self.key), self.by)
 
 
-class Get(NamedTuple):
+class Get(Operation, frozen=True):
     """Read a key, as it was before the transaction."""
 
     key: Text
@@ -87,10 +105,6 @@ class Get(NamedTuple):
     def encoded(self) -> kv.Operation:
         """Return it as the nodes read it. Raises TypeError, ValueError, Refused."""
         return kv.GetKey(as_bytes("key", self.key))
-
-
-Condition: TypeAlias = Value | Absent | Unchanged
-Operation: TypeAlias = Put | Delete | Increment | Get
 
 
 def transaction(when: Iterable[Condition], then: Iterable[Operation], otherwise: Iterable[Operation]) -> kv.Transact:
@@ -103,11 +117,10 @@ def transaction(when: Iterable[Condition], then: Iterable[Operation], otherwise:
     return kv.Transact(conditions, *operations)
 
 
-def _checked(name: str, items: Iterable[T], kinds: Any, examples: str) -> Iterator[T]:
-    # A single condition or operation is a tuple, and so it is iterable too.
-    if not isinstance(items, Iterable) or isinstance(items, Condition | Operation):
+def _checked(name: str, items: Iterable[T], kind: type[T], examples: str) -> Iterator[T]:
+    if not isinstance(items, Iterable):
         raise TypeError(f"{name} must be a list, not {type(items).__name__}")
     for item in items:
-        if not isinstance(item, kinds):
+        if not isinstance(item, kind):
             raise TypeError(f"{name} must have items such as {examples}, not {type(item).__name__}")
         yield item

@@ -105,12 +105,16 @@ def test_a_mirror_goes_on_in_a_forked_process(tmp_path: Path) -> None:
 
 
 def test_type_checkers_refuse_names_that_do_not_exist(tmp_path: Path) -> None:
-    """The names are loaded when they are used, by a function that would take any name."""
+    """The names are loaded when they are used, by a function that would take any name. Mixed lists have a type."""
     program = tmp_path / "program.py"
     program.write_text(
         "from raftnode.client import Client, Cleint\n"
         "from raftnode import RaftNode, RaftNoed\n"
         'Client("a:1").get("k", consistency="linear")\n'
+        "from raftnode.client import Absent, Delete, Put, Value\n"
+        'when, then = [Value("a", "1"), Absent("b")], [Put("a", "2"), Delete("b")]\n'
+        'Client("a:1").txn(when, then)\n'
+        'Client("a:1").txn(then)\n'
     )
     command = [sys.executable, "-m", "mypy", "--strict", "--cache-dir", str(tmp_path / "cache"), str(program)]
     done = subprocess.run(command, capture_output=True, text=True, cwd=tmp_path, timeout=110)
@@ -118,4 +122,5 @@ def test_type_checkers_refuse_names_that_do_not_exist(tmp_path: Path) -> None:
         ("1", "attr-defined"),
         ("2", "attr-defined"),
         ("3", "arg-type"),
+        ("7", "arg-type"),
     ]
