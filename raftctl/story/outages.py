@@ -164,10 +164,8 @@ class Outages:
             case "quorum.lost" if node not in self._open and node in self._left:
                 self._seekers.add(node)
             case "quorum.lost" if node in self._open:
-                reign, seconds = self._open[node], number_of(event, "no_writes_seconds")
-                # Earlier releases do not say since when.
-                since = max(self._impaired.values(), default=at) if seconds is None else at - seconds
-                reign.powerless_since = max(reign.since, since)
+                reign = self._open[node]
+                reign.powerless_since = max([reign.since, *self._impaired.values()] if self._impaired else [at])
             case "quorum.recovered":
                 self._seekers.discard(node)
                 if node in self._open:

@@ -589,12 +589,6 @@ def test_a_leader_that_never_had_a_majority_with_room_takes_no_writes() -> None:
     assert [(outage.begun, outage.ended) for outage in outages_of(find_incidents(events))] == [(3.0, INF)]
 
 
-def test_an_outage_that_lasts_began_when_the_leader_says_and_not_when_the_disks_were_full() -> None:
-    """A log has room for some more entries then."""
-    (outage,) = outages_of(find_incidents(story(TWO_FULL.rstrip() + " no_writes_seconds=0.5")))
-    assert (outage.begun, outage.ended) == (23.5, INF)
-
-
 @pytest.mark.parametrize(
     ("then", "end"),
     [("leader.changed from=n2 to=n3", ""), ("member.recovered member=n1 was=full", f"; n1 had room again at {AT_9}")],
