@@ -299,6 +299,9 @@ def _take_own(own: Activity, event: EventRecord, at: float) -> None:
         case "role.changed" if data.get("was") == "leader" and role_cause(event) == RoleCause.CHECK_QUORUM:
             # The node noticed late that it had no followers.
             own.note(at - (number_of(event, "no_writes_seconds") or 0.0), Doing.SEEKS)
+        case "role.changed" if role_cause(event) == RoleCause.PAUSED and own.latest is Doing.LEADS:
+            # It has not led since the end of its pause.
+            own.note(max(own.spans[-1].begun, at - (number_of(event, "no_writes_seconds") or 0.0)), Doing.SEEKS)
         case "leader.changed" if data.get("to") is None:
             silent = number_of(event, "silent_seconds") or 0.0
             known = [span.begun for span in own.spans[-1:]]

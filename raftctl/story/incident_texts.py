@@ -268,7 +268,10 @@ def _about_trouble(case: Case) -> Story | None:
         when = when if case.open else f"for {lasting(case.lasting)}"
         if len(case.parts) > 1:
             when = f"{len(case.parts)} times, {f'the last time {when}' if case.open else f'{when} in all'}"
-        text = f"while {led} led, {node} had no leader {when}"
+        text = f"{node} had no leader {when}"
+        if any(event.data.get("from") for event in case.having("leader.changed")):
+            # The first leader that a node follows after its start may have been elected only then.
+            text = f"while {led} led, {text}"
         if case.outlasts_leader:
             text += "; it still had none when the others lost theirs"
         return Story("node.unreachable", f"{text}; {_who_answered(case)}", f"{node} had no leader")

@@ -538,7 +538,7 @@ def incident_of(
     events = case.events + [event for election in case.elections for event in election.events]
     last = max([case.last, *(election.last for election in case.elections)])
     befell = not case.kind and not case.all_outages and any(event.data.get("after") != "first" for event in events)
-    is_blind = befell and any(begun <= last and ended >= case.begun for begun, ended in blind)
+    is_blind = befell and any(begun <= last and ended > case.begun for begun, ended in blind)
     unknown = f"; {no_witness({event.node for event in events})}" if is_blind else ""
     return Incident(
         start=rfc3339(case.begun),

@@ -607,11 +607,12 @@ def test_a_leader_does_not_know_for_how_long_another_disk_was_full(then: str, en
 def test_a_new_leader_missed_a_node_since_its_election() -> None:
     """It reports that an election timeout later."""
     events = story("""
-         1 n1 2 leader.changed   from=null to=n1
+         0 n1 1 leader.changed   from=null to=n3
+         1 n1 2 leader.changed   from=n3 to=n1 silent_seconds=0.5
          3 n1 2 member.impaired  member=n3 state=down reason=silence
          9 n1 2 member.recovered member=n3 was=down
     """)
-    (found,) = find_own_incidents(events)
+    _, found = find_own_incidents(events)
     assert (found.start, found.text) == (rfc3339(1.0), "n1, which led, had no contact with n3 for about 8.0s")
 
 
@@ -650,3 +651,24 @@ def test_a_node_that_was_down_long_before_is_not_the_cause_of_an_outage() -> Non
     """)
     (found,) = [incident for incident in find_incidents(events) if incident.outages]
     assert (found.code, found.node, found.start) == ("writes.stopped", "n3", rfc3339(18.5))
+
+
+def test_the_first_leader_of_a_node_may_not_have_led_before() -> None:
+    """Only its own events show when it was elected."""
+    events = story("""
+         1 n1 0 node.started   after=first
+         3 n1 0 role.changed   was=follower now=pre_candidate code=no-leader
+         4 n1 1 leader.changed from=null to=n2
+    """)
+    assert find_incidents(events)[-1].text == "n1 had no leader for 3.0s; no event says why"
+
+
+def test_a_leader_that_was_replaced_during_a_pause_is_not_drawn_as_leading_after_it() -> None:
+    """It needs a moment to learn of the next one, which would be a whole column with two leaders."""
+    events = story("""
+         1.0 n2 1 leader.changed from=null to=n2
+        15.0 n2 1 node.paused    seconds=5.0 leads=true
+        15.1 n2 2 role.changed   was=leader now=follower code=paused no_writes_seconds=5.1
+        15.1 n2 2 leader.changed from=n2 to=n1
+    """)
+    assert picture(events, 40.0)["n2"] == " " + "L" * 9 + "." * 5 + "-" * 25
