@@ -7,6 +7,7 @@ from itertools import chain
 from typing import Any, Final, NamedTuple
 
 from raftctl.inspect.node_directory import NodeProcess
+from raftctl.local.cluster_files import data_dir_of
 from raftctl.output.pasting import wrap
 from raftctl.output.report import Report
 from raftctl.view.cluster_view import Member, View
@@ -94,8 +95,9 @@ class Facts:
         member = self.member(name)
         if member is not None and member.id in known:
             return known[member.id]
-        node = self.cluster_file.node(name) if self.cluster_file else None
-        return UNKNOWN_DIR if node is None or node.data_dir is None else node.data_path
+        if self.cluster_file is None or (node := self.cluster_file.node(name)) is None:
+            return UNKNOWN_DIR
+        return str(data_dir_of(self.cluster_file, node) or UNKNOWN_DIR)
 
     def known_machine(self, name: str) -> str:
         """Return the id of the machine on which a member runs or last ran; empty: unknown."""

@@ -148,6 +148,12 @@ def is_surely_here(address: str) -> bool:
     return host in ("localhost", socket.gethostname()) if is_name else is_of_this_machine(address)
 
 
+def data_dir_of(file: ClusterFile, node: ClusterNode) -> Path | None:
+    """Return the data directory of `node` on its machine, which may be this one; None: the file does not show it."""
+    is_here = node.data_dir is not None and is_surely_here(node.address)
+    return Path(node.data_path) if is_here else file.data_dir_there(node)
+
+
 NOBODY: Final = ("", "")
 """Stands for the holder of a directory that is not a data directory."""
 

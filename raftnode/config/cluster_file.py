@@ -138,6 +138,18 @@ class ClusterFile:
         """Whether the addresses show that all nodes are on the same machine."""
         return _on_one_machine(self.nodes)
 
+    def data_dir_there(self, node: ClusterNode) -> Path | None:
+        """Return the data directory of `node` for a command on its own machine; None: not known.
+
+        A path beside this file or in the home directory is this machine's. Another machine has its copy elsewhere.
+        """
+        if node.data_dir is None:
+            return None
+        path = Path(node.data_path)
+        own = (os.path.abspath(self.path.parent), os.path.expanduser("~"))
+        is_own = any(top != "/" and path.is_relative_to(top) for top in own)
+        return None if is_own and not is_loopback(parse_address(node.address)[0]) else path
+
     def check_founder(self, node: ClusterNode) -> None:
         """Raise RefusedError if `node` is not a voter, because the other nodes join the cluster later."""
         if node.kind != "voter":

@@ -205,6 +205,14 @@ def test_a_plan_has_the_arithmetic_and_the_command_of_each_step(demo: Demo, cli:
     assert demo.changes == []
 
 
+def test_a_node_on_another_machine_does_not_get_a_path_of_this_one(demo: Demo, cli: Cli) -> None:
+    """A relative data_dir is beside the operator's copy of the file."""
+    demo.all["n4"] = msgspec.structs.replace(demo.all["n4"], address="192.0.2.4:7001")
+    option = demo.write(n1="voter", n2="voter", n3="voter", n4="observer") + f" -e {demo.all['n1'].address}"
+    assert cli(f"cluster plan {option} -o json").json["steps"][0]["commands"][1] == "raftnode run --data-dir DIR"
+    assert "its data directory in place of DIR" in cli(f"cluster plan {option}").out
+
+
 def test_the_current_context_may_be_that_of_another_cluster(demo: Demo, cli: Cli) -> None:
     """The file names its cluster. Options count more than its addresses, and so does a context of the same cluster."""
     option = demo.write(n1="voter", n2="voter", n3="voter")

@@ -21,7 +21,7 @@ from raftctl.commands.member.changes import (
     wait_for_move,
 )
 from raftctl.commands.member.membership import effect_text, say_how_to_revoke, say_if_access_differs
-from raftctl.local.cluster_files import CLUSTER_FILE, load_compared_file, local_credentials
+from raftctl.local.cluster_files import CLUSTER_FILE, data_dir_of, load_compared_file, local_credentials
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text
 from raftctl.view.cluster_view import DOWN, Member, View, find_one_member
@@ -134,7 +134,10 @@ def arithmetic(step: Step) -> str:
 
 def joining_lines(ctx: CommandContext, file: ClusterFile, view: View, step: Step) -> list[str]:
     """Return the instructions and commands for the machine of a new node."""
-    machine = f"on the machine of {step.member} (joining says how to move old data away):"
+    node = file.node(step.member)
+    assert node is not None, "only nodes of the file join"
+    unknown = "" if data_dir_of(file, node) else ", with its data directory in place of DIR"
+    machine = f"on the machine of {step.member}{unknown} (joining says how to move old data away):"
     certificate = certificate_hint(ctx, step.member, file.path)
     return [machine, *certificate, *(f"  {line}" for line in step_commands(ctx, file, view, step))]
 
@@ -146,7 +149,7 @@ def step_commands(ctx: CommandContext, file: ClusterFile, view: View, step: Step
         node = file.node(step.member)
         assert node is not None, "only nodes of the file join"
         there = [member.address for member in view.members if member.up]
-        directory = None if node.data_dir is None else node.data_dir.absolute()
+        directory = data_dir_of(file, node)
         join = join_command(there, node.name, node.address, directory, observer=step.kind == "observer")
         return [join, f"raftnode run --data-dir {quote(directory or 'DIR')}"]
     options = {Action.REMOVE: ["--yes"], Action.UPDATE: ["--address", quote(step.address)]}.get(step.action, [])
@@ -288,7 +291,7 @@ def _take(ctx: CommandContext, cluster: Cluster, file: ClusterFile, view: View, 
         case Action.PROMOTE:
             change = turning(ctx, cluster, member, MemberAction.PROMOTE)
             node = by_member_name(file.nodes, view)[member.name]
-            directory = None if node.data_dir is None else node.data_dir.absolute()
+            directory = data_dir_of(file, node)
             change_when_caught_up(change, view, member, ctx.again(), added=False, data_dir=directory)
         case Action.DEMOTE:
             change = turning(ctx, cluster, member, MemberAction.DEMOTE)

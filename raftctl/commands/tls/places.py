@@ -248,7 +248,6 @@ def _place_in_file(file: ClusterFile | None, name: str) -> Place:
     is_local = is_loopback(parse_address(node.address)[0])
     if holder == (file.name, name) or (is_local and holder in (None, NOBODY)):
         return Place(name, host, node.data_path, is_here=True)
-    own = (os.path.abspath(file.path.parent), os.path.expanduser("~"))
-    if is_local or any(top != "/" and Path(node.data_path).is_relative_to(top) for top in own):
+    if is_local or file.data_dir_there(node) is None:
         return Place(name, host)
     return Place(name, host, node.data_path)
