@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, join_command
 from raftnode.config.errors import RefusedError
 from raftnode.config.text import name_list, quote
-from raftnode.wire.client import NodeStatus, StatusResult
+from raftnode.wire.client import MemberStatus, NodeStatus, StatusResult
 
 ASK_S: Final = 1.5
 """How long to wait for other nodes before a directory is formatted. If none answers, it is allowed."""
@@ -59,11 +59,13 @@ class LostData:
     node: ClusterNode
     path: Path
     witnesses: Mapping[int, Witness]
+    members: Sequence[ClusterNode] = ()
+    """The members according to the running nodes, because the file may be older; empty: none with data answered."""
 
     @property
     def others(self) -> list[ClusterNode]:
         """The other voters."""
-        return [voter for voter in self.cluster.voters if voter.id != self.node.id]
+        return [n for n in self.members or self.cluster.nodes if n.kind == "voter" and n.name != self.node.name]
 
     @property
     def is_certain(self) -> bool:
@@ -73,7 +75,8 @@ class LostData:
     @property
     def reason(self) -> str:
         """Why the node must not be formatted, if `is_certain`."""
-        names = [node.name for node in self._holders if self.witnesses[node.id].has_lost(self.node.id)]
+        known = {node.id: node.name for node in (*self.cluster.nodes, *self.members)}
+        names = [name for i, name in known.items() if i in self.witnesses and self.witnesses[i].has_lost(self.node.id)]
         return (
             f"{name_list(names)} {'has' if len(names) == 1 else 'have'} the data of its cluster, which refuses "
             f"{self.node.name} with an empty directory"
@@ -89,6 +92,10 @@ class LostData:
         silent = [node for node in self.others if node.id not in self.witnesses]
         # If all nodes are on one machine, their directories were already checked.
         unknown = [node for node in silent if not self.cluster.is_on_one_machine or node.data_dir is None]
+        asked = {voter.address for voter in self.cluster.voters}
+        if len(running) < quorum and not self._is_disputed and any(node.address not in asked for node in silent):
+            addresses = quote(",".join(node.address for node in self.others))
+            return f"{AS_NEW_MEMBER}; the voters have changed, so first see who is up: raftctl status -e {addresses}"
         if self._is_disputed or len(holders) + len(unknown) < quorum:
             return f"the data of a majority is lost: save the rest, and form a new cluster from it: {self._recover}"
         if len(running) >= quorum:
@@ -117,14 +124,13 @@ class LostData:
 
     @property
     def _recover(self) -> str:
-        holders, where = self._holders, ""
         if self.cluster.is_on_one_machine:
             # Include nodes that were formatted again: they use their addresses, and must be stopped.
-            holders = [node for node in self.others if node.id in self.witnesses]
+            where, directories = "", [node.data_dir for node in self.others if node.id in self.witnesses]
         else:
-            where = f"on the machine of {_names(holders)}: "
-        directories = [quote(str(node.data_dir or "DIR")) for node in holders]
-        return f"{where}raftctl recover {' '.join(directories)}"
+            where = f"on the machine of {_names(self._holders)}: "
+            directories = [self.cluster.data_dir_there(node) for node in self._holders]
+        return f"{where}raftctl recover {' '.join(quote(str(path or 'DIR')) for path in directories)}"
 
     def _start(self, nodes: Sequence[ClusterNode]) -> str:
         if self.cluster.is_on_one_machine and self.cluster.path.name:
@@ -134,7 +140,8 @@ class LostData:
         return f"start {_names(nodes)}, each in a terminal of its own: {run}"
 
     def _come_back(self, members: Sequence[ClusterNode]) -> str:
-        node, addresses = self.node, [member.address for member in members]
+        node = next((member for member in self.members if member.name == self.node.name), self.node)
+        addresses = [member.address for member in members]
         join = join_command(addresses, node.name, node.address, self.path)
         if any(node.id not in witness.known for witness in self.witnesses.values()):
             # It was removed before.
@@ -152,7 +159,16 @@ def lost_data(
     """Combine information from `directories` on this machine and from `answers` of running nodes."""
     answering = [answer.status for answer in answers if answer.status.cluster_id == cluster.id]
     running = {status.node_id: witness_of(status) for status in answering}
-    return LostData(cluster, node, path, {**directories, **running})
+    with_data = (status for status in answering if status.last_log_index > 0)
+    newest = max(with_data, key=lambda status: status.configuration_index, default=None)
+    members = [] if newest is None else [_as_node(cluster, member) for member in newest.members]
+    return LostData(cluster, node, path, {**directories, **running}, members)
+
+
+def _as_node(cluster: ClusterFile, member: MemberStatus) -> ClusterNode:
+    """Return a member as a node. What its status lacks comes from the file's node with that name."""
+    listed = cluster.node(member.name) or ClusterNode(member.id, member.name, "", None)
+    return ClusterNode(member.id, member.name, member.address or listed.address, listed.data_dir, member.kind)
 
 
 def check_never_ran(lost: LostData, action: str) -> None:

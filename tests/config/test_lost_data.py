@@ -5,7 +5,9 @@ from pathlib import Path
 import pytest
 
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
-from raftnode.config.lost_data import LostData, Witness
+from raftnode.config.lost_data import LostData, Witness, lost_data
+from raftnode.wire.client import MemberStatus, StatusResult
+from tests.support.fake_node import make_status
 
 MET = {1: "a", 2: "b", 3: "c"}
 
@@ -53,8 +55,31 @@ def test_a_silent_node_on_another_machine_may_have_its_data() -> None:
     """Nobody can tell from here."""
     assert lost(witness(1), is_on_one_machine=False).way_back == (
         "first start n2, and repeat this command; if their data is lost too, save the rest: on the machine of n1: "
-        "raftctl recover data/n1"
+        "raftctl recover DIR"
     )
+
+
+def lost_among(members: dict[int, str], *answering: int) -> LostData:
+    """Return the loss of n3 in a cluster whose members are no longer those of its file."""
+    file = lost(is_on_one_machine=False)
+    listed = [MemberStatus(i, name, f"h{name[1]}:{name[1]}", "voter", instance_id="x") for i, name in members.items()]
+    statuses = [make_status(i, listed, cluster_id="id", last_log_index=9) for i in answering]
+    return lost_data(file.cluster, file.node, file.path, {}, [StatusResult(0, status) for status in statuses])
+
+
+def test_a_voter_that_was_replaced_is_not_to_be_started() -> None:
+    """n4 has the vote of n2, and was not asked, because the file does not have it: the cluster may be well."""
+    found = lost_among({1: "n1", 3: "n3", 4: "n4"}, 1)
+    assert found.is_certain
+    assert found.way_back.endswith("raftctl status -e h1:1,h4:4")
+    assert not any(wrong in found.way_back for wrong in ("n2", "raftctl recover"))
+
+
+def test_members_that_joined_again_count_under_their_new_ids() -> None:
+    """n2 is part of the quorum, and n3 is still a member."""
+    found = lost_among({1: "n1", 5: "n2", 6: "n3"}, 1, 5)
+    assert found.reason.startswith("n1 and n2 have ")
+    assert found.way_back.startswith("bring it back as a new member: raftctl member remove n3 --yes -e h1:1,h2:2; ")
 
 
 @pytest.mark.parametrize("witnesses", [[], [witness(1, has_data=False)], [witness(1, known={**MET, 3: ""})]])
