@@ -86,20 +86,28 @@ def explain(error: client.ClientError, address: str = "") -> CommandError:
 
 
 def _no_leader(error: client.NoLeader) -> NoLeaderError:
-    """Return the error that says why there is no leader: the reason that a node gave, and the nodes that are down."""
+    """Return the error that says why no leader took a request: the reason that a node gave, and who is not up."""
     from raftctl.view.cluster_view import view_of
     from raftnode.client.fanout import Answers
 
     view = view_of(error.statuses, Answers(error.failures.values()))
     said = [error.said] if error.said else []
-    late: list[str] = []
-    if view.leader is not None and view.voters_up >= view.quorum:
-        late = [f"{view.leader.node_name} leads now, but time ran out"]
-    taker = f"{view.without_leader}: it has not taken" if view.unreachable_leader else "no leader took"
+    leader, taker, reasons, advice = view.leader, "no leader took", view.reasons, "see what to do: raftctl doctor"
+    if leader is None:
+        advice = "see who is up: raftctl status; wait for one: raftctl wait --leader"
+        if view.unreachable_leader:
+            taker = f"{view.without_leader}: it has not taken"
+    elif view.voters_up < view.quorum:
+        taker = f"{leader.node_name} leads, but has no quorum: it has not taken"
+    elif leader.commit_index < leader.last_log_index:
+        # These statuses do not show a voter that answers and acknowledges nothing.
+        committed = f"{leader.commit_index} of its {leader.last_log_index} entries"
+        reasons = (f"{leader.node_name} leads now, but has committed only {committed}",)
+    else:
+        reasons = (f"{leader.node_name} leads now, but time ran out",)
+        advice = "repeat the command; if it fails again, see why: raftctl doctor"
     return NoLeaderError(
-        f"{taker} the request within {round(error.seconds, 2):g} s",
-        "; ".join([*said, *(late or view.reasons)]),
-        "see who is up: raftctl status; wait for one: raftctl wait --leader",
+        f"{taker} the request within {round(error.seconds, 2):g} s", "; ".join([*said, *reasons]), advice
     )
 
 

@@ -301,6 +301,22 @@ def test_transfer_hands_over_and_is_idempotent(cluster: FakeCluster, cli: Cli) -
     assert cluster.leader != 2
 
 
+def test_transfer_to_a_full_voter_names_its_disk(cluster: FakeCluster, cli: Cli) -> None:
+    """Without room for the leader's term it cannot answer the leader, who takes it for down."""
+
+    def interfere(node: int, request: object) -> wire.Answer | None:
+        if isinstance(request, wire.TransferLeadership):
+            return wire.Failed(0, wire.ErrorCode.REFUSED, "n3 does not answer: it was not heard from in this term")
+        if isinstance(request, wire.GetStatus) and node == 3:
+            return wire.StatusResult(0, msgspec.structs.replace(cluster.status(3), storage_state="full"))
+        return None
+
+    cluster.interfere = interfere
+    got = cli("member transfer n3")
+    assert (got.code, got.error, got.advice) == (6, "E_NO_SPACE", ["doctor"])
+    assert cli("member transfer n2").error == "E_REFUSED"
+
+
 def test_transfer_to_a_learner_is_refused(cluster: FakeCluster, cli: Cli) -> None:
     """Only a voter can lead."""
     cli("member demote n3")

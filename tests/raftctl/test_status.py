@@ -229,6 +229,16 @@ def test_a_leader_of_full_voters_is_no_reason_to_try_again() -> None:
     full = [make_status(n, MEMBERS, term=12, leader_id=1, last_log_index=9, storage_state="full") for n in (2, 3)]
     error = command_error(NoLeader(2.0, "", [LEADER, *full], {}))
     assert "n2 is full; n3 is full" in error.why
+    assert error.what.startswith("n1 leads, but has no quorum")
+    assert error.next_step.endswith(": raftctl doctor")
+
+
+def test_a_leader_that_commits_nothing_is_not_waited_for() -> None:
+    """Its followers answer, but one has lost its log, for example. Only the doctor's questions show that."""
+    leader = msgspec.structs.replace(LEADER, last_log_index=LEADER.commit_index + 5)
+    error = command_error(NoLeader(2.0, "", [leader, FOLLOWER], {}))
+    assert f"committed only {LEADER.commit_index} of its {leader.last_log_index} entries" in error.why
+    assert error.next_step.endswith(": raftctl doctor")
 
 
 def test_an_unknown_figure_is_not_0() -> None:

@@ -5,6 +5,7 @@ from typing import Annotated
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import YES, require_yes
+from raftctl.cluster import Cluster
 from raftctl.commands.member.changes import (
     MEMBER,
     evaluate_stop,
@@ -27,11 +28,11 @@ from raftctl.commands.member.membership import (
 )
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_text, with_article
-from raftctl.view.cluster_view import View, build_view, find_member, find_one_member
+from raftctl.view.cluster_view import FULL, Member, View, build_view, find_member, find_one_member
 from raftctl.view.take import ROUND_S, as_leader_sees, take_view, view_with_leader
 from raftnode.config.errors import RefusedError
 from raftnode.config.text import printable, quote
-from raftnode.wire.client import MemberAction, MemberOperation, NodeStatus
+from raftnode.wire.client import GetStatus, MemberAction, MemberOperation, NodeStatus
 
 
 @command("member list", connects=True, from_bundle=True, timeout=2.0)
@@ -206,7 +207,12 @@ def transfer(
         if target is not None and target.id == before.node_id:
             leader_id, term, changed = target.id, before.term, False
         else:
-            leader_id, term, changed = hand_over(cluster, before, target.id if target else 0, dry_run=dry_run)
+            try:
+                leader_id, term, changed = hand_over(cluster, before, target.id if target else 0, dry_run=dry_run)
+            except RefusedError:
+                if target is not None:
+                    _check_room(cluster, target)
+                raise
         name = names.get(leader_id, str(leader_id))
         if dry_run:
             emit_change(
@@ -356,3 +362,15 @@ def can_stop(ctx: CommandContext, member: Annotated[str, MEMBER]) -> None:
     ctx.output.emit(Report("member.can_stop", data, printable(text), names=[name] * stop.allowed))
     if not stop.allowed:
         raise RefusedError(verdict, stop.arithmetic, stop.next_step, code="E_QUORUM")
+
+
+def _check_room(cluster: Cluster, member: Member) -> None:
+    """Raise RefusedError if a member's disk is full. The leader may take it for down, if it cannot store the term."""
+    asked = cluster.ask([member.address], GetStatus(0), cluster.deadline.capped(ROUND_S))
+    if any(answer.status.storage_state == FULL for answer in asked.answers.values()):
+        raise RefusedError(
+            f"the disk of {member.name} is full",
+            "it cannot lead until it can store entries",
+            "see what to do: raftctl doctor",
+            code="E_NO_SPACE",
+        )
