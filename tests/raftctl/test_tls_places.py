@@ -130,6 +130,19 @@ def test_running_nodes_say_where_their_files_are(cli: Cli, running: FakeCluster,
         assert "replace" not in said
 
 
+def test_a_revoked_member_gets_a_new_certificate_first(cli: Cli, running: FakeCluster, tmp_path: Path) -> None:
+    """Otherwise the printed commands cut it off. The check at the end must not revoke the new certificate."""
+    file = "-f", str(tmp_path / "cluster.toml")
+    assert "warning: n2 is a member" in cli("tls revoke n2 --dry-run", *file).err
+    first = cli("tls revoke n2", *file)
+    renew, check = first.advice
+    assert "tls renew" in renew
+    assert cli(renew).code == 0
+    again = cli(check, "--timeout", "600ms")
+    assert again.out.startswith("changed: false")
+    assert "warning" not in again.err
+
+
 def test_a_container_here_has_its_own_directories(cli: Cli, running: FakeCluster, tmp_path: Path) -> None:
     """It runs on the same kernel; its path may be another node's here."""
     running.details[2] = NodeDetails(machine=machine_id(), data_dir=str(tmp_path))

@@ -262,7 +262,8 @@ def revoke(
     command prints how to copy it there.
 
     Then repeat the command: it waits until every node has read the file. If a node has not, or does not say, the exit
-    code is 7, and an error names the nodes that may still admit the client.
+    code is 7, and an error names the nodes that may still admit the client. For a node, repeat it as it is printed,
+    with the serial number: with the name, it also revokes a certificate that was made since.
 
     Example: raftctl tls revoke billing -f demo/cluster.toml
     """
@@ -287,6 +288,9 @@ def revoke(
             authority.add_access("\n".join(render_revoked(key, value) for key, value in entries))
     digest = "" if dry_run else authority.access.digest
     places = None if dry_run else _look(ctx, authority, file, "" if entries else digest)
+    node = _node_of(authority, named)
+    if entries and node is not None:
+        _warn_if_member(ctx, node, places or find_places(ctx, authority, file), cluster_file, pki)
     if places is not None and own is not None and _revokes(named, own):
         # A node that refuses the revoked certificate has the file.
         places.found = {n: replace(p, access=digest) if p.refuses else p for n, p in places.found.items()}
@@ -301,7 +305,9 @@ def revoke(
     ctx.output.emit(Report("tls.revoke", record, line, names=[value for _, value in entries]))
     pending = None
     if places is not None:
-        pending = _say_where_it_holds(ctx, authority, places, digest, which, is_repeated=not entries)
+        # By its name, the check would also revoke a certificate that the node has got since.
+        check = ctx.again() if node is None else ctx.again(which=node.serial)
+        pending = _say_where_it_holds(ctx, authority, places, digest, which, check, is_repeated=not entries)
     is_node = any(c.identity.name == which and c.identity.kind == NODE for c in authority.issued)
     if is_node and (damage := authority.damage()):
         raise damage  # that may have been another certificate of this node
@@ -313,6 +319,26 @@ def _revokes(entries: Sequence[tuple[str, str]], caller: Caller) -> bool:
     """Return whether these entries of access.toml, each a key and its value, revoke a caller."""
     names = [value.lower() for key, value in entries if key == "name" and caller.identity.kind != NODE]
     return caller.identity.name.lower() in names or ("serial", caller.serial) in entries
+
+
+def _node_of(authority: "Pki", entries: Sequence[tuple[str, str]]) -> "Certificate | None":
+    """Return the present certificate of a node, if it is among these entries of access.toml."""
+    nodes = (found for found in authority.current.values() if found.identity.kind == NODE)
+    return next((found for found in nodes if ("serial", found.serial) in entries), None)
+
+
+def _warn_if_member(
+    ctx: CommandContext, revoked: "Certificate", places: Places, cluster_file: str, pki: str | None
+) -> None:
+    """Warn that the others will cut off a member whose present certificate is revoked."""
+    name = revoked.identity.name
+    if not places.silent and name in places.found:
+        where = f" --pki {quote(pki)}" if pki else ""
+        where += f" -f {quote(cluster_file)}" if cluster_file != "cluster.toml" else ""
+        ctx.note(
+            f"warning: {name} is a member: nodes that get the new access.toml refuse it; unless you remove it, first "
+            f"give it a new certificate: raftctl tls renew {quote(name)}{where}"
+        )
 
 
 def _look(ctx: CommandContext, authority: "Pki", file: ClusterFile | None, digest: str) -> Places:
@@ -330,7 +356,7 @@ def _look(ctx: CommandContext, authority: "Pki", file: ClusterFile | None, diges
 
 
 def _say_where_it_holds(
-    ctx: CommandContext, authority: "Pki", places: Places, digest: str, which: str, *, is_repeated: bool
+    ctx: CommandContext, authority: "Pki", places: Places, digest: str, which: str, check: str, *, is_repeated: bool
 ) -> UnknownOutcomeError | None:
     """Say whether a revocation holds on every node, and if not, how to copy the new access.toml there.
 
@@ -353,7 +379,7 @@ def _say_where_it_holds(
         )
         return None
     said = f" ({', '.join(silent)} did not say)" if silent and not places.silent else ""
-    again = f"then see whether it holds: {ctx.again()}"
+    again = f"then see whether it holds: {check}"
     is_error = is_repeated and ctx.names_endpoints
     ctx.note(
         f"it does not hold yet on {', '.join(admitting) or 'the nodes'}{said}; copy the new access.toml there:",
