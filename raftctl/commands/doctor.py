@@ -76,12 +76,13 @@ def doctor(
                 "--check and --data-dir exclude each other", "a monitor watches the cluster", "leave one out"
             )
         from raftctl.diagnosis.directories import diagnose_directories
-        from raftctl.diagnosis.running import ask_running_node
+        from raftctl.diagnosis.running import ask_occupant, ask_running_node
         from raftctl.inspect.node_directory import read_node_directory
 
         directories = [read_node_directory(path) for path in dict.fromkeys(data_dir)]
         running = {d.content.data_dir: node for d in directories if (node := ask_running_node(d)) is not None}
-        found = diagnose_directories(directories, running=running)
+        occupants = {d.content.data_dir: node for d in directories if (node := ask_occupant(d)) is not None}
+        found = diagnose_directories(directories, running=running, occupants=occupants)
         _emit(ctx, "", found)
         _end(ctx, found, f"in {', '.join(data_dir)}")
         return

@@ -10,7 +10,7 @@ from typing import Final
 
 from raftctl.diagnosis.findings import AT_AUTHORITY, Finding, Severity, by_urgency, find_large_files
 from raftctl.diagnosis.nodes import is_small_disk
-from raftctl.diagnosis.running import RunningNode, diagnose_running
+from raftctl.diagnosis.running import RunningNode, address_taken, diagnose_running
 from raftctl.inspect.node_directory import NodeDirectory, NodeProcess
 from raftctl.inspect.survivors import DAMAGED, EMPTY, UNUSABLE, voters_of
 from raftctl.output.text import format_bytes
@@ -35,16 +35,20 @@ def diagnose_directories(
     directories: Sequence[NodeDirectory],
     now: float | None = None,
     running: Mapping[str, RunningNode] = MappingProxyType({}),
+    occupants: Mapping[str, RunningNode] = MappingProxyType({}),
 ) -> list[Finding]:
     """Return the problems of the directories, the most urgent first. `now`: None means the current time.
 
-    `running` has the nodes that run on them, by the paths of the directories.
+    `running` has the nodes that run on them, by the paths of the directories. `occupants` has the other nodes
+    that run at their addresses.
     """
     now = time.time() if now is None else now
     found = [*_copies(directories)]
     for directory in directories:
         node = running.get(directory.content.data_dir)
-        found += [*_data(directory), *_obstacle(directory)]
+        occupant = occupants.get(directory.content.data_dir)
+        found += _data(directory)
+        found += _obstacle(directory) if occupant is None else [address_taken(directory, occupant)]
         if directory.obstacle is None or directory.obstacle.code not in TLS_ERRORS:
             found += _certificate(directory, now)
         found += _run(directory)

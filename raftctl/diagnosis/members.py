@@ -9,7 +9,7 @@ from typing import Final
 
 from raftctl.diagnosis.findings import MANUAL, MANUAL_PAGE, Facts, Finding, Severity, by_urgency, find_large_files
 from raftctl.output.text import human_duration
-from raftctl.view.cluster_view import CUT_OFF, DOWN, FOREIGN, Member
+from raftctl.view.cluster_view import CUT_OFF, DOWN, FOREIGN, FULL, Member
 from raftctl.view.problems import COPIED, REPLACED, SETTLED_MS, Problem, reach_table, replaced_data
 from raftctl.view.take import UNKNOWN_DIR
 from raftnode.config.cluster_file import join_command, move_away
@@ -199,7 +199,9 @@ def _finding(facts: Facts, name: str, problems: Sequence[Problem]) -> Finding:
     elif word == "down" and member.has_run:
         # The machine may run, but be cut off by the network.
         text += f"{' or cut off' if member.address in facts.unreached else ''}: {_why_down(facts, member)}"
-    if not member.up and member.seen_ms is not None and facts.view.leader and 0 <= member.seen_ms < SEEN_MS_MAX:
+    # A full member that cannot store the leader's term answers everybody but the leader.
+    is_missed = not member.up and member.state != FULL
+    if is_missed and member.seen_ms is not None and facts.view.leader and 0 <= member.seen_ms < SEEN_MS_MAX:
         heard = (facts.now if facts.asked_at is None else facts.asked_at) - member.seen_ms / 1000
         ago = human_duration(max(0.0, facts.now - heard))
         evidence.append(f"{facts.view.leader.node_name} last heard from it at about {rfc3339(heard)}, {ago} ago")
@@ -223,7 +225,9 @@ def _finding(facts: Facts, name: str, problems: Sequence[Problem]) -> Finding:
             evidence.append(f"then let it join again, on its machine: {_join(facts, member)}")
             evidence.append(f"the whole way: RECOVER FROM A DEAD DISK in {MANUAL_PAGE}")
         else:
-            evidence.append(f"it cannot be removed without a quorum: see THE MAJORITY IS LOST in {MANUAL_PAGE}")
+            down = ", ".join(m.name for m in _may_come_back(facts))
+            first = f"first bring back {down}; if that is impossible, " if down else ""
+            evidence.append(f"it cannot be removed without a quorum: {first}see THE MAJORITY IS LOST in {MANUAL_PAGE}")
     if (word == "refused" or _is_taken(facts, member)) and process is not None and process.process is None:
         evidence.append(f"{name} does not run: another program has its address")
     if word in ("failed", "down") and process is not None and process.process is not None and not process.is_stopped:
@@ -268,10 +272,14 @@ def _replace(facts: Facts, member: Member) -> tuple[str, str]:
     view = facts.view
     if view.voters_up >= view.quorum:
         return f"raftctl member remove {quote(member.name)}", ""
-    damaged = {name for name, process in facts.processes.items() if process.damage}
-    others = (m for m in view.members if m.kind == "voter" and m.state == DOWN and m.name not in damaged)
-    other = next((m for m in others if m is not member), None)
+    other = next((m for m in _may_come_back(facts) if m is not member), None)
     return _save_the_rest(facts) if other is None else _start(facts, other)
+
+
+def _may_come_back(facts: Facts) -> list[Member]:
+    """Return the voters that are down, and whose data is not known to be damaged."""
+    damaged = {name for name, process in facts.processes.items() if process.damage}
+    return [m for m in facts.view.members if m.kind == "voter" and m.state == DOWN and m.name not in damaged]
 
 
 def _save_the_rest(facts: Facts) -> tuple[str, str]:

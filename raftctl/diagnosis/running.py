@@ -4,6 +4,7 @@ A directory shows that a node runs, but not whether it works. So the node is ask
 the network is cut, and names the members to which it cannot connect.
 """
 
+import errno
 import os
 import socket
 import time
@@ -26,7 +27,7 @@ from raftnode.client.fanout import ask_all
 from raftnode.client.transport import Deadline
 from raftnode.config import data_files
 from raftnode.config.cluster_file import join_command, move_away
-from raftnode.config.errors import CommandError
+from raftnode.config.errors import CommandError, system_error
 from raftnode.config.text import quote
 from raftnode.config.values import parse_duration
 from raftnode.wire.address import cannot_connect, normal_address, parse_address, same_address
@@ -168,6 +169,22 @@ def ask_running_node(directory: NodeDirectory) -> RunningNode | None:
     return replace(found, unreachable=failures.get(known, ""))
 
 
+def ask_occupant(directory: NodeDirectory) -> RunningNode | None:
+    """Ask the program that has the address of a node that does not run; None if it is no node, or does not say."""
+    process, obstacle = directory.process, directory.obstacle
+    if process is None or process.process is not None or obstacle is None or system_error(obstacle) != errno.EADDRINUSE:
+        return None
+    known = _known_address(process)
+    address, credentials = _local(process.listen or known), _credentials(process.data_dir)
+    try:
+        trust = load_credentials(credentials) if credentials else None
+    except CommandError:
+        # The finding about the certificate says why.
+        return None
+    answer = ask_all([address], GetStatus(0), Deadline(ASK_S), trust=trust).answers.get(address)
+    return None if answer is None else RunningNode(address, known, answer.status, credentials=credentials)
+
+
 def _announced_address(own: NodeStatus, others: Sequence[NodeStatus]) -> str:
     """Return the node's address in a newer configuration that it does not have yet; empty: there is none."""
     newest = max(others, key=lambda status: status.configuration_index, default=own)
@@ -264,6 +281,22 @@ def diagnose_running(directory: NodeDirectory, node: RunningNode) -> Iterator[Fi
         yield from _seen_by_leader(process, node, status, node.leader)
     if node.details is not None:
         yield from _own_findings(directory, status, node.details)
+
+
+def address_taken(directory: NodeDirectory, occupant: RunningNode) -> Finding:
+    """Another node has the address. It may be the successor of this one, so do not advise to stop it."""
+    status, content = occupant.status, directory.content
+    assert status is not None, "it has answered"
+    name, whose = content.node or content.data_dir, "this cluster"
+    if status.cluster_id != content.cluster_id:
+        whose = f"another cluster ({status.cluster_name}, {status.cluster_id})"
+    text = f"{name} does not start: {status.node_name} of {whose} runs at {occupant.address}"
+    evidence = (
+        f"if that node has replaced this one, as after a recovery, never start a node on {content.data_dir} again",
+        f"otherwise stop that node, or set node.listen in {data_files.SETTINGS}",
+    )
+    look = f"raftctl status -e {quote(occupant.address)}{_with(occupant)}"
+    return Finding(Severity.CRITICAL, "address.taken", name, text, look, evidence=evidence)
 
 
 def _silent(directory: NodeDirectory, process: NodeProcess, node: RunningNode) -> Finding:
@@ -416,7 +449,9 @@ def _seen_by_leader(
     facts = Facts(time.time(), build_view([leader, status]), processes={name: process})
     for finding in member_findings(facts):
         if finding.subject == name and finding.code.rpartition(".")[2] in TOLD:
-            yield finding._replace(next=finding.next + _reach(node), on="")
+            # Without a quorum, the next step is about other members, whose directories are not known here.
+            has_quorum = facts.view.voters_up >= facts.view.quorum
+            yield finding._replace(next=finding.next + _reach(node) if has_quorum else _ask_all_command(node), on="")
 
 
 def _own_findings(directory: NodeDirectory, status: NodeStatus, details: NodeDetails) -> Iterator[Finding]:

@@ -38,7 +38,9 @@ def find_shared_machines(facts: Facts) -> Iterator[Finding]:
     for names in places.values():
         if len(names) < 2 or facts.view.voters - len(names) >= facts.view.quorum:
             continue
-        host = next((facts.nodes[name].details.host for name in names if name in facts.nodes), "this one")
+        # Containers on one machine have their own host names.
+        hosts = list(dict.fromkeys(facts.nodes[name].details.host for name in names if name in facts.nodes))
+        host = f"with the host names {', '.join(hosts)}" if len(hosts) > 1 else next(iter(hosts), "this one")
         severity = Severity.NOTE if len(places) == 1 else Severity.WARNING
         text = f"{', '.join(names)} run on one machine ({host}): if it fails, so does the cluster"
         yield Finding(severity, "voters.one-machine", "", text, MANUAL)

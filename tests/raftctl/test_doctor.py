@@ -232,7 +232,7 @@ CASES: dict[str, tuple[Callable[[], Facts], str, str]] = {
     ),
     "voters.one-machine": (
         lambda: with_n2(machine="machine-n1"),
-        "n1, n2 run on one machine (host-n1)",
+        "n1, n2 run on one machine (with the host names host-n1, host-n2)",
         "man raft-operations",
     ),
     "learner.ready": (
@@ -1052,3 +1052,29 @@ def test_an_answer_that_took_long_makes_no_clock_wrong() -> None:
     slow = {name: Described(describe(name), -1.5, 1.5) for name in NAMES[:2]}
     facts = replace(healthy(), nodes={**slow, NAMES[2]: Described(describe(NAMES[2]))})
     assert "clock.wrong" not in [finding.code for finding in diagnose(facts)]
+
+
+def with_states(**states: wire.MemberState) -> Facts:
+    """Return facts in which the leader gives members these states. Only those that are down do not answer."""
+    view = make_view()
+    members = [msgspec.structs.replace(m, state=states.get(m.name, m.state)) for m in view.leader.members]
+    answering = [m.status for m in view.members if states.get(m.name) != wire.MemberState.DOWN]
+    return replace(healthy(), view=build_view([msgspec.structs.replace(s, members=members) for s in answering]))
+
+
+def test_a_full_member_is_not_said_to_be_silent() -> None:
+    """It answers the doctor, but not a leader whose term it cannot store."""
+    (found,) = diagnose(with_states(n3=wire.MemberState.FULL))
+    assert (found.code, found.evidence) == ("voter.full", ())
+
+
+def test_a_voter_that_is_only_down_is_no_lost_majority() -> None:
+    found = diagnose(with_states(n2=wire.MemberState.DOWN, n3=wire.MemberState.LOST_LOG))[0]
+    assert found.code == "voter.lost-log"
+    assert found.evidence[-1].startswith("it cannot be removed without a quorum: first bring back n2; if ")
+
+
+def test_a_path_beside_the_cluster_file_is_not_that_of_another_machine(tmp_path: Path) -> None:
+    nodes = (ClusterNode(2, "n2", "192.0.2.2:1", tmp_path / "n2"), ClusterNode(3, "n3", "192.0.2.3:1", Path("/srv/n3")))
+    facts = Facts(NOW, make_view(), cluster_file=ClusterFile(tmp_path / "cluster.toml", "demo", "", "", nodes))
+    assert (facts.data_dir("n2"), facts.data_dir("n3")) == ("DATA_DIR", "/srv/n3")

@@ -160,13 +160,17 @@ def test_every_command_that_connects_has_the_credentials(here: Here, status: Any
     assert found.next.endswith(" --credentials /data/tls")
 
 
-def test_what_only_the_leader_knows_is_asked_of_it(cli: Cli, here: Here) -> None:
-    """An older copy of the disk was put back: the node itself sees nothing wrong."""
+@pytest.mark.parametrize("third", ["up", "down"])
+def test_what_only_the_leader_knows_is_asked_of_it(cli: Cli, here: Here, third: str) -> None:
+    """An older copy of the disk was put back: the node itself sees nothing wrong.
+
+    Without a quorum, the next step is on another machine, of which this command knows nothing.
+    """
     reason = "n1 lost its log: it ends at entry 3, and n1 had acknowledged entry 9"
 
     def answer(request: Any) -> wire.Answer:
         places = {1: here.node.address, 2: leader.address, 3: GONE}
-        states = {1: ("lost-log", reason), 2: ("up", ""), 3: ("up", "")}
+        states = {1: ("lost-log", reason), 2: ("up", ""), 3: (third, "")}
         members = [
             wire.MemberStatus(i, f"n{i}", place, "voter", last_contact_ms=9, state=states[i][0], reason=states[i][1])
             for i, place in places.items()
@@ -178,10 +182,24 @@ def test_what_only_the_leader_knows_is_asked_of_it(cli: Cli, here: Here) -> None
         done, found = examine(cli, here)
     assert (done.code, found["code"]) == (3, "voter.lost-log")
     assert reason in found["text"]
+    if third == "down":
+        assert found["next"] == f"raftctl doctor -e {here.node.address}"
+        return
     assert found["next"] == f"raftctl member remove n1 -e {GONE},{GONE}"
     away, join = found["evidence"][1:3]
     assert " -exec mv -t " in away
     assert ": raftnode join " in join
+
+
+def test_a_node_that_has_the_address_of_an_old_directory_is_not_to_be_stopped(cli: Cli, tmp_path: Path) -> None:
+    """After a recovery, the new cluster runs at the addresses of the old one."""
+    old = Here(tmp_path)
+    old.fields["cluster_id"] = "beef"
+    with old.node:
+        _, found = examine(cli, old)
+    assert (found["code"], found["next"]) == ("address.taken", f"raftctl status -e {old.node.address}")
+    assert "n1 of another cluster (demo, beef) runs at " in found["text"]
+    assert not any("raftnode run" in line for line in found["evidence"])
 
 
 def test_a_node_whose_disk_is_full_says_so(cli: Cli, here: Here) -> None:
