@@ -1,15 +1,19 @@
-"""Runs a command so that no process that it starts outlives it, daemons included.
+"""Runs a command so that no process that it starts outlives its time, daemons included.
 
-If the parent of a process ends, the system makes the process a child of its subreaper, even after a double fork or in a
-new session. raftctl is that subreaper, so all processes of the command stay its descendants. If raftctl itself is
-killed, the system kills the command.
+    raftctl -- guard -- command -- its descendants
+
+If the parent of a process ends, the system makes the process a child of the nearest subreaper, even after a double fork
+or in a new session. The guard is that subreaper, so all processes of the command stay its descendants. It kills them
+when their time is over or raftctl has ended, and so neither Ctrl-Z nor kill -9 of raftctl lets them continue. If the
+guard is killed, the system kills the command, and raftctl, the next subreaper, kills the rest.
 """
 
 import ctypes
 import errno
+import mmap
 import os
 import signal
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final, NoReturn, Self
 
 from raftnode.client.holding import now
@@ -22,9 +26,13 @@ PASSED_ON: Final = frozenset(
 LOOK_S: Final = 0.25
 """The longest single wait. Waits do not count the time in which the machine is suspended, so the clock decides."""
 
+_TRIES_MAX: Final = 5
+"""How often to look for processes that are left, if none of them can be signaled."""
+
 _WATCHED: Final = PASSED_ON | {signal.SIGCHLD}
 
 _PR_SET_PDEATHSIG: Final = 1
+_PR_SET_NAME: Final = 15
 _PR_SET_CHILD_SUBREAPER: Final = 36
 _SI_KERNEL: Final = 0x80
 """Who sent a signal (si_code): the system, for example because of Ctrl-C."""
@@ -32,19 +40,44 @@ _SI_KERNEL: Final = 0x80
 _libc: Final = ctypes.CDLL(None, use_errno=True)
 
 
+class _Shared(ctypes.Structure):
+    """The memory that raftctl shares with its guard."""
+
+    _fields_ = (
+        ("kill_at", ctypes.c_double),
+        ("pid", ctypes.c_int),
+        ("errno", ctypes.c_int),
+        ("exit_code", ctypes.c_int),
+        ("was_killed", ctypes.c_bool),
+    )
+
+
+class _Signal(ctypes.Structure):
+    """The siginfo_t of a signal that has arrived."""
+
+    _fields_ = (
+        ("number", ctypes.c_int),
+        ("errno", ctypes.c_int),
+        ("sender", ctypes.c_int),
+        ("rest", ctypes.c_int * 29),
+    )
+
+
 class ProcessTree:
     """A running command and all its descendants. At the end of the `with` block, those that are left are killed.
 
-    Use it in the main thread. Until the end of the block, signals only arrive in `wait()`.
+    Use it in the main thread. Until the end of the block, signals only arrive in `wait()`. All moments are those of
+    `now()`.
     """
 
-    def __init__(self, words: Sequence[str], environment: Mapping[str, str]) -> None:
-        """Start the command. Raises OSError if it cannot be run."""
-        self.exit_code: int | None = None
-        """The command's exit code, or 128 + n if signal n ended it; None: it is running."""
+    def __init__(self, words: Sequence[str], environment: Mapping[str, str], kill_at: float) -> None:
+        """Start the command, to be killed at `kill_at`. Raises OSError if it cannot be run."""
         self.passed_on: set[int] = set()
         """The signals that were passed on, or came too late for that."""
-        self._pid = 0
+        self._shared = _Shared.from_buffer(mmap.mmap(-1, ctypes.sizeof(_Shared)))
+        self._shared.kill_at, self._shared.exit_code = kill_at, -1
+        self._guard = 0
+        self._guard_code: int | None = None
         # A shell may have started other processes before it became this one with `exec`.
         self._others = frozenset(_descendants(())) if self._reap() else frozenset()
         # If this is ignored, as the parent may have set it, the system keeps no exit codes.
@@ -52,10 +85,27 @@ class ProcessTree:
         self._mask = signal.pthread_sigmask(signal.SIG_BLOCK, _WATCHED)
         try:
             _prctl(_PR_SET_CHILD_SUBREAPER, 1)
-            self._pid = _start(words, environment, self._mask)
+            self._start_guard(words, environment)
         except BaseException:
             signal.pthread_sigmask(signal.SIG_SETMASK, self._mask)
             raise
+
+    def _start_guard(self, words: Sequence[str], environment: Mapping[str, str]) -> None:
+        """Return when the guard has started the command. Raises OSError."""
+        parent = os.getpid()
+        self._guard = os.fork()
+        if not self._guard:
+            code = 2
+            try:
+                code = 0 if _guard(parent, self._shared, lambda: _start(words, environment, self._mask)) else 1
+            except OSError as error:
+                self._shared.errno = error.errno
+            finally:
+                os._exit(code)
+        while not self._shared.pid and self._guard_code is None:
+            self._wait_for_guard()
+        if not self._shared.pid and self._shared.errno:
+            raise OSError(self._shared.errno, os.strerror(self._shared.errno), words[0])
 
     def __enter__(self) -> Self:
         return self
@@ -63,9 +113,25 @@ class ProcessTree:
     def __exit__(self, *_: object) -> None:
         self.end(kill_at=now())
         # A late signal must not end this process instead of the command.
-        while (got := signal.sigtimedwait(PASSED_ON, 0)) is not None:
-            self.passed_on.add(got.si_signo)
+        while (got := _take_signal(PASSED_ON, 0)) is not None:
+            self.passed_on.add(got.number)
         signal.pthread_sigmask(signal.SIG_SETMASK, self._mask)
+
+    @property
+    def exit_code(self) -> int | None:
+        """The command's exit code, or 128 + n if signal n ended it; None: it is running."""
+        if self._shared.exit_code >= 0:
+            return int(self._shared.exit_code)
+        return None if self._guard_code is None else 128 + signal.SIGKILL
+
+    @property
+    def was_killed(self) -> bool:
+        """Whether the command still ran when its time was over."""
+        return bool(self._shared.was_killed)
+
+    def extend(self, kill_at: float) -> None:
+        """Let the command run until another moment."""
+        self._shared.kill_at = kill_at
 
     def wait(self, seconds: float) -> int | None:
         """Wait for the command's end, and pass signals on. Return its exit code; None: it is running.
@@ -74,90 +140,190 @@ class ProcessTree:
         """
         self._reap()
         if self.exit_code is None:
-            got = signal.sigtimedwait(_WATCHED, max(0.0, min(seconds, LOOK_S)))
-            if got is not None and got.si_signo in PASSED_ON:
-                self.passed_on.add(got.si_signo)
-                # The terminal sends Ctrl-C to the command, too.
-                if got.si_code != _SI_KERNEL:
-                    os.kill(self._pid, got.si_signo)
+            got = _take_signal(_WATCHED, max(0.0, min(seconds, LOOK_S)))
+            if got is not None and got.number in PASSED_ON:
+                self.passed_on.add(got.number)
+                if self.exit_code is None and not _also_reached(self._shared.pid, got):
+                    _send([self._shared.pid], got.number)
             self._reap()
         return self.exit_code
 
     def end(self, kill_at: float) -> bool:
-        """End all processes of the command: with SIGTERM now, and with SIGKILL at `kill_at`, a moment of `now()`.
+        """End all processes of the command: with SIGTERM now, and with SIGKILL at `kill_at`.
 
         Return False if some are left, because this user may not signal them.
         """
-        left = self._left()
-        if now() < kill_at:
+        self._shared.kill_at = kill_at
+        self._reap()
+        if self._guard_code is None and now() < kill_at:
+            left = _descendants(self._others)
             _send(left, signal.SIGTERM)
             # A stopped process handles the signal only after it continues.
             _send(left, signal.SIGCONT)
-        while left and (wait_s := kill_at - now()) > 0:
-            signal.sigtimedwait({signal.SIGCHLD}, min(wait_s, LOOK_S))
-            left = self._left()
-        while left and _send(left, signal.SIGKILL):
-            signal.sigtimedwait({signal.SIGCHLD}, LOOK_S)
-            left = self._left()
-        return not left
+        while self._guard_code is None:
+            self._wait_for_guard()
+        if self._guard_code in (0, 1):
+            return not self._guard_code
+        return _kill_all(self._reap, self._others) or not _descendants(self._others)
 
-    def _left(self) -> list[int]:
-        """Return the processes of the command that have not ended."""
-        return list(_descendants(self._others)) if self._reap() else []
+    def _wait_for_guard(self) -> None:
+        """Wake the guard, also if it was stopped, and wait for a moment or until it has news."""
+        _send([self._guard], signal.SIGCONT)
+        _take_signal({signal.SIGCHLD}, LOOK_S)
+        self._reap()
 
     def _reap(self) -> bool:
         """Take the exit codes of ended children. Return whether there are other children."""
-        try:
-            while (ended := os.waitpid(-1, os.WNOHANG)) != (0, 0):
-                if ended[0] == self._pid:
-                    code = os.waitstatus_to_exitcode(ended[1])
-                    self.exit_code = code if code >= 0 else 128 - code
-        except ChildProcessError:
-            return False
-        return True
+        codes, has_children = _reap()
+        self._guard_code = codes.get(self._guard, self._guard_code)
+        return has_children
 
 
 def check_program(name: str) -> None:
     """Raise the OSError of `ProcessTree` now if there is no such program, or if it cannot be run."""
-    places = [name] if "/" in name else [os.path.join(directory, name) for directory in os.get_exec_path()]
+    places = [name] if "/" in name or not name else [os.path.join(path, name) for path in os.get_exec_path()]
     found = list(filter(os.path.exists, places))
     if not any(os.path.isfile(path) and os.access(path, os.X_OK) for path in found):
         code = errno.EACCES if found else errno.ENOENT
         raise OSError(code, os.strerror(code), name)
 
 
-def _descendants(without: Iterable[int]) -> Iterator[int]:
-    """Give the descendants of this process that have not ended, except some processes and their descendants."""
+def can_see_processes() -> bool:
+    """Return whether /proc shows this process. `ProcessTree` needs that."""
+    return os.path.exists("/proc/self/stat")
+
+
+def _also_reached(pid: int, got: _Signal) -> bool:
+    """Return whether the terminal has sent this signal to the command, too.
+
+    Ctrl-C goes to a whole process group, but the SIGHUP of a closed terminal only to the leader of its session.
+    """
+    if got.sender != _SI_KERNEL or (got.number == signal.SIGHUP and os.getsid(0) == os.getpid()):
+        return False
+    try:
+        return os.getpgid(pid) == os.getpgrp()
+    except ProcessLookupError:
+        return True
+
+
+def _guard(parent: int, shared: _Shared, start: Callable[[], int]) -> bool:
+    """Start the command, and return True when all its processes have ended; False: some cannot be killed.
+
+    Raises OSError.
+    """
+    signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+    _prctl(_PR_SET_CHILD_SUBREAPER, 1)
+    _prctl(_PR_SET_PDEATHSIG, signal.SIGCONT)
+    pid = start()
+    # Neither a signal to the process group nor killall(1) must hit raftctl and its guard together.
+    os.setsid()
+    _libc.prctl(_PR_SET_NAME, b"lock-guard")
+    shared.pid = pid
+    _send([parent], signal.SIGCHLD)
+
+    def reap() -> bool:
+        codes, has_children = _reap()
+        if pid in codes and shared.exit_code < 0:
+            shared.exit_code = codes[pid]
+            if has_children and os.getppid() == parent:
+                _send([parent], signal.SIGCHLD)
+        return has_children
+
+    while os.getppid() == parent and (wait_s := shared.kill_at - now()) > 0:
+        if not reap():
+            return True
+        _take_signal({signal.SIGCHLD, signal.SIGCONT}, min(wait_s, LOOK_S))
+    if shared.exit_code < 0:
+        shared.was_killed = True
+        # It takes some time to find the others.
+        _send([pid], signal.SIGKILL)
+    return _kill_all(reap, ())
+
+
+def _kill_all(reap: Callable[[], bool], without: Iterable[int]) -> bool:
+    """Kill the descendants of this process, except some. Return whether it has no children then."""
+    tries = 0
+    while reap():
+        # A process that forks and ends while /proc is read can be missed.
+        tries = 0 if _send(_descendants(without), signal.SIGKILL) else tries + 1
+        if tries == _TRIES_MAX:
+            return False
+        _take_signal({signal.SIGCHLD}, LOOK_S / _TRIES_MAX)
+    return True
+
+
+def _take_signal(numbers: Iterable[int], seconds: float) -> _Signal | None:
+    """Wait for one of these blocked signals; None: the time is over, or the wait was interrupted.
+
+    `signal.sigtimedwait()` returns a random signal if the process was stopped until after its time, as by Ctrl-Z.
+    """
+    wanted, got = (ctypes.c_char * 128)(), _Signal()
+    for number in numbers:
+        _libc.sigaddset(wanted, number)
+    limit = (ctypes.c_long * 2)(int(seconds), int(seconds % 1 * 1e9))
+    return got if _libc.sigtimedwait(wanted, ctypes.byref(got), limit) > 0 else None
+
+
+def _reap() -> tuple[dict[int, int], bool]:
+    """Return the exit codes of the children that have ended, and whether there are other children."""
+    codes: dict[int, int] = {}
+    try:
+        while (ended := os.waitpid(-1, os.WNOHANG)) != (0, 0):
+            code = os.waitstatus_to_exitcode(ended[1])
+            codes[ended[0]] = code if code >= 0 else 128 - code
+    except ChildProcessError:
+        return codes, False
+    return codes, True
+
+
+def _descendants(without: Iterable[int]) -> list[int]:
+    """Return the descendants of this process that have not ended, except some processes and their descendants."""
     children: dict[int, list[int]] = {}
-    ended = set(without)
     for name in filter(str.isdigit, os.listdir("/proc")):
-        try:
-            with open(f"/proc/{name}/stat", "rb") as file:
-                # "812 (name) S 1 ...": the state, then the parent. The name may contain anything.
-                state, parent = file.read().rpartition(b")")[2].split()[:2]
-        except (FileNotFoundError, ProcessLookupError):
-            continue
-        children.setdefault(int(parent), []).append(int(name))
-        if state in (b"Z", b"X"):
-            ended.add(int(name))
-    family = [os.getpid()]
-    for parent_id in family:
-        found = [pid for pid in children.get(parent_id, ()) if pid not in ended]
-        family += found
-        yield from found
+        # "812 (name) S 1 ...": the state, the parent, and later the number of threads. The name may contain anything.
+        fields = _read(f"/proc/{name}/stat").rpartition(b")")[2].split()
+        # A process whose first thread has ended looks like a zombie.
+        if fields and (fields[0] not in (b"Z", b"X") or int(fields[17]) > 1):
+            children.setdefault(int(fields[1]), []).append(int(name))
+    family = [int(os.readlink("/proc/self"))]
+    # /proc may be that of an outer namespace, in which the processes have other ids.
+    depth = len(_ids(family[0])) - 1
+    found = []
+    for parent in family:
+        for child in children.get(parent, ()):
+            ids = _ids(child)[depth:] if depth > 0 else [child]
+            if ids and ids[0] not in without:
+                family.append(child)
+                found.append(ids[0])
+    return found
+
+
+def _ids(listed: int) -> list[int]:
+    """Return the ids of a process in its namespaces, beginning with that of /proc."""
+    line = _read(f"/proc/{listed}/status").partition(b"\nNSpid:")[2].partition(b"\n")[0]
+    return list(map(int, line.split()))
+
+
+def _read(path: str) -> bytes:
+    """Return a file of /proc; nothing if its process has ended, or is hidden from this user."""
+    try:
+        with open(path, "rb", buffering=0) as file:
+            return file.read()
+    except (FileNotFoundError, ProcessLookupError, PermissionError):
+        return b""
 
 
 def _send(processes: Iterable[int], number: int) -> bool:
-    """Signal these processes. Return False if this user may not signal any of them."""
-    denied = []
-    for pid in processes:
+    """Signal these processes. Return whether any of them got the signal."""
+    is_sent = False
+    # The id 0 would mean the whole process group.
+    for pid in filter(None, processes):
         try:
             os.kill(pid, number)
-        except ProcessLookupError:
+        except (ProcessLookupError, PermissionError):
             continue
-        except PermissionError:
-            denied.append(pid)
-    return set(denied) != set(processes)
+        is_sent = True
+    return is_sent
 
 
 def _start(words: Sequence[str], environment: Mapping[str, str], mask: Iterable[int]) -> int:
@@ -189,9 +355,10 @@ def _become(words: Sequence[str], environment: Mapping[str, str], mask: Iterable
     # Python ignores these.
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)
     signal.signal(signal.SIGXFSZ, signal.SIG_DFL)
-    if signal.getsignal(signal.SIGINT) != signal.SIG_IGN:
-        # Ctrl-C may come before the program runs.
-        signal.signal(signal.SIGINT, signal.SIG_DFL)
+    for number in PASSED_ON:
+        if callable(signal.getsignal(number)):
+            # It may come before the program runs.
+            signal.signal(number, signal.SIG_DFL)
     signal.pthread_sigmask(signal.SIG_SETMASK, mask)
     try:
         os.execvpe(words[0], list(words), environment)

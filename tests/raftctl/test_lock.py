@@ -29,10 +29,10 @@ def token(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> int:
     return found
 
 
-def take(nodes: FakeCluster, value: bytes) -> int:
+def take(nodes: FakeCluster, value: bytes, key: bytes = KEY) -> int:
     """Take the lock as another client would, and return the token."""
     index = nodes.append(b"", "another client")
-    nodes.machine.apply(index, kv.encode(kv.PutExpiring(KEY, value, 30_000)))
+    nodes.machine.apply(index, kv.encode(kv.PutExpiring(key, value, 30_000)))
     return index
 
 
@@ -50,6 +50,23 @@ def test_lock_shows_who_has_it(cluster: FakeCluster, cli: Cli) -> None:
         "holder": "h2",
         "token": token,
     }
+
+
+def test_lock_shows_who_has_its_slots(cluster: FakeCluster, cli: Cli) -> None:
+    assert cli("lock cron/report --slots 3").code == 3
+    first, third = take(cluster, b"h1", KEY + b"/1"), take(cluster, b"h2", KEY + b"/3")
+    assert cli("lock cron/report --slots 3 -o name").out == "h1\nh2\n"
+    assert cli("lock cron/report --slots 3 -o json").json["held"] == [
+        {"key": "cron/report/1", "holder": "h1", "token": first},
+        {"key": "cron/report/3", "holder": "h2", "token": third},
+    ]
+
+
+def test_an_empty_command_is_no_success(cluster: FakeCluster, cli: Cli) -> None:
+    """`-- $JOB` with an empty variable must not just show the holder."""
+    take(cluster, b"h2")
+    result = cli("lock cron/report --wait 0 --")
+    assert (result.code, result.out) == (2, "")
 
 
 @pytest.mark.parametrize(
@@ -107,7 +124,11 @@ def test_put_locked_can_have_another_condition(cluster: FakeCluster, cli: Cli, t
     assert "and holds monday" in again.err
 
 
-def test_put_locked_needs_a_lock(cluster: FakeCluster, cli: Cli) -> None:
+@pytest.mark.parametrize("given", ["", "0", "-1", "9" * 20, "9" * 5000], ids=lambda given: given[:21])
+def test_put_locked_needs_a_lock(cluster: FakeCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch, given: str) -> None:
+    """A free lock has the revision 0, so that token would write."""
+    monkeypatch.setenv("RAFT_LOCK_KEY", escape_key(KEY))
+    monkeypatch.setenv("RAFT_LOCK_TOKEN", given)
     result = cli("kv put report/last monday --locked")
     assert result.code == 2
     assert "--locked needs a lock" in result.err

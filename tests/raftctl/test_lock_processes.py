@@ -1,19 +1,23 @@
 """raftctl lock and elect, as processes: what runs under a lock, and what ends with it."""
 
 import os
+import re
+import shlex
 import signal
 import socket
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from threading import Event
+from threading import Event, Semaphore
 from typing import Any
 
 import pytest
 
 from raftnode.client.holding import now
+from raftnode.machine.protocol import CommandRefused
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from tests.raftctl.conftest import Outcome
@@ -36,7 +40,11 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeCluster]:
 def started(*words: str, command: str = "lock") -> Iterator["subprocess.Popen[str]"]:
     """Start a command under the lock, or what `command` says. The output ends with the last process."""
     with subprocess.Popen(
-        [*RAFTCTL, command, KEY.decode(), *words], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
+        [*RAFTCTL, command, KEY.decode(), *words],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
     ) as process:
         try:
             yield process
@@ -66,6 +74,20 @@ def change(nodes: FakeCluster, command: kv.KvCommand) -> None:
 
 def take(nodes: FakeCluster, key: bytes = KEY) -> None:
     change(nodes, kv.PutExpiring(key, b"h2", 30_000))
+
+
+def refuse_ttls(nodes: FakeCluster, least_ms: int) -> None:
+    """Refuse a shorter TTL, as a leader does."""
+
+    def check(_node: int, request: Any) -> Reply | None:
+        try:
+            if isinstance(request, wire.Write):
+                nodes.machine.check(request.command)
+        except CommandRefused as error:
+            return wire.Failed(0, wire.ErrorCode.BAD_REQUEST, str(error))
+        return None
+
+    nodes.machine.ttl_ms_min, nodes.interfere = least_ms, check
 
 
 def test_a_command_runs_under_the_lock(cluster: FakeCluster) -> None:
@@ -182,18 +204,64 @@ def test_without_a_node_the_command_can_clean_up(cluster: FakeCluster) -> None:
     assert (result.code, result.out) == (123, "cleaned\n")
 
 
-def test_a_stopped_holder_kills_its_command_when_it_goes_on(cluster: FakeCluster) -> None:
-    """After Ctrl-Z, or in a paused machine, nothing can end the command in time. It must not go on."""
-    script = "trap 'echo went on; exit' TERM; echo ready; while :; do sleep 0.05; done"
-    with started("--ttl", "1s", "--grace", "200ms", "--", "sh", "-c", script) as process:
+def test_a_lock_that_is_renewed_too_late_is_released(cluster: FakeCluster) -> None:
+    """The command is already being stopped. The other hosts need not wait for a whole TTL."""
+    script = "trap 'echo cleans; read word; exit' TERM; echo ready; while :; do sleep 0.05; done"
+    renewals = Semaphore(0)
+    with started("--ttl", "6s", "--", "sh", "-c", script) as process:
         assert line(process) == "ready\n"
-        process.send_signal(signal.SIGSTOP)
+        cluster.interfere = lambda _node, request: SILENCE if isinstance(request, wire.KeepAlive) else None
+        assert line(process) == "cleans\n"
+        # After a renewal, the holder watches its key again.
+        cluster.interfere = lambda _node, request: renewals.release() if isinstance(request, wire.Watch) else None
+        assert renewals.acquire(timeout=30)
+        assert outcome(process).code == 123
+    assert cluster.machine.record(KEY) is None
+
+
+def test_a_late_answer_starts_no_command(cluster: FakeCluster) -> None:
+    """The key may have expired since then. A renewal shows that, and the lock is acquired anew."""
+    tokens: list[int] = []
+
+    def interfere(_node: int, request: Any) -> None:
+        if isinstance(request, wire.Write) and not tokens:
+            time.sleep(1.2)
+        if isinstance(request, wire.KeepAlive) and not tokens:
+            tokens.append(request.keys[0][1])
+            cluster.expire(KEY)
+
+    cluster.interfere = interfere
+    assert int(lock("--ttl", "3s", "--", "sh", "-c", "echo $RAFT_LOCK_TOKEN").out) > tokens[0]
+
+
+def test_the_command_of_a_stopped_raftctl_is_killed_in_time(cluster: FakeCluster) -> None:
+    """After Ctrl-Z, daemons still run. The exit code says that the lock was lost, and not that of SIGKILL."""
+    script = "setsid sh -c 'echo $$; exec sleep 100' & wait"
+    with Terminal(program=["bash", "--norc", "-i"], environment={"HISTFILE": ""}) as terminal:
+        terminal.type(shlex.join([*RAFTCTL, "lock", KEY.decode(), "--ttl", "3s", "--", "sh", "-c", script]) + "\n")
+        (daemon,) = re.findall(r"(?m)^\d+$", terminal.wait_for(lambda text: re.search(r"(?m)^\d+$", text)))
+        terminal.type("\x1a")
+        terminal.wait_for("Stopped")
+        terminal.wait_for(lambda _: not os.path.exists(f"/proc/{daemon}"))
+        terminal.type("fg; echo code $?\n")
+        assert "this process stood still for too long" in terminal.wait_for("code 123")
+
+
+def test_a_command_that_ends_after_its_lock_is_no_success(cluster: FakeCluster) -> None:
+    """Its last step was done without the lock, while raftctl and its guard stood still."""
+    with started("--ttl", "2s", "--", "sh", "-c", "echo $PPID; read word") as process:
+        guard = int(line(process))
+        while os.getsid(guard) != guard:
+            assert process.poll() is None
+        for pid in (process.pid, guard):
+            os.kill(pid, signal.SIGSTOP)
         with pytest.raises(subprocess.TimeoutExpired):
-            process.wait(1.1)
+            process.wait(2)
+        # The end of its input ends the command.
+        with pytest.raises(subprocess.TimeoutExpired):
+            process.communicate(timeout=0.2)
         process.send_signal(signal.SIGCONT)
-        result = outcome(process)
-    assert (result.code, result.out) == (123, "")
-    assert "  this process stood still for too long, or the machine did\n" in result.err
+        assert process.wait(50) == 123
 
 
 def test_a_lock_can_outlast_its_command(cluster: FakeCluster) -> None:
@@ -201,6 +269,75 @@ def test_a_lock_can_outlast_its_command(cluster: FakeCluster) -> None:
     assert lock("--hold", "5m", "--value", "h1", "--", "true").code == 0
     assert 290_000 < cluster.ttl_ms(KEY) <= 300_000
     assert lock("--wait", "0", "--", "true").code == 124
+
+
+@pytest.mark.parametrize(("least_ms", "kept_ms"), [(6_000, 6_000), (20_000, 300_000)])
+def test_a_short_hold_does_not_last_a_long_ttl(cluster: FakeCluster, least_ms: int, kept_ms: int) -> None:
+    """Unless the cluster refuses the shorter time."""
+    refuse_ttls(cluster, least_ms)
+    assert lock("--ttl", "5m", "--hold", "6s", "--", "true").code == 0
+    assert cluster.ttl_ms(KEY) == kept_ms
+
+
+def test_under_cron_the_command_gets_only_the_lock_and_its_cluster(cluster: FakeCluster) -> None:
+    """There is no HOME, and Python gives itself a locale."""
+    words = [*RAFTCTL, "lock", KEY.decode(), "-e", cluster.endpoints, "--", "env"]
+    done = subprocess.run(words, env={}, capture_output=True, text=True, timeout=50, check=True)
+    names = {line.partition("=")[0] for line in done.stdout.splitlines()}
+    assert (names, done.stderr) == ({"RAFT_LOCK_KEY", "RAFT_LOCK_TOKEN", "RAFTCTL_ENDPOINTS"}, "")
+
+
+@pytest.mark.parametrize("option", ["--endpoint", "--context"])
+def test_a_locked_write_goes_to_the_cluster_of_its_lock(cluster: FakeCluster, option: str) -> None:
+    """Also if the environment names another cluster, and under two locks."""
+    with FakeCluster(level=2) as other:
+        Path(os.environ["RAFTCTL_CONFIG"]).write_text(f"[contexts.other]\nendpoints = {other.endpoints.split(',')}\n")
+        inner = [*RAFTCTL, "lock", "inner", "--", *RAFTCTL, "kv", "put", "done", "yes", "--locked"]
+        result = lock(option, other.endpoints if option == "--endpoint" else "other", "--", *inner)
+        assert result.code == 0, result.err
+        assert other.machine.record(b"done") is not None
+    assert cluster.log == []
+
+
+def test_a_command_does_not_wait_for_its_own_lock(cluster: FakeCluster) -> None:
+    result = lock("--", *RAFTCTL, "lock", KEY.decode(), "--", "echo", "ran")
+    assert (result.code, result.out, result.error) == (125, "", "E_USAGE")
+
+
+def test_a_pipe_belongs_to_the_command(cluster: FakeCluster) -> None:
+    with started("--", "yes") as process:
+        assert line(process) == "y\n"
+        assert process.stdout is not None
+        process.stdout.close()
+        assert process.wait(50) == 128 + signal.SIGPIPE
+    assert cluster.machine.record(KEY) is None
+
+
+def test_a_container_can_be_stopped_while_it_waits(cluster: FakeCluster) -> None:
+    """The system gives process 1 only the signals that it handles."""
+    inside = ["unshare", "--pid", "--fork", "--kill-child", "--map-root-user"]
+    if subprocess.run(" ".join([*inside, "true"]), shell=True, capture_output=True, timeout=60).returncode != 0:
+        pytest.skip("no namespace for processes can be made here")
+    take(cluster)
+    waiting = Event()
+    cluster.interfere = lambda _node, request: waiting.set() if isinstance(request, wire.Watch) else None
+    with subprocess.Popen([*inside, *RAFTCTL, "lock", KEY.decode(), "--", "true"]) as outer:
+        try:
+            assert waiting.wait(30)
+            os.kill(int(Path(f"/proc/{outer.pid}/task/{outer.pid}/children").read_text()), signal.SIGTERM)
+            assert outer.wait(30) == 128 + signal.SIGTERM
+        finally:
+            outer.kill()
+
+
+def test_a_candidate_outlasts_a_full_disk(cluster: FakeCluster) -> None:
+    """Otherwise no candidate would be left when there is room again."""
+    refusals = [wire.Failed(0, wire.ErrorCode.NO_SPACE, "the disk is full")] * 2
+    cluster.interfere = lambda _node, request: refusals.pop() if refusals and isinstance(request, wire.Write) else None
+    with started("--", "sh", "-c", "echo ran; exec sleep 60", command="elect") as process:
+        assert line(process) == "ran\n"
+        process.terminate()
+        assert outcome(process).err.count("E_NO_SPACE") == 1
 
 
 def test_each_slot_is_a_lock(cluster: FakeCluster) -> None:
@@ -217,6 +354,9 @@ def test_each_slot_is_a_lock(cluster: FakeCluster) -> None:
         (["--", "/etc/passwd"], 126, "cannot run /etc/passwd"),
         (["-e", "127.0.0.1:1", "--", "true"], 125, "no node answers"),
         (["--ttl", "soon", "--", "true"], 125, "'soon' is not a duration"),
+        (["--ttl", "1s", "--", "true"], 125, "give a longer --ttl"),
+        (["--ttl", "0.1ms", "--", "true"], 125, "the least is 6 s"),
+        (["--", ""], 127, "there is no program ''"),
         (["--fast", "--", "true"], 125, "no such option: --fast"),
         (["true", "--fast"], 125, "raftctl lock cron/report -- true --fast"),
     ],
@@ -225,6 +365,7 @@ def test_an_error_of_raftctl_is_not_taken_for_one_of_the_command(
     cluster: FakeCluster, words: list[str], code: int, text: str
 ) -> None:
     """Exit codes from 123 on are those of raftctl, as with env(1) and timeout(1)."""
+    refuse_ttls(cluster, 6_000)
     result = lock(*words)
     assert result.code == code
     assert f"exit {code}]" in result.err

@@ -4,12 +4,13 @@ import os
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 import pytest
 
-from tests.support.terminal import Terminal
+from tests.support.terminal import WITH_TERMINAL, Terminal
 
 RUNNER = """
 import os, sys
@@ -17,7 +18,7 @@ from raftctl.local.process_tree import ProcessTree
 from raftnode.client.holding import now
 grace, *words = sys.argv[1:]
 try:
-    with ProcessTree(words, os.environ) as tree:
+    with ProcessTree(words, os.environ, now() + 3600) as tree:
         while tree.wait(60) is None:
             pass
         tree.end(now() + float(grace))
@@ -30,13 +31,16 @@ sys.exit(tree.exit_code)
 
 DAEMON = """
 import os, signal, sys, time
+ready, tell = os.pipe()
 if os.fork():
+    os.read(ready, 1)
     sys.exit(3)
 os.setsid()
 if os.fork():
     os._exit(0)
 signal.signal(signal.SIGTERM, getattr(signal, sys.argv[1]))
 print("a daemon", flush=True)
+os.write(tell, b".")
 time.sleep(60)
 """
 """Ends with exit code 3, and leaves a daemon behind, which handles SIGTERM in the given way."""
@@ -50,6 +54,7 @@ def started(grace: float, *words: str, shell: str = 'exec "$@"') -> Iterator["su
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,
+        process_group=0,
     ) as process:
         try:
             yield process
@@ -107,13 +112,48 @@ def test_a_stopped_process_ends_too() -> None:
     assert ended(30, "sh", "-c", "sleep 60 & kill -STOP $!; exit 4") == (4, "the end\n", "")
 
 
-def test_if_the_parent_is_killed_the_command_dies() -> None:
-    with started(0, *python("import time; print('runs', flush=True); time.sleep(60)")) as process:
+@pytest.mark.parametrize("victim", ["raftctl", "its process group", "its guard"])
+def test_after_kill_9_no_process_is_left(victim: str) -> None:
+    """A cron job is a script, whose children do the work. Nothing else would end them."""
+    with started(0, "sh", "-c", "setsid sh -c 'echo $0; exec sleep 100' $PPID & wait") as process:
         assert process.stdout is not None
-        assert process.stdout.readline() == "runs\n"
-        process.kill()
-        # The output ends with the command.
-        assert process.communicate(timeout=50) == ("", "")
+        guard = int(process.stdout.readline())
+        while os.getsid(guard) != guard:
+            assert process.poll() is None
+        os.kill({"raftctl": process.pid, "its process group": -process.pid, "its guard": guard}[victim], signal.SIGKILL)
+        # The output ends with the last process.
+        assert process.communicate(timeout=50) == ("the end\n" if victim == "its guard" else "", "")
+    assert process.returncode in (-signal.SIGKILL, 128 + signal.SIGKILL)
+
+
+HEADLESS = """
+import ctypes, os, threading, time
+if os.fork():
+    time.sleep(100)
+def work():
+    while open(f"/proc/{os.getpid()}/stat").read().rpartition(")")[2].split()[0] != "Z":
+        pass
+    print("works", flush=True)
+    os.kill(os.getppid(), 15)
+    time.sleep(100)
+threading.Thread(target=work).start()
+ctypes.CDLL(None).pthread_exit(0)
+"""
+"""Leaves a process behind whose first thread has ended."""
+
+
+def test_a_process_that_looks_like_a_zombie_ends_too() -> None:
+    assert ended(30, *python(HEADLESS)) == (128 + signal.SIGTERM, "works\nthe end\n", "")
+
+
+def test_processes_are_found_in_the_proc_of_an_outer_namespace() -> None:
+    """They have other ids there. The daemon shows that it got SIGTERM, and did not just end with its namespace."""
+    inside = "unshare --pid --fork --kill-child --map-root-user"
+    if subprocess.run(f"{inside} true", shell=True, capture_output=True, timeout=60).returncode != 0:
+        pytest.skip("no namespace for processes can be made here")
+    daemon = "trap 'echo cleaned; exit' TERM; kill $PPID; while :; do sleep 0.05; done 2>/dev/null"
+    _, out, _ = ended(30, "sh", "-c", 'sh -c "$0" & wait', daemon, shell=f'exec {inside} "$@"')
+    assert out == "cleaned\nthe end\n"
 
 
 @pytest.mark.parametrize("name", ["TERM", "INT", "HUP", "QUIT", "USR1", "USR2"])
@@ -126,6 +166,18 @@ def test_a_signal_is_passed_on(name: str) -> None:
         process.send_signal(getattr(signal, f"SIG{name}"))
         assert process.communicate(timeout=50) == (f"got {name}\nthe end\n", "")
     assert process.returncode == 5
+
+
+def test_a_pause_is_no_signal() -> None:
+    """After Ctrl-Z and fg, Python's sigtimedwait() returned uninitialized memory, which could be SIGHUP."""
+    program = "import sys; from raftctl.local.process_tree import _take_signal as take; print(flush=True); "
+    with subprocess.Popen(python(f"{program}sys.exit(take([], 0.5) is not None)"), stdout=subprocess.PIPE) as process:
+        assert process.stdout is not None
+        process.stdout.readline()
+        for number, seconds in ((signal.SIGSTOP, 0.1), (signal.SIGCONT, 0.5)):
+            time.sleep(seconds)
+            process.send_signal(number)
+    assert process.returncode == 0
 
 
 COUNTER = """
@@ -153,6 +205,31 @@ def test_control_c_arrives_once() -> None:
         terminal.process.send_signal(signal.SIGTERM)
         terminal.process.send_signal(signal.SIGCONT)
         assert terminal.end() == 11
+
+
+def test_control_c_reaches_a_command_in_another_process_group() -> None:
+    """timeout(1) makes such a group."""
+    with Terminal(
+        "0", *python(f"import os; os.setpgrp(){COUNTER}"), program=[sys.executable, "-c", RUNNER]
+    ) as terminal:
+        terminal.wait_for("ready")
+        terminal.type("\x03")
+        terminal.wait_for("interrupted")
+
+
+def test_a_closed_terminal_hangs_up_on_the_command() -> None:
+    """With `ssh -t HOST raftctl lock ...`, only raftctl gets that signal. The lock would be held for ever."""
+    master, slave = os.openpty()
+    words = [*python(WITH_TERMINAL), *python(RUNNER), "0", "sh", "-c", "echo ready; exec sleep 100"]
+    with subprocess.Popen(words, stdin=slave, stdout=subprocess.PIPE, start_new_session=True) as process:
+        os.close(slave)
+        assert process.stdout is not None
+        process.stdout.readline()
+        os.close(master)
+        try:
+            assert process.wait(50) == 128 + signal.SIGHUP
+        finally:
+            process.kill()
 
 
 def test_the_signals_of_the_command_are_as_they_were() -> None:

@@ -1,10 +1,9 @@
 """Writes that only the holder of a lock can make: `raftctl kv put --locked`, run by `raftctl lock`."""
 
-import os
-
 from raftctl.cli.context import CommandContext
 from raftctl.commands.kv.store import write_key
 from raftctl.commands.kv.values import current_text, get_command
+from raftctl.commands.lock.environment import outer_lock
 from raftctl.output.text import escape_bytes, escape_key
 from raftnode.client.errors import Conflict, LockLost
 from raftnode.client.locking import put_as_holder, result_as_holder
@@ -34,11 +33,10 @@ def write_locked(ctx: CommandContext, change: kv.Put | kv.PutExpiring, *, dry_ru
 
 def _lock() -> tuple[bytes, int]:
     """Return the key and the token of the lock under which this program runs. Raises UsageError."""
-    key, token = os.environ.get("RAFT_LOCK_KEY", ""), os.environ.get("RAFT_LOCK_TOKEN", "")
-    if not key or not token.isdecimal():
+    if (found := outer_lock()) is None:
         raise UsageError(
             "--locked needs a lock",
             "RAFT_LOCK_KEY and RAFT_LOCK_TOKEN are set only for a program that raftctl lock runs",
             "run this command there: raftctl lock KEY -- COMMAND",
         )
-    return os.fsencode(key), int(token)
+    return found

@@ -90,7 +90,11 @@ def lock(
     Example: raftctl lock cron/report --wait 0 --busy-exit 0 -- date
     """
     if not words:
-        _show(ctx, decode_key(key, hex_=False))
+        if (ttl, grace, wait, hold, value, busy_exit) != (TTL_S, None, None, None, None, None):
+            # In `-- $JOB`, the variable may be empty. Exit code 0 would say that the job has run.
+            why = "without it, raftctl lock only shows the holder, and these options have no effect"
+            raise UsageError("COMMAND is missing", why, f"give it: raftctl lock {quote(key)} ... -- COMMAND")
+        _show(ctx, decode_key(key, hex_=False), slots)
         return
     _run(ctx, key, words, ttl, grace, wait, hold, slots, value, busy_exit, again=False)
 
@@ -151,7 +155,8 @@ def _run(
     terms = Terms(
         key=decode_key(key, hex_=False),
         value=os.fsencode(os.uname().nodename if value is None else value),
-        ttl=ttl,
+        # Less would be sent as 0, which means that the key never expires.
+        ttl=max(ttl, 0.001),
         grace=min(GRACE_S, longest) if grace is None else grace,
         wait=math.inf if wait is None else wait,
         hold=hold or 0.0,
@@ -165,15 +170,22 @@ def _run(
         runner.run()
 
 
-def _show(ctx: CommandContext, key: bytes) -> None:
-    """Print who has a lock. Raises NotFound if it is free."""
+def _show(ctx: CommandContext, key: bytes, slots: int) -> None:
+    """Print who has a lock, or its slots. Raises NotFound if it is free."""
+    from raftnode.client.locking import slot_keys
+
     with ctx.cluster() as cluster:
-        found, _ = read(cluster, kv.Get(key), kv.GetResult, "linearizable")
-    shown = escape_key(key)
-    if found.item is None:
-        take = f"run a command under it: raftctl lock {quote(shown)} -- COMMAND"
-        raise NotFound(f"{shown} is free", f"at revision {found.revision}", take)
-    token = found.item.create_revision
-    record = {**key_record(key), **bytes_field("holder", found.item.value), "token": token}
-    title = f"{shown} is held by {escape_bytes(found.item.value)}, with token {token}"
-    ctx.output.emit(Report("lock", record, title, names=[escape_bytes(found.item.value)]))
+        found = [read(cluster, kv.Get(one), kv.GetResult, "linearizable")[0] for one in slot_keys(key, slots)]
+    held = [result.item for result in found if result.item is not None]
+    if not held:
+        shown = escape_key(key)
+        take = f"run a command under it: raftctl lock {quote(shown)}{f' --slots {slots}' * (slots > 1)} -- COMMAND"
+        raise NotFound(f"{shown} is free", f"at revision {found[-1].revision}", take)
+    records = [{**key_record(i.key), **bytes_field("holder", i.value), "token": i.create_revision} for i in held]
+    lines = [f"{escape_key(i.key)} is held by {escape_bytes(i.value)}, with token {i.create_revision}" for i in held]
+    names = [escape_bytes(item.value) for item in held]
+    if slots == 1:
+        ctx.output.emit(Report("lock", records[0], lines[0], names=names))
+        return
+    record = {**key_record(key), "slots": slots, "held": records}
+    ctx.output.emit(Report("lock.slots", record, "\n".join(lines), items="held", item_schema="lock", names=names))

@@ -6,14 +6,16 @@ import signal
 import sys
 from _thread import start_new_thread
 from collections.abc import Iterator, Sequence
-from typing import Final, NamedTuple, NoReturn, TypeVar
+from typing import Final, NamedTuple, NoReturn
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
-from raftctl.local.process_tree import ProcessTree, check_program
+from raftctl.commands.lock.environment import environment_for, outer_lock
+from raftctl.local.process_tree import PASSED_ON, ProcessTree, can_see_processes, check_program
 from raftctl.output.text import escape_bytes, escape_key
 from raftnode.client.blocking import run
-from raftnode.client.holding import now
+from raftnode.client.errors import Refused
+from raftnode.client.holding import ELECTION_S, now
 from raftnode.client.locking import Contender, HeldKey, Keeper, write_as_holder
 from raftnode.client.transport import Deadline
 from raftnode.config.errors import (
@@ -23,6 +25,8 @@ from raftnode.config.errors import (
     LockLostError,
     LockTakenError,
     NoProgramError,
+    RefusedError,
+    UsageError,
 )
 from raftnode.config.systemd import notify
 from raftnode.config.text import quote
@@ -34,10 +38,11 @@ NOTE_S: Final = 2.0
 REST_S: Final = 1.0
 """How long an election leaves the lock to the other candidates after the program has ended."""
 
+TTL_S_MIN: Final = 3 * ELECTION_S
+"""The shortest TTL that a cluster accepts by default."""
+
 ENDING: Final = frozenset({signal.SIGTERM, signal.SIGINT, signal.SIGQUIT})
 """The signals after which this host is no longer a candidate."""
-
-T = TypeVar("T")
 
 
 class Terms(NamedTuple):
@@ -67,6 +72,11 @@ class Runner:
             cluster.dispatcher(), terms.key, terms.value, ttl=terms.ttl, grace=terms.grace, slots=terms.slots
         )
         self._keeper = Keeper(cluster.dispatcher(explains=False))
+        if os.getpid() == 1:
+            # The first process of a container gets only the signals that it handles.
+            for number in PASSED_ON:
+                if signal.getsignal(number) == signal.SIG_DFL:
+                    signal.signal(number, lambda got, _: os._exit(128 + got))
 
     def run(self) -> NoReturn:
         """Run the program once, and end with its exit code. Raises CommandError."""
@@ -74,15 +84,23 @@ class Runner:
 
     def run_when_elected(self) -> NoReturn:
         """Run the program whenever this host gets the lock, until a signal ends both. Raises CommandError."""
+        is_full = False
         while True:
             try:
                 code = self._run_once()
+                is_full = False
                 if self._signals & ENDING or (signal.SIGHUP in self._signals and code == 128 + signal.SIGHUP):
                     raise ExitWith(code)
             except LockLostError as error:
                 if self._signals & ENDING:
                     raise
                 self._ctx.note(*error.lines())
+            except RefusedError as error:
+                if error.code != "E_NO_SPACE":
+                    raise
+                if not is_full:
+                    self._ctx.note(*error.lines(), "this host stays a candidate")
+                is_full = True
             self._cluster.pause(REST_S)
 
     def _run_once(self) -> int:
@@ -90,37 +108,48 @@ class Runner:
         program = self._words[0]
         with _explained(program):
             check_program(program)
+        if not can_see_processes():
+            why = f"raftctl finds the processes of {program} there"
+            raise UsageError("/proc is not mounted", why, "mount it: mount -t proc proc /proc")
         held = self._acquire()
-        acquired = now()
-        _tell("READY=1", f"STATUS=has {escape_key(held.key)}, with token {held.token}")
-        environment = {**os.environ, "RAFT_LOCK_KEY": os.fsdecode(held.key), "RAFT_LOCK_TOKEN": str(held.token)}
+        keep_until = now() + self._terms.hold
+        key = escape_key(held.key)
+        _tell("READY=1", f"STATUS=has {key}, with token {held.token}")
         try:
-            with _explained(program):
-                tree = ProcessTree(self._words, environment)
+            with _explained(program, exists=True):
+                tree = ProcessTree(self._words, environment_for(self._ctx, held.key, held.token), held.time.until)
         except CommandError:
             self._release(held, 0.0)
             raise
         self._signals = tree.passed_on
         with tree:
-            if self._keeper.add(held):
-                start_new_thread(run, (self._keeper.run(),))
-            while not held.time.is_lost(moment := now()) and moment < held.time.stop_at:
-                if tree.wait(held.time.stop_at - moment) is not None:
-                    break
-            code = tree.exit_code
-            reason = "" if code is not None else self._reason(held)
+            code = self._watch(tree, held)
+            reason = self._reason(held) if code is None else ""
             is_over = tree.end(min(now() + held.time.grace, held.time.until))
             self._keeper.remove(held)
             if not is_over:
                 who = "belong to another user, and could not be stopped"
-                self._ctx.note(f"processes of {program} {who}; {escape_key(held.key)} ends by itself")
-            elif code is not None and not self._release(held, acquired + self._terms.hold - now()):
+                self._ctx.note(f"processes of {program} {who}; {key} is not released, and expires")
+            elif code is None:
+                # A renewal may have been answered in the grace period.
+                if not held.time.is_lost(now()) and now() < held.time.stop_at:
+                    self._release(held, 0.0)
+            elif not self._release(held, keep_until - now()):
                 reason = "its key was deleted before the program had ended"
         if code is None or reason:
-            key = escape_key(held.key)
-            what = f"{key} was lost" + (f", and {program} was stopped" if code is None else "")
+            what = f"{key} was lost" + (f", and {program} was stopped" if code is None and is_over else "")
             raise LockLostError(what, reason, f"see who has it: raftctl lock {quote(key)}")
         return code
+
+    def _watch(self, tree: ProcessTree, held: HeldKey) -> int | None:
+        """Renew the lock until the program ends, and return its exit code; None: the lock ends first."""
+        if self._keeper.add(held):
+            start_new_thread(run, (self._keeper.run(),))
+        while not held.time.is_lost(moment := now()) and moment < held.time.stop_at:
+            tree.extend(held.time.until)
+            if tree.wait(held.time.stop_at - moment) is not None:
+                break
+        return None if tree.was_killed else tree.exit_code
 
     def _reason(self, held: HeldKey) -> str:
         """Return why the lock is lost, or about to be."""
@@ -138,9 +167,20 @@ class Runner:
         def holders() -> str:
             return ", ".join(escape_bytes(item.value) for item in contender.taken.values())
 
-        contender.on_taken = lambda: _tell("READY=1", f"STATUS=waits for {key}, held by {holders()}")
+        def on_taken() -> None:
+            if [(item.key, item.create_revision) for item in contender.taken.values()] == [outer_lock()]:
+                why = "this command already runs under that lock, so it would wait for itself"
+                raise UsageError(f"cannot take {key} twice", why, "run the program without raftctl lock")
+            _tell("READY=1", f"STATUS=waits for {key}, held by {holders()}")
+
+        contender.on_taken = on_taken
         first = min(terms.wait, NOTE_S)
-        held = self._cluster.run(contender.acquire(first, self._ctx.timeout))
+        try:
+            held = self._cluster.run(contender.acquire(first, self._ctx.timeout))
+        except UsageError as error:
+            if isinstance(error.__cause__, Refused) and terms.key and terms.ttl < TTL_S_MIN:
+                error.next_step = "give a longer --ttl"
+            raise
         if held is None and terms.wait > first:
             if sys.stderr.isatty():
                 self._ctx.note(f"waiting for {key}, held by {holders()}")
@@ -153,28 +193,43 @@ class Runner:
 
     def _release(self, held: HeldKey, hold_s: float) -> bool:
         """Release the lock, or keep it for some more seconds without renewing it. Return False if it was lost."""
-        operation: kv.Operation = kv.Delete(held.key)
-        if hold_s > 0:
-            # The cluster accepts no TTL below a minimum, but it has accepted this one.
-            operation = kv.PutExpiring(held.key, self._terms.value, round(max(hold_s, self._terms.ttl) * 1000))
         limit = Deadline(min(self._ctx.timeout, held.time.until - now()))
-        try:
+
+        def write(operation: kv.Operation) -> bool:
             return self._cluster.run(write_as_holder(self._cluster.dispatcher(), held, [operation], limit)).held
+
+        def keep(ttl_min: float) -> bool:
+            return write(kv.PutExpiring(held.key, self._terms.value, round(max(hold_s, ttl_min) * 1000)))
+
+        try:
+            if hold_s <= 0:
+                return write(kv.Delete(held.key))
+            try:
+                return keep(min(TTL_S_MIN, self._terms.ttl))
+            except UsageError:
+                # This cluster has a higher minimum, but it has accepted the lock's own TTL.
+                return keep(self._terms.ttl)
         except CommandError as error:
-            self._ctx.note(f"{escape_key(held.key)} could not be released, and ends by itself: {error.what}")
+            step = "released" if hold_s <= 0 else "kept for the time of --hold"
+            self._ctx.note(f"{escape_key(held.key)} could not be {step}, and expires: {error.what}")
             return True
 
 
 @contextlib.contextmanager
-def _explained(program: str) -> Iterator[None]:
+def _explained(program: str, *, exists: bool = False) -> Iterator[None]:
     """Turn the system's error for a program that cannot be run into one for the user."""
     try:
         yield
     except OSError as error:
-        why = error.strerror or str(error)
-        if isinstance(error, FileNotFoundError):
-            raise NoProgramError(f"there is no program {program}", why, "check its name and its path") from error
-        raise CannotRunError(f"cannot run {program}", why, "check its permissions, and its first line") from error
+        why, name = error.strerror or str(error), quote(program)
+        if not isinstance(error, FileNotFoundError):
+            raise CannotRunError(f"cannot run {name}", why, "check its permissions, and its first line") from error
+        if exists:
+            raise NoProgramError(f"there is no interpreter for {name}", why, "check its first line") from error
+        if "/" not in program:
+            # cron and systemd have a short PATH.
+            why = f"PATH is {os.pathsep.join(os.get_exec_path())}"
+        raise NoProgramError(f"there is no program {name}", why, "check its name and its path") from error
 
 
 def _tell(*lines: str) -> None:

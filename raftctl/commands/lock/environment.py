@@ -1,0 +1,39 @@
+"""The variables of a program that runs under a lock."""
+
+import os
+from typing import Final
+
+from raftctl.cli.context import CommandContext
+
+KEY: Final = "RAFT_LOCK_KEY"
+TOKEN: Final = "RAFT_LOCK_TOKEN"
+
+
+def environment_for(ctx: CommandContext, key: bytes, token: int) -> dict[str, str]:
+    """Return the environment for the holder of a lock. In it, raftctl talks to the cluster that has the lock."""
+    found = {**os.environ, KEY: os.fsdecode(key), TOKEN: str(token)}
+    with open("/proc/self/environ", "rb") as file:
+        given = dict(os.fsdecode(entry).partition("=")[::2] for entry in file.read().split(b"\0"))
+    # In the C locale, as under cron, Python sets this variable for itself.
+    found.pop("LC_CTYPE", None)
+    if "LC_CTYPE" in given:
+        found["LC_CTYPE"] = given["LC_CTYPE"]
+    if ctx.common["endpoint"]:
+        found["RAFTCTL_ENDPOINTS"] = ",".join(ctx.source.endpoints)
+    elif ctx.common["context"]:
+        found.pop("RAFTCTL_ENDPOINTS", None)
+        found["RAFTCTL_CONTEXT"] = ctx.common["context"]
+    if ctx.common["endpoint"] or ctx.common["context"] or ctx.common["credentials"]:
+        paths = {"RAFTCTL_CREDENTIALS": ctx.source.credentials, "RAFTCTL_TOKEN_FILE": ctx.source.token_file}
+        # The program may change its directory.
+        found |= {name: os.path.abspath(path) for name, path in paths.items() if path}
+    return found
+
+
+def outer_lock() -> tuple[bytes, int] | None:
+    """Return the key and the token of the innermost lock under which this process runs; None: there is no lock."""
+    key, token = os.environ.get(KEY, ""), os.environ.get(TOKEN, "")
+    # A transaction takes the token 0 for "the key does not exist".
+    if not key or not token.isdecimal() or len(token) > 20 or not 0 < int(token) < 2**63:
+        return None
+    return os.fsencode(key), int(token)
