@@ -30,10 +30,14 @@ trap '' TERM
 exec >>"$1" 3<> <(:)
 say() { echo "$EPOCHREALTIME $RAFT_LOCK_TOKEN $0 $1"; }
 say begins
-for ((step = 0; step < $2; step++)); do read -r -t 0.02 -u 3; say works; done
+while ((step++ < $2)) || [ -e "$1.$RAFT_LOCK_TOKEN" ]; do read -r -t 0.02 -u 3; say works; done &
+wait
 say ends
 """
-"""Writes a line every 20 ms, and ignores SIGTERM. Its arguments are the host, the file, and the number of lines."""
+"""Its child writes a line every 20 ms, and both ignore SIGTERM. The arguments: the host, the file, how many lines.
+
+It writes more lines for as long as FILE.TOKEN exists.
+"""
 
 
 class Line(NamedTuple):
@@ -152,6 +156,14 @@ class LockHosts(Machines):
             assert deadline.pause(0.05), f"no job begins after {self.faults[-2:]}: {self.errors.read_text()[-2000:]}"
         return begun[-1]
 
+    @contextlib.contextmanager
+    def prolonged(self, job: Line) -> Iterator[None]:
+        """Keep a job from ending by itself."""
+        marker = Path(f"{self._work}.{job.token}")
+        marker.touch()
+        yield
+        marker.unlink()
+
     # Faults. Each lasts until the end of its block.
 
     @contextlib.contextmanager
@@ -179,20 +191,33 @@ class LockHosts(Machines):
 
     @contextlib.contextmanager
     def kill_holder(self, host: int) -> Iterator[None]:
-        """Kill only raftctl. The system has to end its job."""
+        """Kill only raftctl. Its guard has to end the job."""
         self._runs[host].kill()
         yield
 
     @contextlib.contextmanager
-    def freeze_holder(self, host: int) -> Iterator[None]:
-        """Stop raftctl and its job, as in a paused machine."""
-        group = self._runs[host].pid
-        # It may just have ended.
-        with contextlib.suppress(ProcessLookupError):
-            os.killpg(group, signal.SIGSTOP)
+    def freeze_raftctl(self, host: int) -> Iterator[None]:
+        """Stop only raftctl. Its guard has to end the job."""
+        run = self._runs[host]
+        run.send_signal(signal.SIGSTOP)
         yield
-        with contextlib.suppress(ProcessLookupError):
-            os.killpg(group, signal.SIGCONT)
+        run.send_signal(signal.SIGCONT)
+
+    @contextlib.contextmanager
+    def freeze_holder(self, host: int) -> Iterator[None]:
+        """Stop raftctl, its guard and its job, as in a paused machine. The guard continues last."""
+        groups = [self._runs[host].pid]
+        # They may just have ended.
+        with contextlib.suppress(ProcessLookupError, FileNotFoundError):
+            os.killpg(groups[0], signal.SIGSTOP)
+            groups += map(int, Path(f"/proc/{groups[0]}/task/{groups[0]}/children").read_text().split())
+            os.killpg(groups[-1], signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            for group in groups:
+                with contextlib.suppress(ProcessLookupError):
+                    os.killpg(group, signal.SIGCONT)
 
     @contextlib.contextmanager
     def cut_network(self, host: int) -> Iterator[None]:
@@ -203,7 +228,14 @@ class LockHosts(Machines):
 
     @contextlib.contextmanager
     def fill_disk(self, host: int) -> Iterator[None]:
+        """Also take the room that the log has reserved, which would last for thousands of jobs."""
         ballast = self.directory(host) / "ballast"
-        subprocess.run(["dd", "if=/dev/zero", f"of={ballast}", "bs=1M"], capture_output=True, timeout=60)
+        with self.freeze_node(host):
+            os.waitid(os.P_PID, self._nodes[host].pid, os.WSTOPPED)
+            newest = max(self.directory(host).glob("wal/*.wal"))
+            subprocess.run(["fallocate", "--dig-holes", newest], check=True, timeout=60)
+            subprocess.run(["dd", "if=/dev/zero", f"of={ballast}", "bs=1M"], capture_output=True, timeout=60)
+        # This does not fit into the log's last page.
+        self.type(host, f"raftctl kv put page {'x' * 4096} --timeout 500ms", check=False)
         yield
         ballast.unlink()

@@ -140,6 +140,7 @@ MACHINE_FAULTS = [
     {"freeze_holder": "holder"},
     {"kill_holder": "holder", "kill_node": "leader"},
     {"fill_disk": "all"},
+    {"freeze_raftctl": "holder"},
     {"freeze_node": "leader"},
     {"cut_network": "leader"},
     {"kill_node": "leader"},
@@ -153,7 +154,7 @@ MACHINE_FAULTS = [
 ]
 """Faults that happen together, and whom they hit. The default run has time for the first ones."""
 
-LATE_S = scaled(2.0, 0.25)
+LATE_S = scaled(2.0, 0.5)
 """How long a process may need to notice something, or to start a job. The default run shares its machine."""
 
 
@@ -199,8 +200,10 @@ def test_jobs_on_three_machines_never_overlap(tmp_path: Path) -> None:
             job = hosts.wait_for_job()
             if time.monotonic() > until:
                 break
-            time.sleep(dice.uniform(0, scaled(0.05, 0.3) * hosts.ttl))
             with contextlib.ExitStack() as stack:
+                if scaled(True, dice.random() < 0.7):
+                    stack.enter_context(hosts.prolonged(job))
+                time.sleep(dice.uniform(0, scaled(0.1, 0.5) * hosts.ttl))
                 for name, whom in faults.items():
                     holder, (_, leader) = max(job, hosts.lines()[-1]).host, hosts.elections()[-1]
                     one = {"holder": holder, "leader": leader, "any": dice.choice(HOSTS)}
@@ -209,23 +212,25 @@ def test_jobs_on_three_machines_never_overlap(tmp_path: Path) -> None:
             hosts.wait_for_job()
 
     lines, elections = hosts.lines(), [at for at, _ in hosts.elections()]
-    late = late_lines(lines)
-    overlaps = [line for line in late if not woke_up(line, hosts.faults)]
+    late = set(late_lines(lines))
+    overlaps = {line for line in late if not woke_up(line, hosts.faults)}
     times = handovers([line for line in lines if line not in late], hosts.faults, elections)
     jobs = [line.token for line in lines if line.word == "begins"]
     print(f"\n{MACHINE_SECONDS} s, TTL {hosts.ttl:g} s: {len(jobs)} jobs, {len(elections)} elections")
     print(f"faults: {dict(Counter(fault.name for fault in hosts.faults))}")
+    full = sum((tmp_path / f"log{host}").read_text().count("event=storage.full") for host in HOSTS)
+    print(f"times that a node found its disk full: {full}")
     print(f"exit codes: {dict(hosts.exit_codes)}")
     print(f"errors: {dict(Counter(re.findall(r'E_[A-Z_]+', hosts.errors.read_text())))}")
     print(f"jobs that overlapped: {len({line.token for line in overlaps})}")
-    print(f"frozen jobs that wrote with an old token when they woke up: {len({x.token for x in {*late} - {*overlaps}})}")
+    print(f"frozen jobs that wrote with an old token when they woke up: {len({x.token for x in late - overlaps})}")
     for name, seconds in times.items():
         if seconds:
             middle, longest = statistics.median(seconds), max(seconds)
             print(f"next job after {name}: {len(seconds)} times, median {middle:.3f} s, at most {longest:.3f} s")
     print(f"releases that took 100 ms or more: {sum(seconds >= 0.1 for seconds in times['release'])}")
 
-    assert overlaps == []
+    assert not overlaps
     assert len(set(jobs)) == len(jobs)
     assert hosts.exit_codes.keys() <= {0, 123, 125, -signal.SIGKILL}
     assert "E_INTERNAL" not in hosts.errors.read_text()
