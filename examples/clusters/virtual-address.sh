@@ -20,11 +20,15 @@ hold() {
   ip address replace "$address" dev "$device" valid_lft 3 preferred_lft 3
 }
 
-trap 'ip address delete "$address" dev "$device"; exit 0' TERM INT HUP
+trap 'exit 0' TERM INT HUP
 hold
+trap 'ip address delete "$address" dev "$device"' EXIT
 if command -v arping >/dev/null; then
   arping -q -U -c 2 -I "$device" "${address%/*}" &
 fi
-while sleep 1; do
+while true; do
+  # A shell runs a trap at once only in `wait`.
+  sleep 1 &
+  wait $!
   hold
 done
