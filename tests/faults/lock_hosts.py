@@ -236,6 +236,6 @@ class LockHosts(Machines):
             subprocess.run(["fallocate", "--dig-holes", newest], check=True, timeout=60)
             subprocess.run(["dd", "if=/dev/zero", f"of={ballast}", "bs=1M"], capture_output=True, timeout=60)
         # This does not fit into the log's last page.
-        self.type(host, f"raftctl kv put page {'x' * 4096} --timeout 500ms", check=False)
+        self.type(host, f"raftctl kv put page {'x' * 4096} -e 127.0.0.1:{PORT} --timeout 500ms", check=False)
         yield
         ballast.unlink()

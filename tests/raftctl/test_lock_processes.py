@@ -15,7 +15,9 @@ from threading import Event, Semaphore
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
+import raftnode
 from raftnode.client.holding import now
 from raftnode.machine.protocol import CommandRefused
 from raftnode.wire import client as wire
@@ -79,7 +81,9 @@ def take(nodes: FakeCluster, key: bytes = KEY) -> None:
 def refuse_ttls(nodes: FakeCluster, least_ms: int) -> None:
     """Refuse a shorter TTL, as a leader does."""
 
-    def check(_node: int, request: Any) -> Reply | None:
+    def check(node: int, request: Any) -> Reply | None:
+        if isinstance(request, wire.GetStatus):
+            return wire.StatusResult(0, replace(nodes.status(node), version=raftnode.__version__))
         try:
             if isinstance(request, wire.Write):
                 nodes.machine.check(request.command)
@@ -371,6 +375,16 @@ def test_an_error_of_raftctl_is_not_taken_for_one_of_the_command(
     assert f"exit {code}]" in result.err
     assert text in result.err
     assert cluster.machine.record(KEY) is None
+
+
+def test_an_older_leader_is_named() -> None:
+    """It only says that it does not understand the command."""
+    refusal = wire.Failed(0, wire.ErrorCode.BAD_REQUEST, "not a key-value command: Invalid value 5 - at `$[0]`")
+    with FakeCluster(version="0.1.0") as old:
+        old.interfere = lambda _node, request: refusal if isinstance(request, wire.Write) else None
+        result = lock("-e", old.endpoints, "--", "echo", "ran")
+    assert (result.code, result.out) == (125, "")
+    assert "n1 runs an older version without locks" in result.err
 
 
 def test_systemd_learns_who_has_the_lock(cluster: FakeCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -155,8 +155,7 @@ def _run(
     terms = Terms(
         key=decode_key(key, hex_=False),
         value=os.fsencode(os.uname().nodename if value is None else value),
-        # Less would be sent as 0, which means that the key never expires.
-        ttl=max(ttl, 0.001),
+        ttl=ttl,
         grace=min(GRACE_S, longest) if grace is None else grace,
         wait=math.inf if wait is None else wait,
         hold=hold or 0.0,
