@@ -211,7 +211,9 @@ def test_the_operators_scripts_run_a_cluster_from_its_first_day_to_its_restorati
     machines.document["cluster"]["id"] = str(uuid.uuid4())
     machines.document["node"] = [node for node in machines.document["node"] if node["name"] in ("n1", "n4")]
     machines.write()
-    assert "the old n1 still runs" in machines.start("restore.sh", str(backup), "n1").finish(2)
+    said = machines.start("restore.sh", str(backup), "n1").finish(2)
+    assert "the old n1 still runs" in said
+    assert ': kill "$(cat ' in said, "it is no service of systemd"
     machines.stop(["n1", "n2", "n4", "n5", "n6"])
     for again in (False, True):
         for running in [machines.start("restore.sh", str(backup), name) for name in machines.names]:

@@ -61,8 +61,10 @@ with open(sys.argv[1], "rb") as identity, open(sys.argv[2], encoding="utf-8-sig"
 }
 
 if [ -e "$old/identity.json" ] && ! is_restored; then
+  stop="kill \"\$(cat $(quoted "$old/LOCK"))\""
+  if [ -d /run/systemd/system ] && systemctl is-active --quiet raftnode; then stop="systemctl disable --now raftnode"; fi
   flock --nonblock "$old/LOCK" true ||
-    fail "the old $name still runs" "stop it, and the other nodes of its cluster: systemctl disable --now raftnode"
+    fail "the old $name still runs" "stop the other nodes of its cluster, and this one: $stop"
   ! mountpoint --quiet "$old" ||
     fail "$old is a mount point, and cannot be moved aside" \
       "name a directory on that disk as data_dir in $cluster_file, such as $old/new, and move node.toml and tls there"
