@@ -5,6 +5,8 @@ nodes with a leader, which a test can kill, freeze and cut off. Each test gets n
 listen on loopback, at ports that the system chooses. Their logs stay in pytest's temporary directory. For a fixture of
 your own with another scope, use `running_cluster()` of `raftnode.testing.cluster`.
 
+These nodes elect a leader sooner than by default, so the `ttl` of a lock or a key may be as short as 3 seconds.
+
 Tests of your service
 ---------------------
 
