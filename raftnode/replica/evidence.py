@@ -160,13 +160,18 @@ class Evidence(Part):
         """Whether this node takes no writes, because a write found its disk full. Until then, others' disks may do."""
         return self._durability.full
 
+    def storing(self, standings: Standings) -> dict[NodeId, bool]:
+        """Return the members that store entries, as votes. This leader does until a write finds its disk full."""
+        up = {member: True for member, standing in standings.items() if standing.up}
+        return up if self.refuses_writes else up | {self._node.node_id: True}
+
     def quorum_contact(self) -> float:
         """Return when this leader last heard from a majority that can store entries; -inf: it refuses writes."""
         if self.refuses_writes:
             return float("-inf")
         status = self._node.status()
         standings = self._judge(status, self._heard_lately(status))
-        contacts = {self._node.node_id: self._clock()} if standings[self._node.node_id].up else {}
+        contacts = {self._node.node_id: self._clock()}
         for peer in status.peers:
             standing = standings[peer.peer]
             if peer.last_contact is not None and (standing.up or standing.state is MemberState.DOWN):

@@ -101,7 +101,7 @@ class QuorumWatch(Part):
     def _missing_voters(self) -> str:
         """Return why no majority of the voters can acknowledge an entry; empty if one can."""
         standings, configuration = self._evidence.recent_standings(), self._node.configuration
-        up = {member: True for member, standing in standings.items() if standing.up}
+        up = self._evidence.storing(standings)
         if joint_vote_result(up, configuration) is VoteResult.WON:
             return ""
         return "; ".join(standings[voter].reason for voter in configuration.voter_union() if voter not in up)
@@ -191,8 +191,7 @@ class WriteWatch(Part):
 
     def _check_again(self, until: float, question: Question, now: float) -> None:
         """Check whether a majority has answered since the gap was noticed."""
-        standings = self._evidence.standings(question, ()) or {}
-        up = {member: True for member, standing in standings.items() if standing.up}
+        up = self._evidence.storing(self._evidence.standings(question, ()) or {})
         if self._evidence.refuses_writes or joint_vote_result(up, self._node.configuration) is not VoteResult.WON:
             return
         seconds = now - until

@@ -101,3 +101,31 @@ def test_a_leader_with_a_full_disk_still_commits_with_the_others() -> None:
     (lost,) = [event for event in events(cluster, leader, "role.changed") if event.data["was"] == "leader"]
     assert lost.data["by"] == "disk"
     assert float(str(lost.data["no_writes_seconds"])) < 0.2
+
+
+def test_a_leader_whose_log_has_room_on_a_full_disk_is_part_of_its_majority() -> None:
+    """One follower is down, so every entry needs the leader's log."""
+    cluster = Cluster(room_bytes=1 << 16)
+    client, leader = cluster.client(), cluster.leader()
+    cluster.run_for(5.0)
+    cluster.kill(cluster.followers(leader)[0])
+    fs = cluster.nodes[leader].fs
+    fs.capacity_bytes = sum(len(fs.contents(path)) for path in fs.files())
+    while cluster.replica(leader).node.role is NodeRole.LEADER:
+        assert isinstance(client.ask(leader, put(client, b"k")), Written)
+        cluster.run_for(0.1)
+    (lost,) = [event for event in events(cluster, leader, "role.changed") if event.data["was"] == "leader"]
+    assert float(str(lost.data["no_writes_seconds"])) < 0.2
+
+
+def test_the_only_voter_keeps_its_quorum_while_its_log_has_room_on_a_full_disk() -> None:
+    """It cannot hand over, and goes on committing."""
+    cluster = Cluster(1, room_bytes=1 << 16)
+    client, leader = cluster.client(), cluster.leader()
+    cluster.run_for(5.0)
+    fs = cluster.nodes[leader].fs
+    fs.capacity_bytes = sum(len(fs.contents(path)) for path in fs.files())
+    cluster.run_for(9.0)
+    assert isinstance(client.ask(leader, put(client, b"k")), Written)
+    assert events(cluster, leader, "storage.full")
+    assert events(cluster, leader, "quorum.lost") == []
