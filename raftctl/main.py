@@ -107,7 +107,26 @@ def dispatch(arguments: Sequence[str]) -> None:
     if raw is None:
         _explain(command, words)
     else:
+        if path == "kv watch":
+            _check_watched(command, words)
         run_raw(command, raw)
+
+
+def _check_watched(command: Command, words: list[str]) -> None:
+    """Raise UsageError unless -- separates PREFIX and COMMAND. Without it, a second prefix would be run."""
+    given = sort_words(command.params, words).positional
+    before = sort_words(command.params, words[: words.index("--")]).positional if "--" in words else given
+    # A prefix that begins with a dash has its own -- before it.
+    if len(given) > 1 and len(before) != 1 and (before or given[1] != "--"):
+        raise UsageError(
+            "kv watch takes one PREFIX" if before else "kv watch needs PREFIX before --",
+            "a program to run follows PREFIX and --",
+            "write: raftctl kv watch PREFIX -- COMMAND; for all keys, PREFIX is ''",
+        )
+    if len(given) == 1 and not before and "/" in given[0] and os.path.isfile(given[0]):
+        from raftctl.output.output import note
+
+        note(f"watching the prefix {quote(given[0])}; to run that program, put PREFIX before --")
 
 
 def _print_help(arguments: Sequence[str]) -> bool:
@@ -202,7 +221,8 @@ def _runs_program(arguments: Sequence[str]) -> bool:
     found = registry.find(leading_options(arguments)[1])
     if found is None or found[0] not in registry.RUNNERS:
         return False
-    return len(sort_words(registry.load(found[0]).params, found[1]).positional) > 1
+    words = sort_words(registry.load(found[0]).params, found[1])
+    return len(words.positional) > 1 and (words.options_end or found[0] != "kv watch")
 
 
 def report(error: CommandError, *, as_json: bool) -> int:

@@ -286,20 +286,24 @@ class CommandContext:
         """Return this command for pasting, with some values changed. `to_paste` adds the cluster's options."""
         options: list[str] = []
         arguments: list[str] = []
+        program: list[str] = []
         for param in self.command.params:
             value = changes.get(param.name, self._values[param.name])
             if value == param.default or param in (*CONNECT_PARAMS, BUNDLE_PARAM):
                 continue
             each = value if param.many else [value]
             texts = [f"{one:g}" if isinstance(one, float) else str(one) for one in each]
-            if isinstance(param.declaration, Arg):
+            if param.declaration.metavar == "COMMAND":
+                # The one argument before it is left out above if it is empty.
+                arguments, program = arguments or [""], ["--", *texts]
+            elif isinstance(param.declaration, Arg):
                 arguments += texts
             elif isinstance(value, bool):
                 options.append(param.declaration.names[-1] if value else param.declaration.negative)
             else:
                 options += [word for text in texts for word in (param.declaration.names[-1], text)]
-        dashes = ["--"] if any(text.startswith("-") for text in arguments) else []
-        return " ".join(["raftctl", self.command.path, *map(quote, (*options, *dashes, *arguments))])
+        dashes = ["--"] if any(text.startswith("-") and text != "-" for text in arguments) else []
+        return " ".join(["raftctl", self.command.path, *map(quote, (*options, *dashes, *arguments, *program))])
 
     def to_paste(self, text: str) -> str:
         """Add options to the raftctl commands in a message, so that they talk to the same cluster as this one."""

@@ -58,6 +58,9 @@ COMMANDS: Final = {
     "kv cas": "kv.writes:cas",
     "kv incr": "kv.writes:incr",
     "kv txn": "kv.txn:txn",
+    "kv history": "kv.history:history",
+    "kv export": "kv.export:export",
+    "kv import": "kv.import_:import_",
     "lock": "lock.commands:lock",
     "elect": "lock.commands:elect",
     "context list": "context:list_contexts",
@@ -121,7 +124,7 @@ def docstring(path: str) -> str:
     return str(function.co_consts[0])
 
 
-RUNNERS: Final = ("lock", "elect")
+RUNNERS: Final = ("lock", "elect", "kv watch")
 """The commands that run a program."""
 
 MONITORS: Final = ("doctor", "cluster health")

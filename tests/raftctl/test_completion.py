@@ -261,6 +261,7 @@ def test_each_value_can_be_offered_or_cannot_be_known() -> None:
         "VALUE",
         "EXPECTED",
         "TEXT",
+        "WORD",
         "WORDS",
         "COMMAND",
     }

@@ -15,6 +15,7 @@ import pytest
 from raftctl.authority.pki import Pki
 from raftctl.cli import registry
 from raftctl.cli.context import CommandContext
+from raftctl.commands.kv.export_file import Item
 from raftnode.config.cluster_file import ClusterNode, render
 from raftnode.config.errors import EXIT_NOT_RUN
 from raftnode.wire import client as wire
@@ -29,6 +30,7 @@ from raftnode.wire.hello import (
 from raftnode.wire.identity import Identity
 from tests.raftctl.conftest import Cli
 from tests.raftctl.data_dirs import log_entries, make_snapshot
+from tests.raftctl.test_kv_export import export_of
 from tests.support import irregular
 from tests.support.certificates import DAY, Authority, authority, trust
 from tests.support.fake_node import CLUSTER_ID, FakeCluster, FakeNode, make_status
@@ -85,11 +87,14 @@ ARGUMENTS = {
     "kv delete": "k",
     "kv cas": "k v w",
     "kv incr": "n",
+    "kv history": "k",
+    "kv export": "",
+    "kv import": "EXPORT",
     "kv txn": "put k v",
     "lock": "k true",
     "elect": "k true --ttl 1ms",  # which the leader refuses, so the candidacy ends
 }
-"""Arguments for every command that connects. The test makes the files BACKUP, CLUSTER and PKI."""
+"""Arguments for every command that connects. The test makes the files BACKUP, CLUSTER, EXPORT and PKI."""
 
 
 MODEST: Final = ("bundle create", "doctor", "tls node", "tls renew", "tls revoke", "tls token")
@@ -109,7 +114,7 @@ def node_credentials(tmp_path: Path) -> dict[int, Path]:
 @pytest.fixture
 def secured(node_credentials: dict[int, Path], monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeCluster]:
     """Three scripted nodes that speak TLS only, which RAFTCTL_ENDPOINTS names."""
-    with FakeCluster(credentials=node_credentials, level=2) as nodes:
+    with FakeCluster(credentials=node_credentials) as nodes:
         monkeypatch.setenv("RAFTCTL_ENDPOINTS", nodes.endpoints)
         yield nodes
 
@@ -149,7 +154,7 @@ def test_a_command_that_is_denied_something_ends_with_exit_9(
 
     secured.interfere = deny
     got = cli(path, *_arguments(path, tmp_path, secured), "--credentials", str(alice), "--timeout", "2s")
-    code = EXIT_NOT_RUN if path in registry.RUNNERS else 9
+    code = EXIT_NOT_RUN if path in ("lock", "elect") else 9
     assert asked == [] or path in MODEST or (got.code, "alice may not" in got.err) == (code, True)
 
 
@@ -169,6 +174,7 @@ def _arguments(path: str, directory: Path, nodes: FakeCluster) -> list[str]:
         # Of another cluster, so that nothing is restored.
         "BACKUP": lambda: str(make_snapshot(directory, log_entries(1)).path),
         "CLUSTER": lambda: str(_cluster_file(directory, nodes)),
+        "EXPORT": lambda: str(export_of(directory / "keys.jsonl", [Item(b"k", b"v")])),
         "PKI": lambda: str(_pki(directory)),
     }
     return [made[word]() if word in made else word for word in shlex.split(ARGUMENTS[path])]

@@ -50,6 +50,8 @@ READS = {
     "kv get",
     "kv list",
     "kv watch",
+    "kv history",
+    "kv export",
     "lock",
     "elect",
 }

@@ -57,7 +57,7 @@ def refusing(cluster: FakeCluster) -> None:
 
 def check(got: Outcome, line: Sequence[str]) -> None:
     """Fail unless a command ended as the contract says. A condition that is false may need no error."""
-    assert got.code in EXIT_STATUS or (line[0] in registry.RUNNERS and got.code >= EXIT_NOT_RUN), line
+    assert got.code in EXIT_STATUS or (registry.find(line, registry.RUNNERS) and got.code >= EXIT_NOT_RUN), line
     assert "Traceback" not in got.err, line
     assert "this program has a bug" not in got.err, (line, got.err)
     error = re.search(r"^error: .*", got.err, re.MULTILINE | re.DOTALL)

@@ -3,7 +3,7 @@
 import sys
 from typing import Annotated
 
-from raftctl.cli.command import Arg, command
+from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.commands.kv.store import CONSISTENCY, check_complete, no_such_key, read, resolve_key
 from raftctl.commands.kv.values import (
@@ -25,6 +25,7 @@ def get(
     ctx: CommandContext,
     key: Annotated[str, Arg("KEY", "The key.")],
     *,
+    revision: Annotated[int | None, Opt("--revision", "The value that the key had at this revision.", "N")] = None,
     raw: Annotated[bool, RAW] = False,
     hex_: Annotated[bool, HEX] = False,
     consistency: Annotated[str, CONSISTENCY] = "linearizable",
@@ -34,9 +35,32 @@ def get(
     The value is printed on one line, with escapes; --raw writes exactly its bytes. KEY may also be written as `raftctl
     kv list` prints it.
 
+    With --revision, the exit code is also 3 if that value is no longer known: see `raftctl kv history`.
+
     Example: raftctl kv get greeting --raw >file
     """
     read_only_one_of(raw=raw, hex_=hex_)
+    if revision is None:
+        item = _present(ctx, key, consistency, hex_=hex_)
+    else:
+        from raftctl.commands.kv.earlier import earlier_write
+
+        item = earlier_write(ctx, key, revision, consistency, hex_=hex_)
+    if raw:
+        ctx.output.emit_bytes(item.value)
+        return
+    shown = item.value.hex() if hex_ else escape_bytes(item.value)
+    if ctx.output.format == "table":
+        ctx.output.emit_text(shown)
+    else:
+        ctx.output.emit(_report(item, shown))
+    is_shown = ctx.output.format in ("table", "wide")
+    if is_shown and not hex_ and not sys.stdout.isatty() and shown.encode() != item.value:
+        ctx.note("the value is printed with escapes, on one line; to write its own bytes, add --raw")
+
+
+def _present(ctx: CommandContext, key: str, consistency: str, *, hex_: bool) -> kv.KeyValue:
+    """Return the key as it is now. Raises CommandError."""
     wanted = decode_key(key, hex_=hex_)
     with ctx.cluster() as cluster:
         wanted = resolve_key(cluster, wanted, consistency, hex_=hex_)
@@ -51,17 +75,7 @@ def get(
         )
     if item is None:
         raise no_such_key(ctx, wanted, result.revision, "see which there are: raftctl kv list --keys-only")
-    if raw:
-        ctx.output.emit_bytes(item.value)
-        return
-    shown = item.value.hex() if hex_ else escape_bytes(item.value)
-    if ctx.output.format == "table":
-        ctx.output.emit_text(shown)
-    else:
-        ctx.output.emit(_report(item, shown))
-    is_shown = ctx.output.format in ("table", "wide")
-    if is_shown and not hex_ and not sys.stdout.isatty() and shown.encode() != item.value:
-        ctx.note("the value is printed with escapes, on one line; to write its own bytes, add --raw")
+    return item
 
 
 def _report(item: kv.KeyValue, shown: str) -> Report:
@@ -80,8 +94,8 @@ def _report(item: kv.KeyValue, shown: str) -> Report:
                 escape_key(item.key),
                 shown,
                 str(item.mod_revision),
-                str(item.create_revision),
-                str(item.version),
+                str(item.create_revision) if item.version else None,
+                str(item.version) if item.version else None,
             ]
         ],
         names=[escape_key(item.key)],

@@ -1,12 +1,12 @@
 """raftctl kv list."""
 
 from collections.abc import Iterator
-from typing import Annotated, Any, Final
+from typing import Annotated, Any
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.cluster import Cluster
-from raftctl.commands.kv.store import CONSISTENCY, check_complete, read, resolve_prefix, same_looking_key, similar_key
+from raftctl.commands.kv.parts import count_keys, read_parts
+from raftctl.commands.kv.store import CONSISTENCY, resolve_prefix, same_looking_key, similar_key
 from raftctl.commands.kv.values import (
     HEX,
     ValueCells,
@@ -14,14 +14,9 @@ from raftctl.commands.kv.values import (
     key_record,
     pair_record,
 )
-from raftctl.output.output import note
 from raftctl.output.report import Column, Listing, Report
-from raftctl.output.text import escape_key
-from raftnode.client.transport import Deadline
+from raftctl.output.text import bytes_field, escape_key
 from raftnode.wire import kv
-
-PAGE: Final = 1000
-"""How many keys are read at once."""
 
 
 @command("kv list", connects=True)
@@ -29,8 +24,10 @@ def list_keys(
     ctx: CommandContext,
     prefix: Annotated[str, Arg("PREFIX", "What the keys begin with; without it, all keys.")] = "",
     *,
+    start: Annotated[str, Opt("--start", "Begin at this key, or at the next one if it does not exist.", "KEY")] = "",
     limit: Annotated[int | None, Opt("--limit", "At most N keys.", "N")] = None,
     keys_only: Annotated[bool, Opt("--keys-only", "List only the keys.")] = False,
+    count: Annotated[bool, Opt("--count", "Print only the number of keys.")] = False,
     hex_: Annotated[bool, HEX] = False,
     consistency: Annotated[str, CONSISTENCY] = "linearizable",
 ) -> None:
@@ -44,7 +41,10 @@ def list_keys(
 
     Example: raftctl kv list users/ --limit 20
     """
-    start = decode_key(prefix, hex_=hex_) if prefix else b""
+    wanted, first = (decode_key(text, hex_=hex_) if text else b"" for text in (prefix, start))
+    if count:
+        _print_count(ctx, wanted, first, limit, consistency, hex_=hex_)
+        return
     show = bytes.hex if hex_ else escape_key
     columns = [
         Column("KEY"),
@@ -66,7 +66,7 @@ def list_keys(
     )
     # If only the names are printed, the values are not fetched.
     bare = keys_only or ctx.output.format == "name"
-    parts = _read_parts(ctx, start, limit, consistency, bare=bare, hex_=hex_)
+    parts = _listed(ctx, wanted, first, limit, consistency, bare=bare, hex_=hex_)
     if ctx.output.emit_list(listing, parts):
         values.note()
 
@@ -81,72 +81,32 @@ def _record(item: kv.KeyValue, *, keys_only: bool) -> dict[str, Any]:
     return record
 
 
-class _States:
-    """The revisions at which the parts of a list were read."""
-
-    def __init__(self, cluster: Cluster, prefix: bytes, consistency: str) -> None:
-        self._cluster = cluster
-        self._prefix = prefix
-        self._consistency = consistency
-        self.first = 0
-        self.last = 0
-        """The revisions of the first state and of the last one that is different."""
-        self.latest = 0
-        """The revision of the last part; 0 before the first one."""
-
-    def add(self, revision: int) -> None:
-        """Take in the revision of the next part. Raises CommandError."""
-        if not self.latest:
-            self.first = self.last = revision
-        elif revision != self.latest and self._may_differ(revision):
-            self.last = revision
-        self.latest = revision
-
-    def _may_differ(self, revision: int) -> bool:
-        """Return whether the keys may have changed between the last part and this one."""
-        changes, _ = read(
-            self._cluster, kv.Changes(self._prefix, self.latest, limit=1), kv.ChangesResult, self._consistency
-        )
-        return revision < self.latest or bool(changes.changes or changes.lost_before) or changes.through < revision
-
-
-def _read_parts(
-    ctx: CommandContext,
-    prefix: bytes,
-    limit: int | None,
-    consistency: str,
-    *,
-    bare: bool,
-    hex_: bool,
+def _listed(
+    ctx: CommandContext, prefix: bytes, start: bytes, limit: int | None, consistency: str, *, bare: bool, hex_: bool
 ) -> Iterator[list[kv.KeyValue]]:
-    """Give the keys part by part, each under its own deadline. Raises CommandError."""
+    """Give the keys part by part, and say if there are none. Raises CommandError."""
     if limit == 0:
         return
-    start, count, unapplied, more = b"", 0, 0, True
+    is_empty = True
     with ctx.cluster() as cluster:
-        prefix = resolve_prefix(cluster, prefix, consistency, hex_=hex_)
-        states = _States(cluster, prefix, consistency)
-        while more and count != limit:
-            cluster.deadline = Deadline(ctx.timeout)
-            size = PAGE if limit is None else min(PAGE, limit - count)
-            is_alone = not count and size == limit
-            query = kv.List(prefix, start, size, bare, None if is_alone else states.latest)
-            result, lacks = read(cluster, query, kv.ListResult, consistency)
-            states.add(result.revision)
-            unapplied = max(unapplied, lacks)
-            items, more = result.items, result.more
-            if items:
-                count += len(items)
-                start = items[-1].key + b"\0"
-                yield items
-            # Free this part's memory before the next one arrives.
-            del result, items
-    check_complete(ctx, unapplied, found=count > 0)
-    if states.first != states.last:
-        # Also for programs.
-        note(f"keys changed while they were read: the list begins at revision {states.first} and ends at {states.last}")
-    if prefix and not count:
+        prefix, start = (resolve_prefix(cluster, word, consistency, hex_=hex_) for word in (prefix, start))
+        for part in read_parts(ctx, cluster, kv.List(prefix, start, keys_only=bare), limit, consistency):
+            if part.items:
+                is_empty = False
+                yield part.items
+            del part
+    if prefix and is_empty and not start:
         _note_nothing_found(ctx, prefix)
+
+
+def _print_count(
+    ctx: CommandContext, prefix: bytes, start: bytes, limit: int | None, consistency: str, *, hex_: bool
+) -> None:
+    with ctx.cluster() as cluster:
+        prefix, start = (resolve_prefix(cluster, word, consistency, hex_=hex_) for word in (prefix, start))
+        count, revision = count_keys(ctx, cluster, prefix, start, consistency, limit=limit)
+    record = {**bytes_field("prefix", prefix), "count": count, "revision": revision}
+    ctx.output.emit(Report("kv.count", record, str(count), names=[str(count)]))
 
 
 def _note_nothing_found(ctx: CommandContext, prefix: bytes) -> None:

@@ -14,7 +14,14 @@ from raftctl.commands.kv.values import (
 )
 from raftctl.output.report import Report
 from raftctl.output.text import escape_key, key_shown_as
-from raftnode.config.errors import CommandError, ConditionFalse, NotAllowedError, NotFound, UsageError
+from raftnode.config.errors import (
+    CommandError,
+    ConditionFalse,
+    NotAllowedError,
+    NotFound,
+    UnknownOutcomeError,
+    UsageError,
+)
 from raftnode.config.interrupts import Interrupted
 from raftnode.config.text import did_you_mean
 from raftnode.wire import kv
@@ -149,6 +156,12 @@ def write_key(ctx: CommandContext, key: bytes, change: kv.KvCommand, expected: t
             look = f"see: {get_command(key)}"
             raise Interrupted("interrupted", "the write may have been done, or may still be", look) from None
     return kv_result(result, expected, key)
+
+
+def stopped_halfway(what: str, cause: CommandError, again: str) -> UnknownOutcomeError:
+    """Return the error for work that failed after some writes. The cause's exit code means: nothing was done."""
+    code = "" if isinstance(cause, UnknownOutcomeError) else cause.code
+    return UnknownOutcomeError(what, f"{cause.what}: {cause.why}", again, code=code)
 
 
 def outcome(

@@ -98,14 +98,21 @@ def key_record(key: bytes) -> dict[str, Any]:
 
 
 def pair_record(item: kv.KeyValue) -> dict[str, Any]:
-    """Return a key and its state as JSON."""
+    """Return a key and its state as JSON. A number that is 0 is not known."""
     return {
         **bytes_field("key", item.key),
         **bytes_field("value", item.value),
         "revision": item.mod_revision,
-        "create_revision": item.create_revision,
-        "version": item.version,
+        "create_revision": item.create_revision or None,
+        "version": item.version or None,
     }
+
+
+def change_record(change: kv.Change) -> dict[str, Any]:
+    """Return a change as JSON."""
+    value = {} if change.value is None else bytes_field("value", change.value)
+    op = "delete" if change.value is None else "put"
+    return {"revision": change.revision, "op": op, **key_record(change.key), **value}
 
 
 def kv_result(data: bytes, expected: type[R], key: bytes = b"") -> R:

@@ -1,86 +1,201 @@
-"""raftctl kv watch: a stream of changes."""
+"""raftctl kv watch: prints changes, or runs a program for them."""
 
+import math
+from collections.abc import Callable
 from functools import partial
-from typing import Annotated, Any
+from itertools import zip_longest
+from typing import TYPE_CHECKING, Annotated, TypeVar
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
 from raftctl.commands.kv.store import read, resolve_prefix
-from raftctl.commands.kv.values import HEX, ValueCells, decode_key, key_record, kv_result
+from raftctl.commands.kv.values import HEX, ValueCells, change_record, decode_key, kv_result
 from raftctl.commands.patience import Patience
-from raftctl.output.text import bytes_field, escape_key
+from raftctl.commands.programs import tell_systemd
+from raftctl.output.output import note
+from raftctl.output.text import escape_key
 from raftctl.view.take import ROUND_S, take_view
 from raftnode.client.long_poll import LongPoll
-from raftnode.client.reading import LONG_POLL_S, SILENCE_S
+from raftnode.client.reading import LONG_POLL_S, SILENCE_S, Gap
 from raftnode.client.transport import Deadline
+from raftnode.config.errors import UsageError
 from raftnode.wire import kv
-from raftnode.wire.client import Watch
+from raftnode.wire.client import Read, Watch
+
+if TYPE_CHECKING:
+    from raftctl.commands.kv.watch_program import Program
+
+Event = kv.Change | Gap
+R = TypeVar("R")
+
+STATE = Opt("--state", "Save the revision in FILE, and resume there. If FILE exists, --after is ignored.", "FILE")
 
 
 @command("kv watch", connects=True)
 def watch(
     ctx: CommandContext,
     prefix: Annotated[str, Arg("PREFIX", "What the keys begin with; without it, all keys.")] = "",
+    words: Annotated[tuple[str, ...], Arg("COMMAND", "After --: a program to run for each change.")] = (),
     *,
     after: Annotated[int | None, Opt("--after", "Begin after this revision; without it, now.", "REVISION")] = None,
+    state: Annotated[str | None, STATE] = None,
+    once: Annotated[bool, Opt("--once", "End after the changes that there are now.")] = False,
+    latest: Annotated[bool, Opt("--latest", "Run COMMAND once for all changes since its last run.")] = False,
+    keep_going: Annotated[bool, Opt("--keep-going", "If COMMAND fails, go on with the next change.")] = False,
     hex_: Annotated[bool, HEX] = False,
 ) -> None:
-    """Show changes of keys as they happen, until interrupted. --after resumes after a revision.
+    """Show changes of keys as they happen, or run COMMAND for each, until interrupted.
 
     In a pipe, each line is a JSON object. If changes are missing because the nodes no longer know them, a record with
     the schema raftctl.gap/1 says so; then read the keys again. While no node answers, the command says so and keeps
     trying. It ends when its pipe is closed.
 
+    COMMAND runs for one change at a time, in their order; for all keys, give '' as PREFIX. Processes that it leaves
+    behind are ended. It has the new value on standard input, which it need not read, and these variables:
+
+    - RAFT_OP: put, delete, or gap. After a gap, COMMAND should read all keys again. The later changes follow.
+    - RAFT_KEY: The key; for a gap, PREFIX. With --hex, it is in hexadecimal. If it has a NUL byte, it has the escapes
+      of `kv list`, which `kv get` accepts.
+    - RAFT_REVISION: The revision of the change. The changes of one transaction have the same.
+
+    With --latest, these describe the last change, or a gap if there was one.
+
+    --state saves a revision when all its changes were handled. So after a restart none is missed, but COMMAND may run
+    again for the changes of one revision. The file is refused for another cluster or another prefix.
+
+    If COMMAND fails, the watch ends with its exit code. Its own errors then have exit code 125, or 126 and 127 as in
+    `raftctl lock`. A signal such as SIGTERM is passed to COMMAND, and ends the watch after it; that change does not
+    count as handled. As a service of systemd with Type=notify, the watch is ready when it has begun.
+
     Example: raftctl kv watch users/ --after 1042 -o jsonl
+      raftctl kv watch users/ --after 1042 --state watch.json -- printenv RAFT_KEY
     """
+    if words[:1] == ("--",):
+        # This is the second one: the first stands before a prefix that begins with a dash.
+        words = words[1:]
     wanted = decode_key(prefix, hex_=hex_) if prefix else b""
-    values = ValueCells(ctx, hex_=hex_)
+    program = _program(words, latest=latest, keep_going=keep_going, hex_=hex_)
     with ctx.cluster() as cluster:
         wanted = resolve_prefix(cluster, wanted, "local", hex_=hex_)
-        cluster.end_with(ctx.output.pipe)
-        if after is None:
-            now, _ = read(cluster, kv.List(wanted, limit=1, keys_only=True), kv.ListResult, "linearizable")
-            after = now.revision
+        if program is None:
+            cluster.end_with(ctx.output.pipe)
+            handle = partial(_show, ctx, ValueCells(ctx, hex_=hex_), bytes.hex if hex_ else escape_key)
         else:
-            # This fails if the endpoints are wrong. Only a cluster that has answered before is waited for.
-            take_view(cluster, ROUND_S)
-        patience = Patience(ctx, cluster)
-        while True:
-            result = patience.ask(partial(_wait, ctx, cluster, wanted, after), after=after)
-            after = _show(ctx, result, after, values, hex_=hex_)
+            handle = partial(_run, program, wanted)
+        after, save = _begin(cluster, wanted, after, state)
+        save(after)
+        tell_systemd("READY=1", f"STATUS=watches '{escape_key(wanted)[:200]}'")
+        changes, patience = _Changes(ctx, cluster, wanted, latest=latest), Patience(ctx, cluster)
+        end = changes.newest() if once else math.inf
+        while after < end:
+            page = changes.read(after) if once else patience.ask(partial(changes.wait, after), after=after)
+            if page.lost_before > after:
+                handle(Gap(after, page.lost_before))
+                save(page.lost_before)
+            for change, following in zip_longest(page.changes, page.changes[1:]):
+                handle(change)
+                if following is not None and following.revision > change.revision:
+                    save(change.revision)
+            # Also if only other keys have changed. Otherwise a restart would report a gap where nothing was missed.
+            after = max(after, page.through)
+            save(after)
 
 
-def _wait(ctx: CommandContext, cluster: Cluster, prefix: bytes, after: int) -> kv.ChangesResult:
-    """Wait for changes; after a while, return none. Raises CommandError."""
-    cluster.deadline = Deadline(ctx.timeout)
-    request = Watch(0, kv.encode(kv.Changes(prefix, after)), round(LONG_POLL_S * 1000))
-    return kv_result(cluster.call_any(request, poll=LongPoll(SILENCE_S)).result, kv.ChangesResult)
+def _program(words: tuple[str, ...], *, latest: bool, keep_going: bool, hex_: bool) -> "Program | None":
+    """Return what runs COMMAND, if there is one. Raises CommandError."""
+    if words:
+        from raftctl.commands.kv.watch_program import Program
 
-
-def _show(ctx: CommandContext, result: kv.ChangesResult, after: int, values: ValueCells, *, hex_: bool) -> int:
-    """Print changes, and return the revision to continue from."""
-    if result.lost_before > after:
-        ctx.output.emit_record(
-            "gap",
-            {"from": after + 1, "to": result.lost_before},
-            f"-- changes up to revision {result.lost_before} are no longer known --",
+        return Program(words, keep_going=keep_going, hex_=hex_)
+    if latest or keep_going:
+        raise UsageError(
+            f"{'--latest' if latest else '--keep-going'} needs a COMMAND",
+            "it says how a program is run",
+            "write: raftctl kv watch PREFIX -- COMMAND",
         )
-    show = bytes.hex if hex_ else escape_key
-    for change in result.changes:
-        words = [str(change.revision), "delete" if change.value is None else "put", show(change.key)]
-        words += [] if change.value is None else [values.show(change.value)]
-        ctx.output.emit_record("kv.change", _record(change), "  ".join(words), show(change.key))
+    return None
+
+
+def _begin(cluster: Cluster, prefix: bytes, after: int | None, state: str | None) -> tuple[int, Callable[[int], None]]:
+    """Return the revision after which to begin, and the function that saves a revision. Raises CommandError.
+
+    This fails if the endpoints are wrong. Only a cluster that has answered before is waited for.
+    """
+    if after is not None and state is None:
+        take_view(cluster, ROUND_S)
+        return after, lambda _: None
+    answer = cluster.call(Read(0, kv.encode(kv.List(prefix, limit=1, keys_only=True))))
+    now = kv_result(answer.result, kv.ListResult).revision
+    if state is None:
+        return now, lambda _: None
+    from raftctl.commands.kv.watch_state import StateFile
+
+    file = StateFile(state, cluster.cluster_id, prefix)
+    if (saved := file.load(answer.applied_index)) is not None:
+        return saved, file.save
+    if after is not None and after > answer.applied_index:
+        raise UsageError(f"there is no revision {after} yet", f"the newest is {now}", "correct --after")
+    return now if after is None else after, file.save
+
+
+class _Changes:
+    """Reads the changes of a prefix. With `latest`, only the last of all that there are. Raises CommandError."""
+
+    def __init__(self, ctx: CommandContext, cluster: Cluster, prefix: bytes, *, latest: bool) -> None:
+        self._timeout = ctx.timeout
+        self._cluster = cluster
+        self._prefix = prefix
+        self._latest = latest
+
+    def newest(self) -> int:
+        """Return the store's revision."""
+        return self._ask(kv.List(self._prefix, limit=1, keys_only=True), kv.ListResult).revision
+
+    def read(self, after: int) -> kv.ChangesResult:
+        """Return the next changes, if there are any."""
+        return self._chosen(self._ask(kv.Changes(self._prefix, after), kv.ChangesResult))
+
+    def wait(self, after: int) -> kv.ChangesResult:
+        """Wait for changes; after a while, return none."""
+        self._cluster.deadline = Deadline(self._timeout)
+        request = Watch(0, kv.encode(kv.Changes(self._prefix, after)), round(LONG_POLL_S * 1000))
+        answer = self._cluster.call_any(request, poll=LongPoll(SILENCE_S))
+        return self._chosen(kv_result(answer.result, kv.ChangesResult))
+
+    def _chosen(self, page: kv.ChangesResult) -> kv.ChangesResult:
+        if not self._latest or not (page.changes or page.lost_before):
+            return page
+        last, is_gap, newest = page.changes[-1:], bool(page.lost_before), self.newest()
+        while page.through < newest:
+            page = self._ask(kv.Changes(self._prefix, page.through), kv.ChangesResult)
+            last, is_gap = page.changes[-1:] or last, is_gap or bool(page.lost_before)
+        return kv.ChangesResult([], page.through, page.through) if is_gap else kv.ChangesResult(last, page.through)
+
+    def _ask(self, query: kv.KvQuery, expected: type[R]) -> R:
+        self._cluster.deadline = Deadline(self._timeout)
+        return read(self._cluster, query, expected, "linearizable")[0]
+
+
+def _show(ctx: CommandContext, values: ValueCells, show: Callable[[bytes], str], event: Event) -> None:
+    if isinstance(event, Gap):
+        ctx.output.emit_record("gap", {"from": event.after + 1, "to": event.through}, f"-- {_missing(event)} --")
+        return
+    record = change_record(event)
+    words = [str(event.revision), record["op"], show(event.key)]
+    words += [] if event.value is None else [values.show(event.value)]
+    ctx.output.emit_record("kv.change", record, "  ".join(words), show(event.key))
     if ctx.common["output"] in ("table", "wide"):
         values.note()
-    return max(after, result.through)
 
 
-def _record(change: kv.Change) -> dict[str, Any]:
-    value = {} if change.value is None else bytes_field("value", change.value)
-    return {
-        "revision": change.revision,
-        "op": "delete" if change.value is None else "put",
-        **key_record(change.key),
-        **value,
-    }
+def _run(program: "Program", prefix: bytes, event: Event) -> None:
+    if isinstance(event, Gap):
+        note(f"{_missing(event)}: running the command with RAFT_OP=gap")
+        program.run("gap", prefix, event.through, b"")
+    else:
+        program.run("delete" if event.value is None else "put", event.key, event.revision, event.value or b"")
+
+
+def _missing(gap: Gap) -> str:
+    return f"changes up to revision {gap.through} are no longer known"

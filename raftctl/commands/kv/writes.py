@@ -4,6 +4,7 @@ from typing import Annotated
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
+from raftctl.cli.options import YES
 from raftctl.commands.kv.store import DRY_RUN, EXPECTED, emit, no_such_key, outcome, resolve_key, write
 from raftctl.commands.kv.values import (
     FILE,
@@ -72,6 +73,9 @@ def delete(
     ctx: CommandContext,
     key: Annotated[str, Arg("KEY", "The key.")],
     *,
+    prefix: Annotated[bool, Opt("--prefix", "Remove all keys that begin with KEY.")] = False,
+    all_: Annotated[bool, Opt("--all", "Allow an empty prefix, which removes every key.")] = False,
+    yes: Annotated[bool, YES] = False,
     if_exists: Annotated[bool, Opt("--if-exists", "Do not fail if the key does not exist.")] = False,
     expected_revision: Annotated[int | None, EXPECTED] = None,
     hex_: Annotated[bool, Opt("--hex", "The key is given in hexadecimal.")] = False,
@@ -81,8 +85,25 @@ def delete(
 
     KEY may also be written as `raftctl kv list` prints it.
 
+    With --prefix, it shows the number of keys and asks; without a terminal it needs --yes. If no key has the prefix,
+    the exit code is 0. Keys are removed in byte order, a thousand at one revision; --timeout is for each thousand. If
+    the command stops, run it again. Its first use raises the cluster's feature level. After that, the nodes cannot run
+    an older version.
+
     Example: raftctl kv delete greeting --if-exists
+      raftctl kv delete --prefix tmp/ --yes
     """
+    if prefix and expected_revision is not None:
+        raise UsageError(
+            "--prefix and --expected-revision exclude each other", "each key has its own revision", "leave one out"
+        )
+    if prefix:
+        from raftctl.commands.kv.delete_prefix import delete_prefix
+
+        delete_prefix(ctx, key, all_=all_, yes=yes, hex_=hex_, dry_run=dry_run)
+        return
+    if all_:
+        raise UsageError("--all needs --prefix", "it allows an empty prefix", "add --prefix, or leave out --all")
     with ctx.cluster() as cluster:
         name = resolve_key(cluster, decode_key(key, hex_=hex_), hex_=hex_)
     result = write(ctx, kv.Delete(name, expected_revision), kv.DeleteResult, dry_run=dry_run)

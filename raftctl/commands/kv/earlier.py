@@ -1,0 +1,63 @@
+"""The earlier values of a key, for `raftctl kv history` and `kv get --revision`."""
+
+
+from raftctl.cli.context import CommandContext
+from raftctl.commands.kv.store import read, resolve_key
+from raftctl.commands.kv.values import decode_key
+from raftctl.output.text import escape_key
+from raftnode.client.history import History, read_history
+from raftnode.config.errors import NotFound, UsageError
+from raftnode.config.text import quote
+from raftnode.wire import kv
+
+
+def earlier_write(ctx: CommandContext, key: str, revision: int, consistency: str, *, hex_: bool) -> kv.KeyValue:
+    """Return the key as it was at a revision. Its create_revision and version are 0 if they are not known.
+
+    Raises NotFound.
+    """
+    if consistency == "local":
+        why = "earlier values are read from the leader"
+        raise UsageError("--revision and --consistency local exclude each other", why, "leave one of them out")
+    name, found = key_history(ctx, key, hex_=hex_)
+    shown = escape_key(name)
+    words = ["--hex", key] if hex_ else ["--", key] if key.startswith("-") else [key]
+    changes = f"see its changes: raftctl kv history {' '.join(map(quote, words))}"
+    if revision > found.revision:
+        raise NotFound(f"there is no revision {revision} yet", f"the newest is {found.revision}", changes)
+    try:
+        value = found.value_at(revision)
+    except LookupError:
+        raise forgotten(f"the value of '{shown}' at revision {revision} is no longer known", name, found) from None
+    written = max((change.revision for change in found.changes if change.revision <= revision), default=0)
+    if value is None:
+        why = f"it was deleted at revision {written}" if written else "it did not exist then"
+        raise NotFound(f"there was no key '{shown}' at revision {revision}", why, changes)
+    if found.current is not None and found.current.mod_revision == written:
+        return found.current
+    return kv.KeyValue(name, value, 0, written, 0)
+
+
+def key_history(ctx: CommandContext, key: str, *, hex_: bool) -> tuple[bytes, History]:
+    """Return the key that was typed, and its history. Raises CommandError."""
+    name = decode_key(key, hex_=hex_)
+    with ctx.cluster() as cluster:
+
+        async def changes(query: kv.Changes) -> kv.ChangesResult:
+            return read(cluster, query, kv.ChangesResult, "linearizable")[0]
+
+        name = resolve_key(cluster, name, hex_=hex_)
+        present, _ = read(cluster, kv.Get(name), kv.GetResult, "linearizable")
+        return name, cluster.run(read_history(name, present, changes))
+
+
+def forgotten(what: str, key: bytes, found: History) -> NotFound:
+    """Return the error for what happened before the history begins."""
+    why = f"the nodes keep only its changes after revision {found.lost_before}"
+    return NotFound(what, why, in_the_log(key), code="E_COMPACTED")
+
+
+def in_the_log(key: bytes) -> str:
+    """Return the advice to look for a key's older values in the log."""
+    word = escape_key(key) if b"\0" in key else key.decode("utf-8", "surrogateescape")
+    return f"the log may have older ones: raftctl log tail --key {quote(word)} --raw"

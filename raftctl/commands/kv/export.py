@@ -1,0 +1,162 @@
+"""raftctl kv export."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Annotated, Final
+
+from raftctl.cli.command import Arg, Opt, command
+from raftctl.cli.context import CommandContext
+from raftctl.cluster import Cluster
+from raftctl.commands.kv.export_file import ExportWriter, Item, seekable
+from raftctl.commands.kv.store import read, resolve_prefix
+from raftctl.commands.kv.values import decode_key
+from raftctl.output.output import note
+from raftctl.output.text import escape_key
+from raftnode.client.transport import Deadline
+from raftnode.config.errors import CommandError, ConditionFalse, UsageError
+from raftnode.wire import kv
+from raftnode.wire.counted import counted
+from raftnode.wire.frame import FrameDecoder
+from raftnode.wire.snapshot import InnerChunk, KvBatch, KvPart, KvTimes, decode_kv_part, decode_part
+
+PART_KEYS: Final = 2000
+"""How many keys are read at once. The leader does nothing else in that time."""
+
+SNAPSHOT = Opt("--snapshot", "Read this snapshot instead of asking nodes; - is standard input.", "SNAPSHOT")
+
+
+@command("kv export", connects=True, timeout=30.0)
+def export(
+    ctx: CommandContext,
+    prefix: Annotated[str, Arg("PREFIX", "What the keys begin with; without it, all keys.")] = "",
+    *,
+    snapshot: Annotated[str | None, SNAPSHOT] = None,
+    hex_: Annotated[bool, Opt("--hex", "The prefix is given in hexadecimal.")] = False,
+) -> None:
+    """Write keys and values of one revision to standard output, for `kv import`.
+
+    Each line is a JSON object. The first has the cluster's id and the prefix. The last has the revision, and the
+    SHA-256 of the lines before it. The lines between them have these fields:
+
+    - key, value: Text. For other bytes, the fields are key_b64 and value_b64.
+    - ttl_ms: The key's whole time to live in milliseconds, if it has one.
+    - op, revision: Only if the key was changed during the export: put or delete. A key's last line counts.
+    - crc: The CRC-32 of what precedes it in the line.
+
+    Others may write during the export, and the leader may change. If the nodes forget changes before they were read,
+    the exit code is 3 and the last line is missing, so that the file cannot be imported. --timeout is for each request.
+
+    To follow the keys from there, give the last line's revision to `kv watch --after`.
+
+    Example: raftctl kv export users/ >users.jsonl
+    """
+    if ctx.common["output"] not in (None, "json", "jsonl"):
+        raise UsageError(
+            f"an export cannot have the format {ctx.output.format}",
+            "it consists of JSON lines",
+            "leave out -o; for other formats, use: raftctl kv list",
+        )
+    wanted = decode_key(prefix, hex_=hex_) if prefix else b""
+    writer = ExportWriter(ctx.output.emit_bytes)
+    if snapshot is not None:
+        with _as_file(snapshot) as file:
+            _from_snapshot(ctx, file, wanted, writer)
+    else:
+        with ctx.cluster() as cluster:
+            _from_cluster(ctx, cluster, resolve_prefix(cluster, wanted, "linearizable", hex_=hex_), writer)
+    if wanted and not writer.keys:
+        ctx.note(f"no key begins with '{escape_key(wanted)}'")
+
+
+def _from_cluster(ctx: CommandContext, cluster: Cluster, prefix: bytes, writer: ExportWriter) -> None:
+    """Write the keys part by part. After each part, write the changes of all keys that were read so far.
+
+    So the lines always give one state of those keys, and the nodes need only remember the changes during one part.
+    """
+    progress = ctx.progress()
+    if cluster.leader_status(ctx.timeout).level >= kv.LATER_LEVEL:
+        note(ctx.to_paste("warning: times to live are left out; they are in: raftctl kv export --snapshot SNAPSHOT"))
+    start, through, more = b"", 0, True
+    while more:
+        cluster.deadline = Deadline(ctx.timeout)
+        part, _ = read(cluster, kv.List(prefix, start, PART_KEYS), kv.ListResult, "linearizable")
+        if not start:
+            writer.begin(cluster.cluster_id, prefix)
+            through = part.revision
+        writer.add(Item(item.key, item.value) for item in part.items)
+        more, revision = part.more, part.revision
+        following = part.items[-1].key + b"\0" if more else b""
+        del part
+        while through < revision:
+            cluster.deadline = Deadline(ctx.timeout)
+            found, _ = read(cluster, kv.Changes(prefix, through, kv.LIST_ITEMS_MAX), kv.ChangesResult, "linearizable")
+            if found.lost_before > through:
+                raise _forgotten(through, found.lost_before)
+            writer.add(
+                Item(change.key, change.value, 0, change.revision)
+                for change in found.changes
+                if change.key < start or (change.revision > revision and (not more or change.key < following))
+            )
+            through = found.through
+        start = following
+        progress(f"exporting: {counted(writer.keys, 'key')}")
+    writer.end(through)
+
+
+def _forgotten(after: int, through: int) -> ConditionFalse:
+    return ConditionFalse(
+        "the export is incomplete: the nodes have forgotten changes that were made during it",
+        f"revisions {after + 1} to {through}; too much was written, the output was read too slowly, or nodes restarted",
+        "export again, into a file; or save a snapshot, and run: raftctl kv export --snapshot SNAPSHOT",
+        code="E_INCOMPLETE",
+    )
+
+
+@contextmanager
+def _as_file(snapshot: str) -> Iterator[str]:
+    """Give the path of a snapshot, which is read several times."""
+    if snapshot != "-":
+        yield snapshot
+        return
+    with seekable(snapshot) as copy:
+        path = f"/proc/self/fd/{copy.fileno()}"
+        try:
+            yield path
+        except CommandError as error:
+            if path in error.what:
+                error.what = error.what.replace(path, "standard input")
+                error.next_step = "give an intact snapshot that is not compressed"
+            raise
+
+
+def _from_snapshot(ctx: CommandContext, file: str, prefix: bytes, writer: ExportWriter) -> None:
+    from raftctl.commands.snapshot.files import read_snapshot
+
+    checked = read_snapshot(ctx, file)
+    progress = ctx.progress()
+    writer.begin(checked.stored.cluster_id, prefix)
+    # The times follow all keys, in the same order. A second reader has each at hand when its key comes.
+    parts = _parts(file) if checked.contents.expiring else ()
+    times = (time for part in parts if isinstance(part, KvTimes) for time in part.times)
+    expiring = next(times, None)
+    for part in _parts(file):
+        for record in part.records if isinstance(part, KvBatch) else ():
+            ttl_ms = 0
+            if expiring is not None and expiring[0] == record.key:
+                ttl_ms, expiring = expiring[1], next(times, None)
+            if record.key.startswith(prefix):
+                writer.add((Item(record.key, record.value, ttl_ms),))
+        progress(f"exporting: {counted(writer.keys, 'key')}")
+    writer.end(checked.contents.revision)
+
+
+def _parts(file: str) -> Iterator[KvPart]:
+    """Give the store's parts of a snapshot that was checked."""
+    from raftctl.commands.snapshot.files import opened
+
+    outer, inner = FrameDecoder(), FrameDecoder()
+    with opened(file, None) as (_, chunks):
+        for chunk in chunks:
+            for part in map(decode_part, outer.feed(chunk)):
+                if isinstance(part, InnerChunk):
+                    yield from map(decode_kv_part, inner.feed(part.data))

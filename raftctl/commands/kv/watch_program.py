@@ -1,0 +1,77 @@
+"""Runs the COMMAND of `raftctl kv watch` for a change."""
+
+import os
+import signal
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from typing import Final
+
+from raftctl.commands.programs import explained
+from raftctl.local.process_tree import LOOK_S, ProcessTree, check_program
+from raftctl.output.output import note
+from raftctl.output.text import escape_key
+from raftnode.client.holding import GRACE_S, now
+from raftnode.config.errors import EXIT_CANNOT_RUN, ExitWith
+from raftnode.config.streams import write_all
+
+VARIABLE_BYTES_MAX: Final = 128 * 1024 - len("RAFT_KEY=\0")
+"""The longest text that Linux passes in RAFT_KEY."""
+
+
+class Program:
+    """A command line. Raises CommandError if its program cannot be run."""
+
+    def __init__(self, words: Sequence[str], *, keep_going: bool, hex_: bool) -> None:
+        self._words = words
+        self._keep_going = keep_going
+        self._hex = hex_
+        with explained(words[0]):
+            check_program(words[0])
+
+    def run(self, op: str, key: bytes, revision: int, value: bytes) -> None:
+        """Run it until its end. This returns only if the watch may go on after the change.
+
+        Raises ExitWith, CommandError. A signal that arrives in the meantime ends this process after the program.
+        """
+        text = key.hex() if self._hex else escape_key(key) if b"\0" in key else os.fsdecode(key)
+        if len(os.fsencode(text)) > VARIABLE_BYTES_MAX:
+            code, what = EXIT_CANNOT_RUN, "cannot get so long a key in RAFT_KEY"
+        else:
+            code = self._run({"RAFT_KEY": text, "RAFT_OP": op, "RAFT_REVISION": str(revision)}, value)
+            what = f"ended with exit code {code}"
+        if code:
+            change = f"{op} '{escape_key(key)[:200]}' at revision {revision}"
+            note(f"{self._words[0]} {what} ({change}); the watch {'goes on' if self._keep_going else 'ends'}")
+            if not self._keep_going:
+                raise ExitWith(code)
+
+    def _run(self, variables: dict[str, str], value: bytes) -> int:
+        # The watch is the service that systemd waits for.
+        environment = {name: text for name, text in os.environ.items() if name != "NOTIFY_SOCKET"} | variables
+        with explained(self._words[0]), _as_standard_input(value):
+            tree = ProcessTree(self._words, environment)
+        with tree:
+            while (code := tree.wait(LOOK_S)) is None:
+                pass
+            tree.end(now() + GRACE_S)
+        for number in sorted(tree.passed_on):
+            if signal.getsignal(number) != signal.SIG_IGN:
+                # Even after exit code 0, the program may not have finished its work. And for systemd, a service that
+                # SIGTERM ends has not failed.
+                signal.raise_signal(number)
+                # The first process of a container gets here.
+                raise ExitWith(128 + number)
+        return code
+
+
+@contextmanager
+def _as_standard_input(data: bytes) -> Iterator[None]:
+    """Make this the standard input of programs that start in the block. Unlike a pipe, it need not be read."""
+    with open(os.memfd_create("value"), "rb") as file, open(os.dup(0), "rb") as own:
+        write_all(file.fileno(), data)
+        file.seek(0)
+        os.dup2(file.fileno(), 0)
+        try:
+            yield
+        finally:
+            os.dup2(own.fileno(), 0)

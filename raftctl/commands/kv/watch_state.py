@@ -1,0 +1,71 @@
+"""The file of `raftctl kv watch --state`: up to which revision all changes were handled."""
+
+import os
+from typing import Annotated, Final
+
+import msgspec
+
+from raftctl.commands.kv.values import read_file
+from raftctl.local.whole_file import PUBLIC, is_special, whole_file
+from raftctl.output.formats import json_text
+from raftctl.output.text import bytes_field, escape_key
+from raftnode.config.errors import ConflictError, UsageError
+from raftnode.config.interrupts import uninterrupted
+from raftnode.config.values import WHOLE_MAX
+from raftnode.wire import kv
+
+SCHEMA: Final = "raftctl.kv.watch.state/1"
+BYTES_MAX: Final = 7 * kv.KEY_BYTES_MAX
+START_ANEW: Final = "give another file, or remove this one to begin now; earlier changes are then left out"
+
+
+class _Saved(msgspec.Struct):
+    schema: str
+    cluster_id: str
+    revision: Annotated[int, msgspec.Meta(ge=0, le=WHOLE_MAX)]
+    prefix: str = ""
+    prefix_b64: bytes = b""
+
+
+class StateFile:
+    """The state of a watch of this cluster and this prefix."""
+
+    def __init__(self, path: str, cluster_id: str, prefix: bytes) -> None:
+        self._path = path
+        self._cluster_id = cluster_id
+        self._prefix = prefix
+        self._revision: int | None = None
+
+    def load(self, newest: int) -> int | None:
+        """Return the saved revision; None: there is no file. `newest` is the cluster's. Raises CommandError."""
+        if self._path == "-" or is_special(self._path):
+            raise UsageError(f"--state cannot be {self._path}", "it is not a regular file", "name a file")
+        if not os.path.exists(self._path):
+            return None
+        try:
+            saved = msgspec.json.decode(read_file(self._path, BYTES_MAX), type=_Saved)
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+            raise UsageError(f"{self._path} is not the state of a watch", str(error), START_ANEW) from error
+        if saved.schema != SCHEMA:
+            why = f"it has the schema {saved.schema[:40]}, and this program reads {SCHEMA}"
+            raise UsageError(f"{self._path} is not the state of a watch of this version", why, START_ANEW)
+        prefix = saved.prefix_b64 or saved.prefix.encode()
+        if saved.cluster_id != self._cluster_id:
+            why = f"it is for cluster {saved.cluster_id}, and the nodes belong to {self._cluster_id}"
+        elif prefix != self._prefix:
+            why = f"it is for the prefix '{escape_key(prefix)}', not '{escape_key(self._prefix)}'"
+        elif saved.revision > newest:
+            why = f"it has revision {saved.revision}, but the cluster is at {newest}: was that made anew, or restored?"
+        else:
+            self._revision = saved.revision
+            return saved.revision
+        raise ConflictError(f"{self._path} is the state of another watch", why, START_ANEW)
+
+    def save(self, revision: int) -> None:
+        """Replace the file, unless it has this revision. Raises CommandError."""
+        if revision == self._revision:
+            return
+        record = {"schema": SCHEMA, "cluster_id": self._cluster_id, **bytes_field("prefix", self._prefix)}
+        with uninterrupted(), whole_file(self._path, replace=True, mode=PUBLIC, keep_access=True) as write:
+            write(json_text({**record, "revision": revision}).encode() + b"\n")
+        self._revision = revision

@@ -1,0 +1,89 @@
+"""raftctl kv watch PREFIX -- COMMAND, as a process."""
+
+import json
+import os
+import signal
+import socket
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from raftnode.machine.kv.machine import KvMachine
+from raftnode.wire import kv
+from tests.raftctl.test_kv_export import apply
+from tests.support.fake_node import FakeCluster
+from tests.support.processes import READY_SECONDS, python_module
+
+WATCH = python_module("raftctl", "kv", "watch", "--after", "0", "--state", "state")
+SHOW = 'echo "$RAFT_REVISION $RAFT_OP $RAFT_KEY $(head -c 9)"'
+
+
+@pytest.fixture(autouse=True)
+def _in_a_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, cluster: FakeCluster) -> None:
+    monkeypatch.chdir(tmp_path)
+    cluster.machine.raise_level(2)
+
+
+def run(script: str, *options: str) -> tuple[int, list[str], int]:
+    """Handle the changes that there are. Return the exit code, the output, and the saved revision."""
+    words = [*WATCH, "612f" if "--hex" in options else "a/", "--once", *options, "--", "sh", "-c", script]
+    done = subprocess.run(words, capture_output=True, timeout=50)
+    return done.returncode, [line.strip() for line in os.fsdecode(done.stdout).splitlines()], saved()
+
+
+def saved() -> int:
+    return int(json.loads(Path("state").read_text())["revision"])
+
+
+def test_any_key_and_value_reaches_the_command(cluster: FakeCluster) -> None:
+    """It need not read all of the value."""
+    large = kv.Put(b"a/large", b"x" * kv.VALUE_BYTES_MAX)
+    apply(cluster, kv.Put(b"a/\xff", b"1"), kv.Put(b"b", b"2"), kv.Put(b"a/\0", b""), large, kv.Delete(b"a/\xff"))
+    lines = ["1 put a/\udcff 1", r"3 put a/\x00", "4 put a/large xxxxxxxxx", "5 delete a/\udcff"]
+    assert run(SHOW.replace("echo", "printf '%s\\n'")) == (0, lines, 5)
+    apply(cluster, kv.Put(b"a/" + b"x" * (kv.KEY_BYTES_MAX - 2), b""), kv.Put(b"a/\0", b"3"))
+    assert run(SHOW, "--hex") == (126, [], 5)
+    assert run(SHOW, "--hex", "--keep-going") == (0, ["7 put 612f00 3"], 7)
+
+
+def test_a_failure_ends_the_watch_and_its_whole_revision_comes_again(cluster: FakeCluster) -> None:
+    apply(cluster, kv.Put(b"a/0", b""), kv.Transact([], [kv.Put(b"a/1", b""), kv.Put(b"a/2", b"")]))
+    fails = f'{SHOW}; [ "$RAFT_KEY" != a/2 ] || exit 42'
+    assert run(fails) == (42, ["1 put a/0", "2 put a/1", "2 put a/2"], 1)
+    assert run(fails, "--keep-going") == (0, ["2 put a/1", "2 put a/2"], 2)
+    assert run(fails) == (0, [], 2)
+
+
+def test_latest_runs_once_for_more_changes_than_one_answer_has(cluster: FakeCluster) -> None:
+    apply(cluster, *(kv.Put(b"a/1", b"%d" % n) for n in range(1500)), kv.Put(b"b", b""))
+    assert run(SHOW, "--latest") == (0, ["1500 put a/1 1499"], 1501)
+
+
+def test_a_gap_is_handled_like_a_change(cluster: FakeCluster) -> None:
+    cluster.machine = KvMachine(changes_max=1)
+    apply(cluster, *(kv.Put(b"a/%d" % n, b"") for n in range(3)))
+    assert run("exit 1") == (1, [], 0)
+    assert run(SHOW) == (0, ["2 gap a/", "3 put a/2"], 3)
+    apply(cluster, *(kv.Put(b"a/%d" % n, b"") for n in range(3)))
+    assert run(SHOW, "--latest") == (0, ["6 gap a/"], 6)
+
+
+def test_systemd_starts_and_stops_it(cluster: FakeCluster) -> None:
+    """SIGTERM ends the command and its children, and then the watch. That change is not done, even after exit 0."""
+    script = 'trap "echo stopped; exit 0" TERM; sleep 1h & echo "started$NOTIFY_SOCKET"; wait'
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+        systemd.bind("notify")
+        systemd.settimeout(READY_SECONDS)
+        words, environment = [*WATCH, "a/", "--", "sh", "-c", script], os.environ | {"NOTIFY_SOCKET": "notify"}
+        with subprocess.Popen(words, env=environment, stdout=subprocess.PIPE, text=True) as process:
+            try:
+                assert systemd.recv(1000).startswith(b"READY=1\n")
+                apply(cluster, kv.Put(b"a/1", b""))
+                assert process.stdout is not None
+                assert process.stdout.readline() == "started\n"
+                process.terminate()
+                assert process.communicate(timeout=50)[0] == "stopped\n"
+            finally:
+                process.kill()
+    assert (process.returncode, saved()) == (-signal.SIGTERM, 0)
