@@ -1,0 +1,64 @@
+#!/usr/bin/env bash
+# Exports keys into a compressed file, and removes the oldest ones. For cron(8), which mails what is printed. So it prints the
+# name of the new file on standard output, and everything else on standard error. In a crontab:
+#
+#   PATH=/opt/raft/venv/bin:/usr/bin:/bin
+#   45 3 * * *  RAFTCTL_CONTEXT=prod /opt/raft/export-cron.sh /srv/exports --prefix users/ --keep 14 >/dev/null
+#
+# Unlike a backup (backup-cron.sh), an export can go back into a running cluster, in whole or in part:
+#
+#   gzip -dc FILE | raftctl kv import - --from users/17/
+#
+# Where the nodes speak TLS, the role reader is enough. Copy common.bash along with this script.
+#
+# The exit code is 0 only if there is a new file that `raftctl kv import` accepts.
+#
+# usage: export-cron.sh DIR [--prefix PREFIX] [--keep N]
+#
+#   DIR              where the exports of this cluster and prefix are; it must exist
+#   --prefix PREFIX  what the keys begin with (default: all keys)
+#   --keep N         how many to keep (default: 14)
+set -euo pipefail
+
+. "$(dirname "$0")/common.bash"
+
+directory=
+prefix=
+keep=14
+while [ $# -gt 0 ]; do
+  case $1 in
+    --prefix | --keep)
+      [ $# -ge 2 ] || fail "$1 needs a value" "see: $script --help"
+      printf -v "${1#--}" %s "$2" && shift
+      ;;
+    -h | --help) usage && exit 0 ;;
+    -*) fail "there is no option $1" "see: $script --help" ;;
+    *) directory=$1 ;;
+  esac
+  shift
+done
+[[ $keep =~ ^[1-9][0-9]{0,8}$ ]] || fail "--keep cannot be $keep" "give a number from 1 on"
+[ -n "$directory" ] || fail "where are the exports to go?" "name a directory: $script /srv/exports"
+[ -d "$directory" ] || fail "there is no directory $directory" "mount its disk, or make it if it is on none"
+
+umask 077
+exec 9>"$directory/.lock"
+flock --nonblock 9 || fail "another export to $directory is under way" "if it hangs, find it: fuser $(quoted "$directory/.lock")"
+
+part=$directory/.export.part
+trap 'rm -f "$part"' EXIT
+raftctl kv export -- "$prefix" | gzip >"$part"
+# The check reads all of it, and needs room for that in TMPDIR.
+gzip -dc "$part" | raftctl kv import - --dry-run --if-absent --expiring skip >/dev/null
+sync "$part"
+file=$directory/keys-$(date -u +%Y%m%dT%H%M%S.%3NZ).jsonl.gz
+mv "$part" "$file"
+sync "$directory"
+
+# The new file stays, even if the clock was set back.
+others=()
+for each in "$directory"/keys-*Z.jsonl.gz; do
+  if [ "$each" != "$file" ]; then others+=("$each"); fi
+done
+for ((i = 0; i <= ${#others[@]} - keep; i++)); do rm "${others[i]}"; done
+printf '%s\n' "$file"

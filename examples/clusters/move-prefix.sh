@@ -1,0 +1,68 @@
+#!/usr/bin/env bash
+# Moves the keys of a prefix to another cluster while programs still write them. It misses no change, or fails and says so.
+#
+#   1. move-prefix.sh old new users/ move.d --follow    copies the keys, then each change, until Ctrl-C
+#   2. Stop the programs that write these keys, then press Ctrl-C.
+#   3. move-prefix.sh old new users/ move.d             copies the last changes, and ends
+#   4. Start the programs with the new cluster. Later: raftctl kv delete --prefix users/ --context old
+#
+# It can be interrupted and run again at any time. It starts raftctl for each change, so it suits some changes a second. The
+# changes of one transaction arrive one by one, and a key that is created during the move has no time to live in the new
+# cluster. Copy common.bash along with this script.
+#
+# usage: move-prefix.sh FROM TO PREFIX DIR [--follow]
+#
+#   FROM, TO  the contexts of the two clusters: raftctl context list
+#   DIR       a directory for this move only, which gets the export and the state
+#   --follow  go on copying changes
+set -euo pipefail
+
+. "$(dirname "$0")/common.bash"
+
+GAP=75
+case ${1:-} in
+  -h | --help) usage && exit 0 ;;
+  --apply) # one change, from raftctl kv watch --hex
+    case $RAFT_OP in
+      put) raftctl kv put "$RAFT_KEY" --hex --file - --context "$2" --timeout 30s ;;
+      delete) raftctl kv delete "$RAFT_KEY" --hex --if-exists --context "$2" --timeout 30s ;;
+      *) exit "$GAP" ;;
+    esac >/dev/null
+    exit
+    ;;
+esac
+case "$#${5:-}" in
+  4) options=(--once) ;;
+  5--follow) options=() ;;
+  *) fail "it needs FROM, TO, PREFIX and DIR" "see: $script --help" ;;
+esac
+from=$1 to=$2 prefix=$3 directory=$4
+hex=$(printf %s "$prefix" | od -An -v -tx1 | tr -d ' \n')
+keys=$directory/keys.jsonl state=$directory/state.json
+
+umask 077
+mkdir -p "$directory"
+exec 9>"$directory/.lock"
+flock --nonblock 9 || fail "this move is under way already" "find it: fuser $(quoted "$directory/.lock")"
+
+move="$from $to $hex"
+if [ ! -e "$keys" ]; then
+  found=$(raftctl kv list "$hex" --hex --count --limit 1 --context "$to")
+  [ "$found" = 0 ] || fail "$to already has keys that begin with $prefix" \
+    "see them: raftctl kv list $(quoted "$prefix") --context $(quoted "$to")"
+  printf '%s\n' "$move" >"$directory/move"
+  raftctl kv export "$hex" --hex --context "$from" >"$keys.part"
+  sync "$keys.part" "$directory/move"
+  mv "$keys.part" "$keys"
+fi
+[ "$(cat "$directory/move")" = "$move" ] || fail "$directory belongs to another move" "name another directory"
+if [ ! -e "$state" ]; then raftctl kv import "$keys" --context "$to" >&2; fi
+
+revision=$(tail -n 1 "$keys" | sed 's/.*"revision":\([0-9]*\).*/\1/')
+status=0
+raftctl kv watch "$hex" --hex --after "$revision" --state "$state" "${options[@]}" --context "$from" -- "$0" --apply "$to" ||
+  status=$?
+[ "$status" -ne "$GAP" ] || fail "$from has forgotten changes that were not copied yet" \
+  "begin again: rm -r $(quoted "$directory") && raftctl kv delete --prefix $(quoted "$prefix") --context $(quoted "$to")"
+[ "$status" -eq 0 ] || exit "$status"
+say "$to has all changes of $prefix that were made before this run"
