@@ -1,6 +1,5 @@
 """The earlier values of a key, for `raftctl kv history` and `kv get --revision`."""
 
-
 from raftctl.cli.context import CommandContext
 from raftctl.commands.kv.store import read, resolve_key
 from raftctl.commands.kv.values import decode_key

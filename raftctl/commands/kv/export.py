@@ -10,14 +10,14 @@ from raftctl.cluster import Cluster
 from raftctl.commands.kv.export_file import ExportWriter, Item, seekable
 from raftctl.commands.kv.store import read, resolve_prefix
 from raftctl.commands.kv.values import decode_key
+from raftctl.inspect.snapshot_contents import _store_parts, read_ttls
 from raftctl.output.output import note
 from raftctl.output.text import escape_key
 from raftnode.client.transport import Deadline
 from raftnode.config.errors import CommandError, ConditionFalse, UsageError
 from raftnode.wire import kv
 from raftnode.wire.counted import counted
-from raftnode.wire.frame import FrameDecoder
-from raftnode.wire.snapshot import InnerChunk, KvBatch, KvPart, KvTimes, decode_kv_part, decode_part
+from raftnode.wire.snapshot import KvBatch
 
 PART_KEYS: Final = 2000
 """How many keys are read at once. The leader does nothing else in that time."""
@@ -130,33 +130,26 @@ def _as_file(snapshot: str) -> Iterator[str]:
 
 
 def _from_snapshot(ctx: CommandContext, file: str, prefix: bytes, writer: ExportWriter) -> None:
-    from raftctl.commands.snapshot.files import read_snapshot
+    from raftctl.commands.snapshot.files import opened, read_snapshot
 
     checked = read_snapshot(ctx, file)
     progress = ctx.progress()
     writer.begin(checked.stored.cluster_id, prefix)
     # The times follow all keys, in the same order. A second reader has each at hand when its key comes.
-    parts = _parts(file) if checked.contents.expiring else ()
-    times = (time for part in parts if isinstance(part, KvTimes) for time in part.times)
-    expiring = next(times, None)
-    for part in _parts(file):
-        for record in part.records if isinstance(part, KvBatch) else ():
-            ttl_ms = 0
-            if expiring is not None and expiring[0] == record.key:
-                ttl_ms, expiring = expiring[1], next(times, None)
-            if record.key.startswith(prefix):
-                writer.add((Item(record.key, record.value, ttl_ms),))
-        progress(f"exporting: {counted(writer.keys, 'key')}")
+    with opened(file, None) as (_, chunks), opened(file, None) as (_, ahead):
+        times = read_ttls(ahead)
+        expiring = next(times, None)
+        for records in _batches(chunks):
+            for record in records:
+                ttl_ms = 0
+                if expiring is not None and expiring[0] == record.key:
+                    ttl_ms, expiring = expiring[1], next(times, None)
+                if record.key.startswith(prefix):
+                    writer.add((Item(record.key, record.value, ttl_ms),))
+            progress(f"exporting: {counted(writer.keys, 'key')}")
     writer.end(checked.contents.revision)
 
 
-def _parts(file: str) -> Iterator[KvPart]:
-    """Give the store's parts of a snapshot that was checked."""
-    from raftctl.commands.snapshot.files import opened
-
-    outer, inner = FrameDecoder(), FrameDecoder()
-    with opened(file, None) as (_, chunks):
-        for chunk in chunks:
-            for part in map(decode_part, outer.feed(chunk)):
-                if isinstance(part, InnerChunk):
-                    yield from map(decode_kv_part, inner.feed(part.data))
+def _batches(chunks: Iterator[bytes]) -> Iterator[list[kv.KeyValue]]:
+    """Give the keys of a snapshot that was checked."""
+    return (part.records for part in _store_parts(chunks) if isinstance(part, KvBatch))
