@@ -1,5 +1,6 @@
 """Runs the COMMAND of `raftctl kv watch` for a change."""
 
+import math
 import os
 import signal
 from collections.abc import Iterator, Sequence
@@ -49,7 +50,7 @@ class Program:
         # The watch is the service that systemd waits for.
         environment = {name: text for name, text in os.environ.items() if name != "NOTIFY_SOCKET"} | variables
         with explained(self._words[0]), _as_standard_input(value):
-            tree = ProcessTree(self._words, environment)
+            tree = ProcessTree(self._words, environment, kill_at=math.inf)
         with tree:
             while (code := tree.wait(LOOK_S)) is None:
                 pass
