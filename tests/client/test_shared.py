@@ -139,14 +139,16 @@ def test_a_signal_handler_may_write_while_a_write_is_under_way(nodes: FakeCluste
 
         signal.signal(signal.SIGALRM, handle)
         handle()
-        for _ in range(300):
+        own = 0
+        while own < 300 or len(sums) - own <= 10:
             sums.append(client.incr("n"))
+            own += 1
         signal.signal(signal.SIGALRM, signal.SIG_IGN)
-        print(sorted(sums) == list(range(1, len(sums) + 1)), len(sums) > 310)
+        print(sorted(sums) == list(range(1, len(sums) + 1)))
         client.close()
         """,
     )
-    assert printed == ["True True"]
+    assert printed == ["True"]
 
 
 def test_an_asyncio_client_works_in_one_event_loop_after_the_other(nodes: FakeCluster) -> None:
