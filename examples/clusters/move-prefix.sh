@@ -19,6 +19,8 @@ set -euo pipefail
 
 . "$(dirname "$0")/common.bash"
 
+# Each context has the credentials for its cluster.
+unset RAFTCTL_CREDENTIALS RAFTCTL_TOKEN_FILE
 GAP=75
 case ${1:-} in
   -h | --help) usage && exit 0 ;;

@@ -55,6 +55,12 @@ def test_a_failure_ends_the_watch_and_its_whole_revision_comes_again(cluster: Fa
     assert run(fails) == (0, [], 2)
 
 
+def test_the_command_gets_the_cluster_that_an_option_names(cluster: FakeCluster) -> None:
+    apply(cluster, kv.Put(b"a/1", b""))
+    address = cluster.nodes[2].address
+    assert run('echo "$RAFTCTL_ENDPOINTS$RAFT_LOCK_TOKEN"', "-e", address) == (0, [address], 1)
+
+
 def test_latest_runs_once_for_more_changes_than_one_answer_has(cluster: FakeCluster) -> None:
     apply(cluster, *(kv.Put(b"a/1", b"%d" % n) for n in range(1500)), kv.Put(b"b", b""))
     assert run(SHOW, "--latest") == (0, ["1500 put a/1 1499"], 1501)

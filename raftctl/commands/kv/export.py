@@ -33,7 +33,7 @@ def export(
     snapshot: Annotated[str | None, SNAPSHOT] = None,
     hex_: Annotated[bool, Opt("--hex", "The prefix is given in hexadecimal.")] = False,
 ) -> None:
-    """Write keys and values of one revision to standard output, for `kv import`.
+    """Write keys and values of one revision to standard output. `kv import` reads them.
 
     Each line is a JSON object. The first has the cluster's id and the prefix. The last has the revision, and the
     SHA-256 of the lines before it. The lines between them have these fields:

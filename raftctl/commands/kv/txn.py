@@ -25,7 +25,7 @@ def txn(
         tuple[str, ...],
         Arg(
             "WORD",
-            "[if CONDITION [and CONDITION]... then] OPERATION... [else OPERATION...], or - for standard input. "
+            "[if CONDITION {and CONDITION} then] {OPERATION} [else {OPERATION}], or - for standard input. "
             "Put -- before the first word if a later one begins with a dash.",
         ),
     ],

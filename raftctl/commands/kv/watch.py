@@ -59,7 +59,7 @@ def watch(
       of `kv list`, which `kv get` accepts.
     - RAFT_REVISION: The revision of the change. The changes of one transaction have the same.
 
-    With --latest, these describe the last change, or a gap if there was one.
+    With --latest, these describe the last change, or a gap if there was one. In COMMAND, raftctl asks the same cluster.
 
     --state saves a revision when all its changes were handled. So after a restart none is missed, but COMMAND may run
     again for the changes of one revision. The file is refused for another cluster or another prefix.
@@ -69,13 +69,13 @@ def watch(
     count as handled. As a service of systemd with Type=notify, the watch is ready when it has begun.
 
     Example: raftctl kv watch users/ --after 1042 -o jsonl
-      raftctl kv watch users/ --after 1042 --state watch.json -- printenv RAFT_KEY
+      raftctl kv watch users/ --after 1042 -- printenv RAFT_KEY
     """
     if words[:1] == ("--",):
         # This is the second one: the first stands before a prefix that begins with a dash.
         words = words[1:]
     wanted = decode_key(prefix, hex_=hex_) if prefix else b""
-    program = _program(words, latest=latest, keep_going=keep_going, hex_=hex_)
+    program = _program(ctx, words, latest=latest, keep_going=keep_going, hex_=hex_)
     with ctx.cluster() as cluster:
         wanted = resolve_prefix(cluster, wanted, "local", hex_=hex_)
         if program is None:
@@ -102,12 +102,14 @@ def watch(
             save(after)
 
 
-def _program(words: tuple[str, ...], *, latest: bool, keep_going: bool, hex_: bool) -> "Program | None":
+def _program(
+    ctx: CommandContext, words: tuple[str, ...], *, latest: bool, keep_going: bool, hex_: bool
+) -> "Program | None":
     """Return what runs COMMAND, if there is one. Raises CommandError."""
     if words:
         from raftctl.commands.kv.watch_program import Program
 
-        return Program(words, keep_going=keep_going, hex_=hex_)
+        return Program(ctx, words, keep_going=keep_going, hex_=hex_)
     if latest or keep_going:
         raise UsageError(
             f"{'--latest' if latest else '--keep-going'} needs a COMMAND",

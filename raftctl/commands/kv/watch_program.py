@@ -7,6 +7,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final
 
+from raftctl.cli.context import CommandContext
+from raftctl.commands.lock.environment import KEY, TOKEN, environment_for
 from raftctl.commands.programs import explained
 from raftctl.local.process_tree import LOOK_S, ProcessTree, check_program
 from raftctl.output.output import note
@@ -22,10 +24,14 @@ VARIABLE_BYTES_MAX: Final = 128 * 1024 - len("RAFT_KEY=\0")
 class Program:
     """A command line. Raises CommandError if its program cannot be run."""
 
-    def __init__(self, words: Sequence[str], *, keep_going: bool, hex_: bool) -> None:
+    def __init__(self, ctx: CommandContext, words: Sequence[str], *, keep_going: bool, hex_: bool) -> None:
         self._words = words
         self._keep_going = keep_going
         self._hex = hex_
+        # It is that of a program under a lock, but the watch has no lock, and systemd listens only to the watch.
+        given = environment_for(ctx, b"", 0)
+        self._environment = {name: text for name, text in given.items() if name not in (KEY, TOKEN, "NOTIFY_SOCKET")}
+        self._environment |= {name: os.environ[name] for name in (KEY, TOKEN) if name in os.environ}
         with explained(words[0]):
             check_program(words[0])
 
@@ -47,10 +53,8 @@ class Program:
                 raise ExitWith(code)
 
     def _run(self, variables: dict[str, str], value: bytes) -> int:
-        # The watch is the service that systemd waits for.
-        environment = {name: text for name, text in os.environ.items() if name != "NOTIFY_SOCKET"} | variables
         with explained(self._words[0]), _as_standard_input(value):
-            tree = ProcessTree(self._words, environment, kill_at=math.inf)
+            tree = ProcessTree(self._words, self._environment | variables, kill_at=math.inf)
         with tree:
             while (code := tree.wait(LOOK_S)) is None:
                 pass
