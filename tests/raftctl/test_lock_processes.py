@@ -3,6 +3,7 @@
 import os
 import re
 import shlex
+import shutil
 import signal
 import socket
 import subprocess
@@ -249,6 +250,31 @@ def test_the_command_of_a_stopped_raftctl_is_killed_in_time(cluster: FakeCluster
         terminal.wait_for(lambda _: not os.path.exists(f"/proc/{daemon}"))
         terminal.type("fg; echo code $?\n")
         assert "this process stood still for too long" in terminal.wait_for("code 123")
+
+
+def test_a_command_can_read_the_terminal_after_a_short_stop(cluster: FakeCluster) -> None:
+    words = [*RAFTCTL, "lock", KEY.decode(), "--", "sh", "-c", "echo RE''ADY; read word; echo got $word; exit 7"]
+    with Terminal(program=["bash", "--norc", "-i"], environment={"HISTFILE": ""}) as terminal:
+        terminal.type(shlex.join(words) + "\n")
+        terminal.wait_for("READY")
+        terminal.type("\x1a")
+        terminal.wait_for("Stopped")
+        terminal.type("fg; echo code $?\nthis\n")
+        assert "got this" in terminal.wait_for("code 7")
+
+
+def test_the_lock_is_not_released_while_a_process_cannot_be_stopped(cluster: FakeCluster) -> None:
+    """As after sudo. Here root plays the user, without its right to signal others."""
+    if os.geteuid() != 0 or shutil.which("setpriv") is None:
+        pytest.skip("only root can start another user's process, with setpriv")
+    script = "setpriv --reuid 65534 cat <&0 & until grep -q '^Uid:.65534' /proc/$!/status; do sleep 0.01; done"
+    words = [*RAFTCTL, "lock", KEY.decode(), "--grace", "0", "--", "bash", "-c", script]
+    with subprocess.Popen(
+        ["setpriv", "--bounding-set", "-kill", *words], stdin=subprocess.PIPE, stderr=subprocess.PIPE, text=True
+    ) as process:
+        assert process.wait(50) == 0
+        assert "could not be stopped" in process.communicate(timeout=50)[1]
+    assert cluster.machine.record(KEY) is not None
 
 
 def test_a_command_that_ends_after_its_lock_is_no_success(cluster: FakeCluster) -> None:
