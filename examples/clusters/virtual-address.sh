@@ -4,6 +4,7 @@
 #   raftctl elect vip/web --ttl 6s --grace 1s -- ./virtual-address.sh 10.0.0.100/24 eth0
 #
 # It needs ip(8), and root or CAP_NET_ADMIN. If arping(8) is installed, it tells the neighbors that the address has moved.
+# If the whole host or raftctl was frozen, the address can stay for 3 seconds after another host has it.
 #
 # usage: virtual-address.sh ADDRESS/BITS DEVICE
 set -eu

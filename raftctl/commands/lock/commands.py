@@ -37,7 +37,8 @@ WAIT = Opt(
 HOLD = Opt(
     "--hold",
     "Keep the lock for this long, even if COMMAND ends before. The time begins when the lock is acquired. After an "
-    "election it can be twice as long, so give at most half of a job's interval.",
+    "election it can be twice as long, so give at most half of a job's interval. If any time is left when COMMAND "
+    "ends, the lock stays for 6s at least.",
     "DURATION",
     convert=duration,
 )
@@ -67,16 +68,14 @@ def lock(
 ) -> None:
     """Run COMMAND on one host at a time, and end with its exit code. Without COMMAND, show who has the lock.
 
-    Put -- before COMMAND. It gets the variables RAFT_LOCK_KEY and RAFT_LOCK_TOKEN. The token is a number that is higher
-    for each new holder. With `raftctl kv put --locked`, COMMAND writes only while this host has the lock.
+    Put -- before COMMAND. The section LOCKS says what a lock guarantees, and ENVIRONMENT lists the variables that
+    COMMAND gets. Standard input and output belong to COMMAND.
 
-    If the lock is lost, COMMAND and all processes that it has started are stopped before another host can have the
-    lock. They also end before the lock is released. COMMAND gets these signals if raftctl gets them: SIGTERM, SIGINT,
-    SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2.
+    COMMAND gets these signals if raftctl gets them: SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2. While
+    raftctl waits for the lock, they end it. As a service of systemd with Type=notify, a host that waits counts as
+    started.
 
-    As a service of systemd with Type=notify, a host that waits for the lock counts as started.
-
-    Do not use it for reboots: the lock ends while its host is down, and the next host would reboot, too.
+    The first answer of the cluster must come within --timeout. After that, an outage only counts as waiting.
 
     The exit code is that of COMMAND, or 128 + n if signal n ended it, except:
 
@@ -115,8 +114,8 @@ def elect(
 ) -> None:
     """Run COMMAND whenever this host is elected. It is the same as `raftctl lock`, again and again.
 
-    When COMMAND has ended, or the lock was lost, this host becomes a candidate again. SIGTERM, SIGINT and SIGQUIT end
-    COMMAND and the candidacy.
+    When COMMAND has ended, or the lock was lost, this host becomes a candidate again after a second. SIGTERM, SIGINT
+    and SIGQUIT end COMMAND and the candidacy. SIGHUP ends the candidacy if it ends COMMAND.
 
     Example: raftctl elect svc/billing -- sh -c 'echo elected; exec sleep 1h'
     """
