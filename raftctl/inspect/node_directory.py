@@ -215,7 +215,7 @@ def _read_last_run(data_dir: str) -> tuple[str, str]:
         if kept.type == "node.failed":
             failure = f"{kept.event.data.get('error')} ({kept.event.ts})"
         elif kept.type == "node.removed":
-            removed = f"{kept.event.data.get('reason')} ({kept.event.ts})"
+            removed = f"{kept.event.data.get('reason')} (noticed at {kept.event.ts})"
         elif kept.type == "node.started":
             break
     return failure, removed

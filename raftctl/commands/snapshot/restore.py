@@ -92,10 +92,10 @@ def restore(
     )
     ctx.output.emit(Report("snapshot.restore", *record, names=[path]))
     if not dry_run:
-        ctx.note(
-            "when every node is restored from the same file, start them: raftctl cluster up -f "
-            f"{quote(cluster_file)}, or on each machine: raftnode run --data-dir {quote(path)}"
-        )
+        start = f"start them: raftctl cluster up -f {quote(cluster_file)}, or on each machine"
+        if not cluster.is_on_one_machine:
+            start = "and has its node.toml and the directory tls, start each on its machine"
+        ctx.note(f"when every node is restored from the same file, {start}: raftnode run --data-dir {quote(path)}")
 
 
 def _check_cluster(ctx: CommandContext, cluster: ClusterFile, old: str) -> None:
