@@ -53,7 +53,7 @@ class Program:
                 raise ExitWith(code)
 
     def _run(self, variables: dict[str, str], value: bytes) -> int:
-        with explained(self._words[0]), _as_standard_input(value):
+        with explained(self._words[0], exists=True), _as_standard_input(value):
             tree = ProcessTree(self._words, self._environment | variables, kill_at=math.inf)
         with tree:
             while (code := tree.wait(LOOK_S)) is None:
