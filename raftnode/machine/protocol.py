@@ -1,9 +1,12 @@
 """The interface of a replicated state machine, so that another one can replace the key-value store."""
 
 from collections.abc import Callable, Generator, Iterable, Iterator
-from typing import Protocol, runtime_checkable
+from typing import Final, Protocol, runtime_checkable
 
 from raftnode.core.errors import RaftError
+
+SLOW_COMMAND: Final = -1
+"""What `check()` may return for a short command that takes milliseconds to apply. A leader admits few at a time."""
 
 
 class CommandRefused(RaftError):
@@ -69,7 +72,7 @@ class StateMachine(Protocol):
     """
 
     def check(self, command: bytes) -> int:
-        """Return about how many bytes the result of `command` would have now; 0 for a small one.
+        """Return about how many bytes the result of `command` would have now; 0 for a small one; or SLOW_COMMAND.
 
         Called before it is proposed. Raises CommandRefused if it is malformed or over a limit.
         """

@@ -293,3 +293,17 @@ def test_a_transaction_that_reads_too_much_is_told_so() -> None:
     answer = client.ask(1, wire.Write(client.next_id(), opened.session, 1, 0, command))
     assert isinstance(answer, Written)
     assert isinstance(decode_result(answer.result), BadCommand)
+
+
+def test_few_deletions_of_a_prefix_are_under_way_at_once() -> None:
+    """400 of them in one turn took so long that the leader was deposed. Other writes are not held up."""
+    cluster = Cluster()
+    client = cluster.client()
+    leader = cluster.leader()
+    for _ in range(2):
+        requests = [client.send(leader, write(client, DeletePrefix(b"k"))) for _ in range(10)]
+        cluster.nodes[leader].turn()
+        requests += [client.send(leader, write(client, DeletePrefix(b"k"))) for _ in range(10)]
+        assert isinstance(client.ask(leader, put(client, b"plain")), Written)
+        assert [type(client.answer(request)) for request in requests] == [Written] * 16 + [wire.Failed] * 4
+        assert failed(client.answer(requests[-1])).code is ErrorCode.BUSY

@@ -21,7 +21,7 @@ from raftnode.machine.kv.snapshot import (
     read_times,
 )
 from raftnode.machine.kv.times import Times
-from raftnode.machine.protocol import CommandRefused, LevelNeeded, load_all
+from raftnode.machine.protocol import SLOW_COMMAND, CommandRefused, LevelNeeded, load_all
 from raftnode.wire.digests import keys_digest_input, times_digest_input
 from raftnode.wire.frame import UNREADABLE
 from raftnode.wire.kv import (
@@ -114,6 +114,8 @@ class KvMachine:
     def check(self, command: bytes) -> int:
         """Return the size of what a conflict or a transaction would return; 0 if that is little.
 
+        A DeletePrefix is a SLOW_COMMAND.
+
         Raises CommandRefused if `command` is malformed, over a limit, or only for leaders, and LevelNeeded if it needs
         a higher feature level.
         """
@@ -145,7 +147,9 @@ class KvMachine:
             size = max(read_bytes(parsed.then, self._records), read_bytes(parsed.otherwise, self._records))
             # A transaction that reads more gets a short refusal.
             return min(size, TRANSACT_READ_BYTES_MAX) if size >= LARGE_READ_BYTES else 0
-        if isinstance(parsed, DeletePrefix) or parsed.expected_revision is None:
+        if isinstance(parsed, DeletePrefix):
+            return SLOW_COMMAND
+        if parsed.expected_revision is None:
             return 0
         packed = self._records.get(parsed.key)
         return 0 if packed is None else len(packed) - NUMBERS_BYTES

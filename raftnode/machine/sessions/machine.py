@@ -35,7 +35,7 @@ import msgspec
 
 from raftnode.core.errors import StorageError
 from raftnode.core.types import FEATURE_LEVEL, INDEX_MAX
-from raftnode.machine.protocol import CommandRefused, LeveledMachine, StateMachine, Watch, load_all
+from raftnode.machine.protocol import SLOW_COMMAND, CommandRefused, LeveledMachine, StateMachine, Watch, load_all
 from raftnode.machine.sessions.session import Session
 from raftnode.machine.sessions.snapshot import SessionLoader, SessionSnapshot, session_records
 from raftnode.wire.entries import LevelEntry, OpenEntry, WriteEntry, decode_level, describe_data, read_entry
@@ -142,7 +142,7 @@ class SessionMachine:
         return "" if found is None else found.by
 
     def check_write(self, session: int, sequence: int, acknowledged: int, command: bytes) -> int:
-        """Return about how many bytes the write would make a session remember; 0 for a few.
+        """Return about how many bytes the write would make a session remember; 0 for a few; or SLOW_COMMAND.
 
         Called before it is proposed. Raises CommandRefused if its numbers or its command are invalid.
         """
@@ -150,8 +150,7 @@ class SessionMachine:
             message = f"the command has {len(command)} bytes; the limit is {COMMAND_BYTES_MAX}"
             raise CommandRefused(message, too_large=True)
         if session == NO_SESSION:
-            self.inner.check(command)
-            return 0
+            return SLOW_COMMAND if self.inner.check(command) == SLOW_COMMAND else 0
         # This comes first, because a command that needs a feature level counts as valid.
         if not 0 <= acknowledged < sequence:
             raise CommandRefused(_numbers_refused(sequence, acknowledged))

@@ -14,7 +14,7 @@ import msgspec
 
 from raftnode.core.errors import NotLeader, ProposalRejected
 from raftnode.core.types import LogEntry, NodeRole
-from raftnode.machine.protocol import CommandRefused, LevelNeeded
+from raftnode.machine.protocol import SLOW_COMMAND, CommandRefused, LevelNeeded
 from raftnode.machine.sessions.machine import (
     Applied,
     Expired,
@@ -38,6 +38,9 @@ UNCOMMITTED_BYTES_MAX: Final = 64 * 1024 * 1024
 
 LARGE_RESULT_BYTES: Final = 4 * 1024
 """A result of at least this size is counted before its write is proposed, because a session must remember it."""
+
+SLOW_COMMANDS_MAX: Final = 16
+"""How many slow commands may be under way. Many would be applied in one turn, on all nodes, and cause an election."""
 
 ENTRY_OVERHEAD_BYTES: Final = 128
 """How many bytes an entry or a waiting request counts in addition to its data, to limit empty ones too."""
@@ -160,6 +163,9 @@ class Writes(Part):
         self._expected = UncommittedBytes()
         """The large results that sessions must remember when the proposed entries are applied."""
         self._batch_result_bytes = 0
+        self._slow = UncommittedBytes()
+        """Counts the slow commands that are proposed but not applied."""
+        self._batch_slow = 0
         self._forgotten_at = 0
         """The log index that must be applied before the next search for old results."""
 
@@ -175,11 +181,11 @@ class Writes(Part):
         except LevelNeeded as error:
             if not self._has_room(client, request.id) or not self._has_level(client, request.id, error.level, by):
                 return
-            result_bytes = error.result_bytes if request.session else 0
+            result_bytes = error.result_bytes
         except CommandRefused as error:
             self._replies.answer(client, refusal(request.id, error))
             return
-        if result_bytes >= LARGE_RESULT_BYTES and not self._may_remember(client, request.id, result_bytes):
+        if result_bytes and not self._may_afford(client, request.id, result_bytes):
             return
         if self._has_room(client, request.id):
             data = encode_write(request.session, request.sequence, request.acknowledged, request.command, by)
@@ -235,6 +241,18 @@ class Writes(Part):
                 return False
         return True
 
+    def _may_afford(self, client: Hashable, request_id: int, result_bytes: int) -> bool:
+        """Return whether a write with this result of `check_write()` may follow now. If not, answer the client BUSY."""
+        if result_bytes != SLOW_COMMAND:
+            return result_bytes < LARGE_RESULT_BYTES or self._may_remember(client, request_id, result_bytes)
+        self._slow.committed(self._node.last_applied)
+        if self._slow.size_bytes + self._batch_slow >= SLOW_COMMANDS_MAX:
+            message = f"{SLOW_COMMANDS_MAX} commands that change many keys are under way already"
+            self._replies.fail(client, request_id, ErrorCode.BUSY, message)
+            return False
+        self._batch_slow += 1
+        return True
+
     def _may_remember(self, client: Hashable, request_id: int, result_bytes: int) -> bool:
         """Return whether sessions can remember this many more bytes. If not, answer the client BUSY."""
         self._expected.committed(self._node.last_applied)
@@ -269,6 +287,7 @@ class Writes(Part):
             self._forget_old_results()
         batch, self._batch = self._batch, []
         result_bytes, self._batch_result_bytes = self._batch_result_bytes, 0
+        slow, self._batch_slow = self._batch_slow, 0
         if not batch:
             return
         size, self._batch_bytes = self._batch_bytes, 0
@@ -285,6 +304,8 @@ class Writes(Part):
         self._uncommitted.add(end - 1, size)
         if result_bytes:
             self._expected.add(end - 1, result_bytes)
+        if slow:
+            self._slow.add(end - 1, slow)
         term, deadline = node.current_term, self._clock() + self._settings.request_timeout
         self._alarm.set(deadline)
         for replaced in waiters.pop_each(range(first, end)):
@@ -336,6 +357,7 @@ class Writes(Part):
         """Shorten the deadlines of requests whose entries the next leader may overwrite."""
         self._uncommitted.clear()
         self._expected.clear()
+        self._slow.clear()
         self._forgotten_at = 0
         if self._waiters:
             self._waiters.cap_deadlines(deadline)
