@@ -172,6 +172,17 @@ class MixedCluster(ProcessCluster):
                 process_group=watched_group(os.getpid()),
             )
 
+    def replace(self, name: str, release: Path | None) -> None:
+        """Stop a node, start it with the programs of a release, and wait until it follows."""
+        assert self.stop(name) == 0
+        self.run(name, release)
+        self.must(None, "wait --health healthy --timeout 30s")
+
+    def lead(self, name: str) -> None:
+        """Let a node lead, when all nodes are up."""
+        self.must(None, "wait --health healthy --timeout 30s")
+        self.must(None, f"member transfer {name}")
+
     def ask(self, release: Path | None, line: str) -> subprocess.CompletedProcess[str]:
         """Run a command line of a release's raftctl beside the data directories, with JSON as its output."""
         cluster = {"RAFTCTL_ENDPOINTS": ",".join(self.endpoints), "RAFTCTL_CONFIG": str(self.path / "contexts.toml")}
@@ -226,6 +237,51 @@ def test_nodes_change_their_version_one_by_one(release: Path, cluster: MixedClus
     cluster.must(release, "cluster verify")
     for name in cluster.names:
         assert cluster.log_text(name).count("event=snapshot.installed") >= 2
+
+
+LOCK = "lock job --wait 0 -o json -- true"
+
+
+def refusal_of_a_lock(cluster: MixedCluster) -> str:
+    done = cluster.ask(None, LOCK)
+    assert done.returncode == 125, done.stderr
+    return done.stderr
+
+
+def test_locks_need_every_member_upgraded_and_then_there_is_no_way_back(release: Path, cluster: MixedCluster) -> None:
+    """A refused first use changes nothing: even the leader that refused it returns to the release."""
+    for name in cluster.names:
+        cluster.run(name, None if name == "n1" else release)
+    cluster.lead("n2")
+    assert "version" in refusal_of_a_lock(cluster)
+    cluster.lead("n1")
+    assert "n2 runs an older version without locks" in refusal_of_a_lock(cluster)
+    cluster.must(None, "snapshot trigger --node n1")
+    cluster.replace("n1", release)
+    cluster.must(None, "cluster verify")
+
+    for name in ("n1", "n2"):
+        cluster.replace(name, None)
+    assert cluster.stop("n3") == 0
+    shutil.copytree(cluster.data_dir("n3"), before := cluster.path / "before")
+    cluster.run("n3", None)
+    cluster.lead("n1")
+    cluster.must(None, LOCK)
+    cluster.wait_caught_up()
+    for version in (None, release):
+        cluster.must(version, "cluster verify")
+        cluster.must(version, "log tail -n 10")
+
+    assert cluster.stop("n3") == 0
+    cluster.run("n3", release)
+    assert cluster.wait_exit("n3") != 0
+    assert "run the version of raftnode that wrote it, or a newer one" in cluster.log_text("n3")
+    # The release starts on a directory from before the first use, but the others refuse it.
+    shutil.rmtree(cluster.data_dir("n3"))
+    before.rename(cluster.data_dir("n3"))
+    cluster.run("n3", release)
+    cluster.wait_for("n3 is told to upgrade", lambda _: "upgrade it" in cluster.log_text("n3"))
+    cluster.must(None, LOCK)
 
 
 def test_scripts_get_what_they_got(release: Path, cluster: MixedCluster) -> None:
