@@ -7,15 +7,23 @@
 | --- | --- |
 | client | who asked; a client has one operation under way at a time |
 | key | what it is about: each key is a register of its own, absent (null) at first |
-| op | `put`, `get`, `delete`, `cas` or `incr` |
+| op | `put`, `get`, `delete`, `cas`, `incr`, `renew` or `txn` |
 | arg | put and cas: the new value, a string. incr: what is added, an integer. Else null |
-| expected | cas: the value that the key must have, or null where it must be absent. Else null |
+| expected | cas: the value that the key must have, or null where it must be absent. renew: its value. Else null |
 | output | get: the value or null. delete and cas: whether it took effect. incr: the sum. put: null |
+| | renew: whether the key had that value and a time to live. txn: whether its conditions held |
+| ttl_ns | put and cas: for how long the key lives at least; 0: forever. Null: it keeps its time to live |
+| when | txn: pairs of a key and the value that it must have |
+| then, otherwise | txn: its steps, each with `op` (not `cas`), `key`, `arg` and `ttl_ns` |
+| results | txn: the output of each step that was done |
 | outcome | `ok`: it happened, with that output. `fail`: it never happened. `unknown`: it may have, or may yet |
 | call_ns | when it was asked, in nanoseconds of one clock for all clients |
 | return_ns | when its answer came; null where none did. Of an operation that is not ok it says nothing |
 
 An increment takes an absent key for 0 and leaves the sum's decimal digits as the value.
+
+A key with a time to live may vanish once that time has passed since the call of each write and renewal. All steps of a
+transaction see the keys as they were before it. Its own `key` is any one of them.
 """
 
 from collections.abc import Iterable
@@ -23,8 +31,18 @@ from typing import Literal
 
 import msgspec
 
-OperationName = Literal["put", "get", "delete", "cas", "incr"]
+OperationName = Literal["put", "get", "delete", "cas", "incr", "renew", "txn"]
 Outcome = Literal["ok", "fail", "unknown"]
+Output = str | int | bool | None
+
+
+class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """One step of a transaction."""
+
+    op: Literal["put", "get", "delete", "incr"]
+    key: str
+    arg: str | int | None = None
+    ttl_ns: int | None = None
 
 
 class Operation(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -35,10 +53,20 @@ class Operation(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     op: OperationName
     arg: str | int | None = None
     expected: str | None = None
-    output: str | int | bool | None = None
+    output: Output = None
     outcome: Outcome
     call_ns: int
     return_ns: int | None = None
+    ttl_ns: int | None = None
+    when: tuple[tuple[str, str | None], ...] = ()
+    then: tuple[Step, ...] = ()
+    otherwise: tuple[Step, ...] = ()
+    results: tuple[Output, ...] = ()
+
+    @property
+    def keys(self) -> set[str]:
+        """All keys that it is about."""
+        return {self.key, *(key for key, _ in self.when), *(step.key for step in (*self.then, *self.otherwise))}
 
     def __post_init__(self) -> None:
         if self.outcome == "ok" and (self.return_ns is None or self.return_ns < self.call_ns):

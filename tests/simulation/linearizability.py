@@ -5,6 +5,9 @@ the outputs are those of one register that does the operations in the order of t
 of its own, so each is searched alone. An operation of unknown outcome has its moment at any time after its call, or
 never; a failed one has none.
 
+Keys that transactions connect are searched together, and their value is a `Store`. So is that of a key with a time to
+live. Its end is a further step, which is possible if no operation that is left returned before the key's earliest end.
+
 The search goes through configurations: which operations have had their moment, and the value then. Only few
 operations are under way at a time, so that all before some first one are done: a configuration is as small in a
 long history as in a short one.
@@ -25,12 +28,28 @@ Three things keep it small, and none of them changes the answer:
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from typing import NamedTuple
 
-from tests.simulation.history import Operation
+from msgspec.structs import replace
+
+from tests.simulation.history import Operation, Output, Step
 
 CONFIGURATIONS_MAX = 2_000_000
 
-Value = str | None
+
+class Cell(NamedTuple):
+    """A key that exists. If it has a time to live, it lives until `end_ns` at least."""
+
+    key: str
+    value: str
+    ttl_ns: int = 0
+    end_ns: int = 0
+
+
+Store = tuple[Cell, ...]
+"""The keys that exist, in their order."""
+
+Value = str | Store | None
 
 
 class SearchTooLargeError(Exception):
@@ -55,15 +74,21 @@ class Violation:
 
 
 def violations(history: Iterable[Operation]) -> list[Violation]:
-    """Return what is wrong with a history: one violation for each key that has one."""
+    """Return what is wrong with a history: one violation for each key, or group of connected keys, that has one."""
+    operations = list(history)
+    groups: dict[str, set[str]] = {}
+    for operation in operations:
+        if operation.op == "txn":
+            group = set().union(*(groups.get(key, {key}) for key in operation.keys))
+            groups |= dict.fromkeys(group, group)
     keys: defaultdict[str, list[Operation]] = defaultdict(list)
-    for operation in history:
-        keys[operation.key].append(operation)
+    for operation in operations:
+        keys[", ".join(sorted(groups.get(operation.key, [operation.key])))].append(operation)
     found = (check_key(key, keys[key]) for key in sorted(keys))
     return [violation for violation in found if violation is not None]
 
 
-def apply(value: Value, operation: Operation) -> tuple[Value, str | int | bool | None]:
+def apply(value: str | None, operation: Operation | Step) -> tuple[str | None, Output]:
     """Return the value after `operation`, and its output, on a register. Raises ValueError where it cannot be done."""
     match operation.op:
         case "get":
@@ -73,10 +98,44 @@ def apply(value: Value, operation: Operation) -> tuple[Value, str | int | bool |
         case "delete":
             return None, value is not None
         case "cas":
+            assert isinstance(operation, Operation)
             return (str(operation.arg), True) if value == operation.expected else (value, False)
         case "incr":
             total = int(value or "0") + int(operation.arg or 0)
             return str(total), total
+    raise AssertionError(f"a register has no {operation.op}")
+
+
+def apply_to_store(store: Store, operation: Operation) -> tuple[Store, Output, tuple[Output, ...]]:
+    """Return the keys after `operation`, its output, and those of its steps. Raises ValueError as `apply()` does."""
+    before = {cell.key: cell for cell in store}
+    values = {cell.key: cell.value for cell in store}
+    after = dict(before)
+
+    def write(key: str, value: str, ttl_ns: int | None) -> None:
+        old = before.get(key, Cell(key, "")) if ttl_ns is None else Cell(key, "", ttl_ns)
+        after[key] = Cell(key, value, old.ttl_ns, old.ttl_ns and max(old.end_ns, operation.call_ns + old.ttl_ns))
+
+    def do(step: Operation | Step) -> Output:
+        value, output = apply(values.get(step.key), step)
+        if step.op == "delete":
+            after.pop(step.key, None)
+        elif step.op != "get" and output is not False and value is not None:
+            write(step.key, value, step.ttl_ns)
+        return output
+
+    results: tuple[Output, ...] = ()
+    output: Output
+    if operation.op == "txn":
+        output = all(values.get(key) == value for key, value in operation.when)
+        results = tuple(map(do, operation.then if output else operation.otherwise))
+    elif operation.op == "renew":
+        cell = before.get(operation.key)
+        if output := cell is not None and cell.value == operation.expected and cell.ttl_ns > 0:
+            write(operation.key, values[operation.key], None)
+    else:
+        output = do(operation)
+    return tuple(sorted(after.values())), output, results
 
 
 @dataclass(frozen=True)
@@ -100,15 +159,17 @@ class _Configuration:
 class _Search:
     def __init__(self, operations: list[Operation]) -> None:
         self.known = sorted((o for o in operations if o.outcome == "ok"), key=lambda o: (o.call_ns, o.return_ns))
-        # What was only asked, and reads at that, says nothing.
+        # What was only asked says nothing if it is a read, or a renewal, which no key needs in order to live on.
         self.unknown = sorted(
-            (o for o in operations if o.outcome == "unknown" and o.op != "get"), key=lambda o: o.call_ns
+            (o for o in operations if o.outcome == "unknown" and o.op not in ("get", "renew")), key=lambda o: o.call_ns
         )
+        self._likenesses = [replace(o, client="", call_ns=0, return_ns=None) for o in self.unknown]
         self._entered: dict[tuple[int, int, Value], list[int]] = {}
         self._count = 0
+        self._is_register = all(o.op not in ("txn", "renew") and o.ttl_ns is None for o in operations)
 
     def start(self) -> _Configuration | None:
-        return self._enter(0, 0, 0, None)
+        return self._enter(0, 0, 0, None if self._is_register else ())
 
     def _enter(self, first: int, ahead: int, unknown: int, value: Value) -> _Configuration | None:
         """Return the configuration after all that can be taken at once, or None where it leads nowhere new."""
@@ -145,7 +206,7 @@ class _Search:
         return [(number, operation) for number, operation in found if operation.call_ns <= end]
 
     def next_ones(self, at: _Configuration) -> Iterator[_Configuration]:
-        """Give the configurations one operation further: a known operation first, then an unknown one."""
+        """Give the configurations one operation further: a known one, the end of a key, an unknown one."""
         candidates = self.candidates(at.first, at.ahead)
         for number, operation in candidates:
             for value in _outcome(at.value, operation):
@@ -153,11 +214,16 @@ class _Search:
                 if further is not None:
                     yield further
         end = min(operation.return_ns or 0 for _, operation in candidates)
-        tried: set[tuple[str, str | int | None, str | None]] = set()
+        if isinstance(at.value, tuple):
+            for over in (cell for cell in at.value if cell.ttl_ns and cell.end_ns <= end):
+                rest = tuple(cell for cell in at.value if cell is not over)
+                if (further := self._enter(at.first, at.ahead, at.unknown, rest)) is not None:
+                    yield further
+        tried: set[Operation] = set()
         for number, operation in enumerate(self.unknown):
             if operation.call_ns > end:
                 break
-            like = (operation.op, operation.arg, operation.expected)
+            like = self._likenesses[number]
             if at.unknown >> number & 1 or like in tried:
                 continue
             tried.add(like)
@@ -170,14 +236,21 @@ class _Search:
 
 def _only_looks(operation: Operation) -> bool:
     """Say whether an operation with this output leaves every value as it is. A put of the same value does not."""
-    return operation.op == "get" or operation.output is False
+    return operation.op == "get" or (operation.output is False and operation.op != "txn")
 
 
 def _outcome(value: Value, operation: Operation) -> tuple[()] | tuple[Value]:
     """Return the value after `operation`, or nothing where its output would have been another."""
+    after: Value
+    results: tuple[Output, ...] = ()
     try:
-        after, output = apply(value, operation)
+        if isinstance(value, tuple):
+            after, output, results = apply_to_store(value, operation)
+        else:
+            after, output = apply(value, operation)
     except ValueError:
+        return ()
+    if operation.outcome == "ok" and results != operation.results:
         return ()
     if operation.outcome == "ok" and (output != operation.output or type(output) is not type(operation.output)):
         return ()

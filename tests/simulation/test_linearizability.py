@@ -8,7 +8,7 @@ from itertools import permutations
 import msgspec
 import pytest
 
-from tests.simulation.history import Operation, OperationName, Outcome, read_history, write_history
+from tests.simulation.history import Operation, OperationName, Outcome, Step, read_history, write_history
 from tests.simulation.linearizability import apply, check_key, violations
 
 
@@ -232,6 +232,72 @@ def _other_output(rng: random.Random, operation: Operation) -> str | int | bool 
             return rng.random() < 0.5
         case "incr":
             return rng.randrange(1, 4)
+
+
+def expiring(call: int, end: int | None, value: str = "a", outcome: Outcome = "ok") -> Operation:
+    """Return a put whose key lives for 100 ns."""
+    return msgspec.structs.replace(op("put", call, end, value, outcome=outcome), ttl_ns=100)
+
+
+def renew(call: int, end: int, output: bool = True) -> Operation:
+    return op("renew", call, end, output=output, expected="a")
+
+
+def txn(call: int, end: int | None, held: bool | None, *results: str | int | None) -> Operation:
+    """Return: if k is absent, put k and j, count in n, read k; else read k and n. `held` None: it is unknown."""
+    return msgspec.structs.replace(
+        op("txn", call, end, output=held, outcome="unknown" if held is None else "ok"),
+        when=(("k", None),),
+        then=(Step("put", "k", "t"), Step("put", "j", "t"), Step("incr", "n", 1), Step("get", "k")),
+        otherwise=(Step("get", "k"), Step("get", "n")),
+        results=results,
+    )
+
+
+DONE = txn(0, 9, True, None, None, 1, None)
+GONE = op("get", 120, 130)
+LATER = {
+    "an end before the time": ([expiring(0, 1), op("get", 98, 99)], [expiring(0, 50), op("get", 60, 100)]),
+    "an end without a time": ([op("put", 0, 1, "a"), GONE], [expiring(0, 1), op("get", 900, 901, output="a")]),
+    "an end after a renewal": ([expiring(0, 1), renew(50, 51), GONE], [expiring(0, 1), renew(20, 51), GONE]),
+    "an end after a plain write": (
+        [expiring(0, 1), op("put", 50, 51, "b"), GONE],
+        [expiring(0, 1), op("put", 20, 51, "b"), GONE],
+    ),
+    "a key that returns": (
+        [expiring(0, 1), GONE, op("get", 140, 141, output="a")],
+        [expiring(0, 1), GONE, op("get", 125, 141, output="a")],
+    ),
+    "a renewal of a key that has ended": ([expiring(0, 1), GONE, renew(140, 141)], [expiring(0, 1), renew(140, 141)]),
+    "a renewal that fails early": ([expiring(0, 1), renew(50, 51, False)], [expiring(0, 1), renew(50, 100, False)]),
+    "an early end of an unknown write": (
+        [expiring(40, None, outcome="unknown"), op("get", 50, 51, output="a"), GONE],
+        [expiring(20, None, outcome="unknown"), op("get", 50, 51, output="a"), GONE],
+    ),
+    "half a transaction": (
+        [DONE, op("get", 1, 2, output="t"), op("get", 3, 4, key="j")],
+        [DONE, op("get", 1, 2, key="j"), op("get", 3, 4, output="t")],
+    ),
+    "half an unknown transaction": (
+        [txn(0, None, None), op("get", 1, 2, output="t"), op("get", 3, 4, key="n")],
+        [txn(0, None, None), op("get", 1, 2, output="t"), op("get", 3, 4, output="1", key="n")],
+    ),
+    "two winners of one condition": ([DONE, txn(0, 9, True, None, None, 2, None)], [DONE, txn(0, 9, False, "t", "1")]),
+    "a stale read in a transaction": ([DONE, txn(10, 11, False, "t", None)], [DONE, txn(10, 11, False, "t", "1")]),
+    "a condition that saw an early end": (
+        [expiring(0, 1), txn(50, 51, True, None, None, 1, None)],
+        [expiring(0, 1), txn(50, 101, True, None, None, 1, None)],
+    ),
+}
+"""For each violation, a history that has it and a similar one that does not."""
+
+
+@pytest.mark.parametrize("name", LATER)
+def test_transactions_and_keys_that_expire_are_judged(name: str) -> None:
+    """Also after their histories were in a file."""
+    wrong, right = (read_history(write_history(history)) for history in LATER[name])
+    assert violations(wrong)
+    assert not violations(right)
 
 
 def test_a_history_survives_its_file() -> None:
