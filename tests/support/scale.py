@@ -35,8 +35,11 @@ SIMULATION_SEEDS = counted(26, 1700)
 MIXED_SEEDS = counted(5, 1200)
 """Clusters whose nodes are restarted with either of two versions (tests/simulation/mixed.py)."""
 
-LOCK_SEEDS = counted(2, 600)
-"""Clients that take locks while nodes fail (tests/simulation/locks.py)."""
+LOCK_SEEDS = counted(2, 300)
+"""Clients that take locks and make transactions while nodes fail (tests/simulation/locks.py)."""
+
+LOCK_MODEL_STATES = scaled(2_000, 1_000_000)
+"""States of each model of the rules for locks (tests/simulation/lock_models.py). The deep run needs fewer for all."""
 
 FAULT_COUNT_MIN = counted(36, 2_400)
 """How often each kind of fault has to fire in these seeds."""
