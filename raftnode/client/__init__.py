@@ -4,13 +4,13 @@
 
 `Client` blocks. `AsyncClient` is for asyncio, which is loaded only for it. Both have:
 
-    put, get, delete, cas, incr     one key; with put(ttl=) it expires
-    txn                             several keys at one revision, if conditions hold
-    list, delete_prefix             all keys with a prefix
-    watch, mirror, history          changes: as they happen, applied to a local copy, or the recent ones of a key
-    lock                            a `with` block that one client runs at a time
-    keep                            a key that exists while a `with` block runs
-    members, status, call           the cluster itself
+    put(), get(), delete(), cas(), incr()   one key; with put(ttl=) it expires
+    txn()                                   several keys at one revision, if conditions hold
+    list(), delete_prefix()                 all keys with a prefix
+    watch(), mirror(), history()            changes: as they happen, in a local copy, or the recent ones of a key
+    lock()                                  a `with` block that one client runs at a time
+    keep()                                  a key that exists while a `with` block runs
+    members(), status(), call()             the cluster itself
 
 The modules, from the bottom up:
 
