@@ -5,6 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from raftctl.output.text import escape_key
+from raftnode.wire import client as wire
 from raftnode.wire import kv
 from tests.raftctl.conftest import Cli
 from tests.support.fake_node import FakeCluster
@@ -60,6 +61,20 @@ def test_lock_shows_who_has_its_slots(cluster: FakeCluster, cli: Cli) -> None:
         {"key": "cron/report/1", "holder": "h1", "token": first},
         {"key": "cron/report/3", "holder": "h2", "token": third},
     ]
+
+
+def test_an_outage_is_not_taken_for_another_holder(cluster: FakeCluster, cli: Cli) -> None:
+    """The lock became free, and then no write succeeded: --busy-exit 0 must not hide that the job did not run."""
+    take(cluster, b"h2")
+
+    def interfere(_node: int, request: object) -> wire.Failed | None:
+        if isinstance(request, wire.Watch) and cluster.machine.record(KEY) is not None:
+            cluster.expire(KEY)
+        is_broken = isinstance(request, wire.Write) and cluster.machine.record(KEY) is None
+        return wire.Failed(0, wire.ErrorCode.INTERNAL, "broken") if is_broken else None
+
+    cluster.interfere = interfere
+    assert cli("lock cron/report --wait 1s --busy-exit 0 -- true").code == 125
 
 
 def test_an_empty_command_is_no_success(cluster: FakeCluster, cli: Cli) -> None:

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple, NoReturn
 
 from raftctl.cli.context import CommandContext
-from raftctl.cluster import Cluster
+from raftctl.cluster import Cluster, command_error
 from raftctl.commands.lock.environment import environment_for, outer_lock
 from raftctl.local.process_tree import PASSED_ON, ProcessTree, can_see_processes, check_program
 from raftctl.output.text import escape_bytes, escape_key
@@ -111,7 +111,7 @@ class Runner:
         with _explained(program):
             check_program(program)
         if not can_see_processes():
-            why = f"raftctl finds the processes of {program} there"
+            why = f"without it, the processes of {program} cannot be found and stopped"
             raise UsageError("/proc is not mounted", why, "mount it: mount -t proc proc /proc")
         held = self._acquire()
         keep_until = now() + self._terms.hold
@@ -189,6 +189,8 @@ class Runner:
             held = self._cluster.run(contender.acquire(terms.wait - first, self._ctx.timeout))
         if held is not None:
             return held
+        if contender.failure is not None:
+            raise command_error(contender.failure)
         if terms.busy_exit is not None:
             raise ExitWith(terms.busy_exit)
         raise LockTakenError(f"{key} is taken", f"held by {holders()}", "to wait longer, give --wait")
