@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from raftctl.story.outages import INF, number_of
 from raftctl.story.runs import SILENT_S, Runs, heard_ago
-from raftctl.story.timeline import CLOCKS_BEAR_S, seconds_of, with_names, without_id
+from raftctl.story.timeline import CLOCKS_BEAR_S, added_times, seconds_of, with_names, without_id
 from raftnode.wire.client import EventRecord
 from raftnode.wire.codes import RoleCause, role_cause
 
@@ -86,8 +86,7 @@ def find_activities(events: Iterable[EventRecord]) -> list[Activity]:
     contacts, runs = _Contacts(), Runs()
     paused: dict[str, float] = {}
     """Until when a node's process last did not run. What it missed until then says nothing about others."""
-    added: dict[str, float] = {}
-    """When each member was added."""
+    added = added_times(events)
     left: set[str] = set()
     """The nodes that know that they were removed. They do not know what the members do."""
     term = 0
@@ -107,8 +106,6 @@ def find_activities(events: Iterable[EventRecord]) -> list[Activity]:
         contacts.take(event, at, runs)
         if event.type == "node.paused":
             paused[event.node] = at
-        if event.type == "member.added":
-            added.setdefault(str(event.data.get("member")), at)
         if event.type == "member.impaired" and at - paused.get(event.node, -INF) < CLOCKS_BEAR_S:
             continue
         if event.type == "node.removed":

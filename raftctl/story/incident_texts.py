@@ -53,7 +53,7 @@ def tell(case: Case, heard: Collection[str]) -> Story | None:
     if not case.events and not case.elections:
         return None
     if case.kind == CHANGE:
-        return _about_members(case)
+        return about_members(case, with_times=True)
     if case.kind:
         times = f", {len(case.events)} times" if len(case.events) > 1 else ""
         return Story(case.kind, f"{case.node} recorded {case.kind}{times}: {_details(case.events)}")
@@ -303,8 +303,8 @@ def _who_answered(case: Case) -> str:
     return "at first, no other voter answered it" if is_alone else UNEXPLAINED
 
 
-def _about_members(case: Case) -> Story:
-    """Return how a member was changed."""
+def about_members(case: Case, *, with_times: bool) -> Story:
+    """Return how a member was changed. `with_times`: also how much later each step was."""
     steps: dict[tuple[str, str], str] = {}
     for event in case.events:
         kind, data = with_article(str(event.data.get("kind") or "member")), event.data
@@ -317,7 +317,7 @@ def _about_members(case: Case) -> Story:
             "member.drained": "was drained",
             "member.undrained": "may lead again",
         }[event.type]
-        later = seconds_of(event) - case.begun
+        later = seconds_of(event) - case.begun if with_times else 0.0
         steps.setdefault(
             (str(data.get("index")), event.type), f"{step} {lasting(later)} later" if later >= STEP_S else step
         )
@@ -364,8 +364,8 @@ def _how_it_ended(case: Case) -> list[str]:
     if node and case.away:
         least = "at least " if any(gap.is_least and case.begun <= gap.started <= case.last for gap in case.gaps) else ""
         return [f"{node} was away for {least}{lasting(case.away)}"]
-    if node and any(event.data.get("after") == "crash" for event in case.having("node.started")):
-        return [f"no event says how long {node} was away"]
+    if node and (starts := [event for event in case.having("node.started") if event.data.get("after") == "crash"]):
+        return [f"this was before its start at {starts[-1].ts}", f"no event says how long {node} was away"]
     if case.elections and case.elections[0].is_untold and not case.elections[0].handed_over:
         if case.cut_off:
             return [f"others saw {node} again after {lasting(case.cut_off)}"]
@@ -377,7 +377,8 @@ def _how_it_ended(case: Case) -> list[str]:
     if "full" in case.lasted:
         lasted = lasting(case.lasted["full"])
         if case.ended_with_run:
-            return [f"this lasted until its process ended, {lasted} later"]
+            is_known = all(gap.started != case.last for gap in case.gaps)
+            return [f"{node} had no room until its process ended" + (f", {lasted} later" if is_known else "")]
         return [f"{node} had room again after {lasted}"]
     if "impaired" in case.lasted and all(
         event.type in ("member.impaired", "member.recovered") for event in case.events

@@ -18,6 +18,7 @@ from datetime import datetime
 from typing import Final, NamedTuple
 
 from raftctl.story.timeline import node_id_of
+from raftnode.config.event_types import MEMBER_CHANGES
 from raftnode.wire.client import EventRecord
 from raftnode.wire.codes import RoleCause, electors, role_cause, role_details
 
@@ -85,6 +86,8 @@ class _Reign:
     """Whether `bound` is when another node last heard from this one."""
     is_bounded: bool = False
     """Whether `bound` is when the voters of the next leader were last in contact with this one."""
+    changed_at: float = -INF
+    """When it last committed a change of the members."""
     heard_until: float = -INF
     """When a node that followed it last heard from it."""
     replaced_at: float = INF
@@ -139,6 +142,8 @@ class Outages:
         self._heard.add(node)
         self._voters.setdefault(node, at)
         self._names[node_id_of(event)] = node
+        if event.type in MEMBER_CHANGES and node in self._open:
+            self._open[node].changed_at = at
         match event.type:
             case "leader.ready":
                 self._succeed(event, at)
@@ -339,7 +344,7 @@ class Outages:
             elif reign is not None and reign.is_measured and until == ended:
                 # The others noticed the end a moment after they had last heard from the node.
                 until = min(until, reign.bound)
-            self._close(event.node, until, is_sure=True)
+            self._close(event.node, until if reign is None else max(until, reign.changed_at), is_sure=True)
 
     def _close(self, node: str, until: float, *, is_sure: bool) -> None:
         reign = self._open.pop(node, None)

@@ -10,13 +10,13 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from raftctl.story.activity import Activity, Doing, Span, blind_times, find_activities
-from raftctl.story.cases import Case, Cases
+from raftctl.story.cases import CHANGE, Case, Cases
 from raftctl.story.elections import LEADERSHIP
-from raftctl.story.incident_texts import Story, about_stepping_down, lasting, tell
+from raftctl.story.incident_texts import Story, about_members, about_stepping_down, lasting, tell
 from raftctl.story.incidents import Incident, incident_of
 from raftctl.story.outages import INF, LOOK_S, Outage, number_of
 from raftctl.story.runs import Runs, heard_ago
-from raftctl.story.timeline import CLOCKS_BEAR_S, seconds_of, with_names
+from raftctl.story.timeline import CLOCKS_BEAR_S, added_times, seconds_of, with_names
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import EventRecord
 
@@ -131,7 +131,7 @@ def _incidents_of(events: Sequence[EventRecord]) -> list[Incident]:
     """Return the incidents in one node's events."""
     runs, searches, outages = Runs(), _Searches(), list[Outage]()
     cases, connected, paused, is_removed = Cases(runs), dict[str, list[float]](), -INF, False
-    elected, added = INF, dict[str, float]()
+    elected, added = INF, added_times(events)
     for event in events:
         at = seconds_of(event)
         runs.take(event, at)
@@ -154,8 +154,6 @@ def _incidents_of(events: Sequence[EventRecord]) -> list[Incident]:
                 searches.end(at)
             case "peer.connected":
                 connected.setdefault(str(event.data.get("peer")), []).append(at)
-            case "member.added":
-                added[str(event.data.get("member"))] = at
             case "writes.resumed":
                 since = at - (number_of(event, "after_seconds") or 0.0)
                 outages.append(Outage(since, at, node=event.node, event=event))
@@ -177,8 +175,7 @@ def _with_outages(cases: list[Case], outages: Iterable[Outage]) -> list[Case]:
     """Add each outage to what befell the node then, or make a case of it."""
     for outage in outages:
         node, event = outage.node, outage.event
-        about = (case for case in cases if case.node == node and not case.kind)
-        case = next((case for case in about if _overlap(case, outage.begun, outage.ended, CLOCKS_BEAR_S)), None)
+        case = next((case for case in cases if _may_explain(case, outage)), None)
         if case is None:
             case = Case(node, outage.begun, outage.ended, fault="contact")
             cases.append(case)
@@ -187,8 +184,14 @@ def _with_outages(cases: list[Case], outages: Iterable[Outage]) -> list[Case]:
     return cases
 
 
-def _overlap(case: Case, begun: float, ended: float, bear: float) -> bool:
-    return case.begun - bear <= ended and begun <= case.last + bear
+def _may_explain(case: Case, outage: Outage) -> bool:
+    """Whether a case is what the leader noticed during an outage, or its own fault with which the outage began."""
+    if case.kind or case.node != outage.node or case.last + CLOCKS_BEAR_S < outage.begun:
+        return False
+    if case.fault == "contact":
+        return case.begun <= outage.ended + CLOCKS_BEAR_S
+    is_own = outage.event is not None and outage.event.data.get("cause") == "node"
+    return is_own and case.begun <= outage.begun + CLOCKS_BEAR_S
 
 
 def _told(
@@ -216,7 +219,7 @@ def _told(
             # The node itself had lost the others.
             by.events += case.events
             continue
-        story = _about_contact(case, nodes, connected) or tell(case, nodes)
+        story = _about_contact(case, nodes, connected) or _about_news(case) or tell(case, nodes)
         if story is None:
             continue
         during = explained.get(case, [])
@@ -259,11 +262,19 @@ def _about_contact(case: Case, nodes: Collection[str], connected: Mapping[str, S
     text = f"{case.events[0].node}, which led, had no contact with {case.node}"
     if case.open:
         return Story("node.unreachable", f"{text} since {rfc3339(case.begun)}")
-    if not case.recovered_at:
+    if not case.recovered_at or case.events[0].term != case.events[-1].term:
         return Story("node.unreachable", text)
     # The leader notices a little later that the member is up.
     again = [at for at in connected.get(case.node, ()) if case.begun < at < case.recovered_at]
     return Story("node.unreachable", f"{text} for about {lasting(max(again, default=case.recovered_at) - case.begun)}")
+
+
+def _about_news(case: Case) -> Story | None:
+    """Return the changes of a member that the node did not make itself. It may have learned of them much later."""
+    if case.kind != CHANGE or all(event.data.get("client") for event in case.events):
+        return None
+    story = about_members(case, with_times=False)
+    return story._replace(text=f"{case.events[0].node} learned that {story.text}")
 
 
 def find_own_activities(events: Iterable[EventRecord]) -> list[Activity]:

@@ -50,6 +50,10 @@ class Runs:
         """When a node recorded its last event, and the event's type."""
         self._silences: dict[str, tuple[float, float]] = {}
         """The last time in which others heard nothing from a node, from when until when."""
+        self._unheard: dict[str, float] = {}
+        """When a leader was elected that has never heard from a node."""
+        self._elected = INF
+        """When the latest leader was elected."""
         self._paused: dict[str, float] = {}
         """Until when a node's process last did not run. What it missed until then says nothing about others."""
         self._leaders: dict[str, str] = {}
@@ -69,6 +73,7 @@ class Runs:
             self._gaps.setdefault(node, []).append(self._gap(event, at))
             self._apart.discard(node)
             self._silences.pop(node, None)
+            self._unheard.pop(node, None)
         self._own[node] = at, event.type
         if event.type == "leader.changed":
             self._leaders[node] = str(data.get("to") or "")
@@ -99,6 +104,8 @@ class Runs:
                 elif member in self._silences and self._silences[member][1] >= at - 2 * _CONFIRMED_S:
                     # The next leader has not heard from the member, either.
                     self._silences[member] = self._silences[member][0], INF
+                else:
+                    self._unheard.setdefault(member, self._elected)
             case "member.impaired" | "member.recovered":
                 self._hear(str(data.get("member")), at)
             case "leader.changed":
@@ -106,6 +113,7 @@ class Runs:
                 if data.get("from") not in (None, node) and silent >= SILENT_S:
                     self._miss(str(data["from"]), at - silent)
                 if data.get("to") == node:
+                    self._elected = at
                     for member in self._silences:
                         # The new leader will report again which members do not answer.
                         self._hear(member, at)
@@ -139,6 +147,7 @@ class Runs:
             self._silences[node] = since, INF
 
     def _hear(self, node: str, at: float) -> None:
+        self._unheard.pop(node, None)
         if node in self._silences:
             since, until = self._silences[node]
             self._silences[node] = since, min(until, at)
@@ -157,17 +166,23 @@ class Runs:
             if about == node and not is_mutual and times[1] >= at - CLOCKS_BEAR_S:
                 has_paused = 0.0 <= times[0] - self._paused.get(other, -INF) < CLOCKS_BEAR_S
                 (late if has_paused else found).append(times[0])
+        alive_until, now = time_of(start.data.get("alive_until")), time_of(start.ts)
+        alive = [] if alive_until is None or now is None else [at - max(0.0, now - alive_until)]
         since, until = self._silences.get(node, (at, -INF))
         if found and until >= min(found) - _CONFIRMED_S:
             # The process may have been paused before it was killed.
             found.append(since)
-        alive_until, now = time_of(start.data.get("alive_until")), time_of(start.ts)
-        alive = [] if alive_until is None or now is None else [at - max(0.0, now - alive_until)]
+        elif found:
+            # The connections to a machine without power break only after a timeout.
+            gone = (self._unheard.get(node, INF), *alive)
+            if earlier := [time for time in gone if own_at - SILENT_S <= time < min(found) - CLOCKS_BEAR_S]:
+                found, late = [], earlier
         for known in (found, alive, late):
             # Its later events show that it was running, and only cut off.
             if ended := [time for time in known if own_at - SILENT_S <= time < at]:
                 # The connections of a node that was cut off break when the network works again.
-                return Gap(min(ended), at, is_least=known is late or (known is found and node in self._apart))
+                is_least = known is late or (known is found and node in self._apart)
+                return Gap(max(min(ended), own_at), at, is_least)
         return Gap(own_at if node in self._unfinished and start.data.get("after") == "crash" else at, at)
 
 

@@ -128,6 +128,11 @@ def missing_nodes(events: Iterable[EventRecord]) -> list[str]:
     return sorted(members - heard - removed)
 
 
+def added_times(events: Sequence[EventRecord]) -> dict[str, float]:
+    """Return when each member was added. A leader may report a new member as down before it records that."""
+    return {str(e.data.get("member")): seconds_of(e) for e in reversed(events) if e.type == "member.added"}
+
+
 def is_minority(events: Sequence[EventRecord]) -> bool:
     """Return whether the voters with events are no majority, so that they do not know what the cluster did."""
     is_voter = dict[str, bool]()

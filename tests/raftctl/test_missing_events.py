@@ -672,3 +672,105 @@ def test_a_leader_that_was_replaced_during_a_pause_is_not_drawn_as_leading_after
         15.1 n2 2 leader.changed from=n2 to=n1
     """)
     assert picture(events, 40.0)["n2"] == " " + "L" * 9 + "." * 5 + "-" * 25
+
+
+def own_texts(events: list[EventRecord]) -> list[str]:
+    """Return what each node tells by itself."""
+    return [incident.text for incident in find_own_incidents(events)]
+
+
+def test_a_member_is_not_missed_before_it_was_added() -> None:
+    """The leader may report a new member as down just before it records the change."""
+    events = story("""
+         1 n1 1 leader.changed   from=null to=n1
+        20 n1 1 member.impaired  member=n3 state=down
+        20 n1 1 member.added     member=n3 id=3 kind=learner index=9 client=host:1
+        25 n1 1 member.recovered member=n3 was=down
+    """)
+    assert "n1, which led, had no contact with n3 for about 5.0s" in own_texts(events)
+    assert picture(events, 40.0)["n3"] == " " * 20 + "." * 5 + "-" * 15
+
+
+def test_a_leader_does_not_measure_a_loss_of_contact_across_terms() -> None:
+    """It did not lead all that time."""
+    events = story("""
+         1 n1 1 leader.changed   from=null to=n1
+         3 n1 1 member.impaired  member=n3 state=down
+         4 n1 1 node.stopped
+        20 n1 1 node.started     after=stop
+        21 n1 2 leader.changed   from=null to=n1
+        23 n1 2 member.impaired  member=n3 state=down
+        25 n1 2 member.recovered member=n3 was=down
+    """)
+    assert own_texts(events)[0].partition(";")[0] == "n1, which led, had no contact with n3"
+
+
+@pytest.mark.parametrize(("alive", "away"), [("alive_until=10.0", "20.0s"), ("", "at least 19.0s")])
+def test_a_machine_without_power_was_gone_before_its_connections_broke(alive: str, away: str) -> None:
+    """n2 went down together with the leader, so no leader knows when it was last heard from."""
+    events = story(f"""
+         1 n2 1 leader.changed    from=null to=n1
+         1 n3 1 leader.changed    from=null to=n1
+        11 n3 2 leader.changed    from=n1 to=n3 silent_seconds=1.0
+        11 n3 2 leader.ready      after_seconds=1.0
+        13 n3 2 member.impaired   member=n2 state=down
+        17 n3 2 peer.disconnected peer=n2
+        30 n2 1 node.started      after=crash {alive}
+        30 n3 2 member.recovered  member=n2 was=down
+    """)
+    (found,) = [incident for incident in find_incidents(events) if incident.node == "n2"]
+    assert found.text.endswith(f"n2 was away for {away}")
+
+
+def test_a_node_was_not_killed_before_its_last_event() -> None:
+    """It saves only from time to time until when it worked."""
+    events = story("""
+         1.0 n2 1 leader.changed    from=null to=n2
+         1.0 n2 1 leader.ready
+         1.0 n1 1 leader.changed    from=null to=n2
+        10.2 n2 1 member.removed    member=n3 id=3 kind=voter index=9 client=host:1
+        10.4 n1 1 peer.disconnected peer=n2
+        10.4 n1 1 leader.changed    from=n2 to=null silent_seconds=0.05
+        15.0 n2 1 node.started      after=crash alive_until=10.0
+        15.5 n1 2 role.changed      was=candidate now=leader code=elected voters=[1,2]
+        15.5 n1 2 leader.changed    from=null to=n1
+        15.5 n2 2 leader.changed    from=null to=n1
+        15.5 n1 2 leader.ready      after_seconds=5.15
+    """)
+    for found in find_incidents(events), find_own_incidents(events):
+        (killed,) = [incident for incident in found if incident.code == "node.crashed"]
+        assert killed.start >= rfc3339(10.2)
+
+
+def test_the_next_start_of_an_idle_node_is_not_the_end_of_its_process() -> None:
+    """No event says when it was killed."""
+    events = story("""
+         1 n3 1 leader.changed from=null to=n2
+         5 n3 1 storage.full   reason=ENOSPC
+        30 n3 1 node.started   after=crash
+        30 n3 1 leader.changed from=null to=n2
+    """)
+    full, killed = own_texts(events)
+    assert full.startswith("the disk of n3 was full: ENOSPC; n3 had no room until its process ended;")
+    assert f"; this was before its start at {rfc3339(30.0)}; no event says how long n3 was away" in killed
+
+
+@pytest.mark.parametrize(("full_at", "cause"), [(5, "voters"), (20, "node")])
+def test_a_fault_of_the_leader_does_not_explain_every_outage_that_it_overlaps(full_at: int, cause: str) -> None:
+    """The outage from 10 to 30 was due to the voters, or began before the disk was full."""
+    events = story(f"""
+         1 n2 1 leader.changed from=null to=n2
+        {full_at} n2 1 storage.full reason=ENOSPC
+        30 n2 1 writes.resumed after_seconds=20.0 cause={cause}
+        35 n2 1 storage.recovered
+    """)
+    assert [(i.code, i.start) for i in find_own_incidents(events) if i.outages] == [("writes.stopped", rfc3339(10.0))]
+
+
+def test_a_follower_knows_only_when_it_learned_of_a_change() -> None:
+    """It may have been catching up."""
+    events = story("""
+         5 n3 1 member.drained   member=n1 id=1 kind=voter index=9
+        50 n3 1 member.undrained member=n1 id=1 kind=voter index=20
+    """)
+    assert own_texts(events) == ["n3 learned that n1 was drained and may lead again"]
