@@ -41,6 +41,8 @@ done
 [ -n "$directory" ] || fail "where are the exports to go?" "name a directory: $script /srv/exports"
 [ -d "$directory" ] || fail "there is no directory $directory" "mount its disk, or make it if it is on none"
 
+# The progress of a long export is not worth a mail.
+exec 2> >(grep -Ev '^(exporting|checking|importing)[: ]' >&2)
 umask 077
 exec 9>"$directory/.lock"
 flock --nonblock 9 || fail "another export to $directory is under way" "if it hangs, find it: fuser $(quoted "$directory/.lock")"
