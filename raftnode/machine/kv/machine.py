@@ -185,7 +185,7 @@ class KvMachine:
         self._history.append(key, stored)
         if self._past is not None and not self._past.append(index, key, old):
             self._past = None
-        if self.times.count:
+        if self.times.count and old is not None and self.times.pages.get(key) is not None:
             self.times.restart(key)
         return encode(IncrementResult(index, int(value)) if type(parsed) is Increment else PutResult(index, previous))
 

@@ -272,7 +272,7 @@ class Expiry(Part):
             self._alarm.set(self._seen_at + EXACT_SECONDS)
         if self._durability.full or (requests_wait and self._now - self._looked_at <= STEP_MAX):
             return
-        if len(self._proposed) < PROPOSED_MAX:
+        if self._now - self._looked_at >= NEXT_SECONDS / 2 and len(self._proposed) < PROPOSED_MAX:
             self._expire(self._pop_over())
         if self._long:
             self._advance_clock()
