@@ -235,7 +235,13 @@ class Changes(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=3):
     limit: int = 1000
 
 
-KvQuery = Get | List | Changes
+class WithTtls(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=4):
+    """Answer a List or a Changes, and add the present time to live of each key in the result."""
+
+    query: List | Changes
+
+
+KvQuery = Get | List | Changes | WithTtls
 
 
 # Results.
@@ -335,6 +341,17 @@ class Transacted(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=10)
     results: list[PutResult | DeleteResult | IncrementResult | GetResult]
 
 
+class TtlsResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=11):
+    """A result, and for each of its items or changes the key's time to live at `revision`, the machine's latest.
+
+    It is in milliseconds; 0: the key has none, or does not exist.
+    """
+
+    result: ListResult | ChangesResult
+    ttls_ms: list[int]
+    revision: int
+
+
 KvResult = (
     PutResult
     | DeleteResult
@@ -346,6 +363,7 @@ KvResult = (
     | BadCommand
     | Deleted
     | Transacted
+    | TtlsResult
 )
 
 _results: msgspec.msgpack.Decoder[KvResult] = msgspec.msgpack.Decoder(KvResult)

@@ -100,7 +100,12 @@ def test_any_bytes_come_back_and_the_feature_level_stays(cluster: FakeCluster, c
 def test_an_export_is_of_one_revision_while_others_write(
     cluster: FakeCluster, cli: Cli, file: Path, monkeypatch: pytest.MonkeyPatch, seed: int
 ) -> None:
-    """Keys before and after the part that is read are written and deleted, before each request."""
+    """Keys on both sides of the part that is read change before each request, and so do their times to live."""
+    cluster.machine.raise_level(2)
+
+    def state(prefix: bytes) -> dict[bytes, tuple[bytes, int]]:
+        return {key: (value, cluster.ttl_ms(prefix + key)) for key, value in contents(cluster, prefix).items()}
+
     monkeypatch.setattr(export, "PART_KEYS", 3)
     random, states = Random(seed), {}
     apply(cluster, *(kv.Put(b"a/%02d" % n, b"old") for n in range(0, 20, 2)))
@@ -108,8 +113,9 @@ def test_an_export_is_of_one_revision_while_others_write(
     def write(_node: int, request: Any) -> None:
         for _ in range(4 * isinstance(request, wire.Read)):
             key = b"a/%02d" % random.randrange(20)
-            apply(cluster, random.choice([kv.Put(key, random.randbytes(4)), kv.Delete(key)]))
-            states[cluster.machine.revision] = contents(cluster, b"a/")
+            put = kv.PutExpiring(key, random.randbytes(4), random.randrange(3) * 9000)
+            apply(cluster, random.choice([put, kv.Delete(key)]))
+            states[cluster.machine.revision] = state(b"a/")
 
     cluster.interfere = write
     got = cli("kv export a/")
@@ -117,7 +123,22 @@ def test_an_export_is_of_one_revision_while_others_write(
     file.write_text(got.out)
     assert got.lines[-1]["changes"] > 0
     assert cli(f"kv import {file} --to b/ --if-absent").code == 0
-    assert contents(cluster, b"b/") == states[got.lines[-1]["revision"]]
+    assert state(b"b/") == states[got.lines[-1]["revision"]]
+
+
+def test_a_leader_of_an_earlier_version_is_not_asked_for_times_to_live(cluster: FakeCluster, cli: Cli) -> None:
+    apply(cluster, kv.Put(b"k", b"v"))
+    expected = cli("kv export")
+    cluster.interfere = lambda _node, request: (
+        wire.Failed(0, wire.ErrorCode.BAD_REQUEST, "unknown")
+        if isinstance(request, wire.Read) and isinstance(kv.decode_query(request.query), kv.WithTtls)
+        else None
+    )
+    assert cli("kv export") == expected
+
+
+def test_the_times_to_live_need_the_right_to_read_their_prefix() -> None:
+    assert KvMachine().query_keys(kv.encode(kv.WithTtls(kv.Changes(b"a/", 0)))) == (b"a/",)
 
 
 def test_an_export_fails_if_changes_are_forgotten(

@@ -53,6 +53,8 @@ from raftnode.wire.kv import (
     PutResult,
     Renew,
     Transact,
+    TtlsResult,
+    WithTtls,
     decode_command,
     decode_query,
     describe_command,
@@ -291,11 +293,16 @@ class KvMachine:
         return encode(plan(command, self._state, self._revision).result)
 
     def query(self, query: bytes) -> bytes:
-        """Answer a Get, a List or a Changes at once. Raises CommandRefused."""
+        """Answer a query at once. Raises CommandRefused."""
         parsed = _checked_query(query)
         if isinstance(parsed, Get):
             return encode(GetResult(self.record(parsed.key), self._revision))
-        return encode(self._list(parsed) if isinstance(parsed, List) else self._history.changes(parsed))
+        inner = parsed.query if isinstance(parsed, WithTtls) else parsed
+        result = self._list(inner) if isinstance(inner, List) else self._history.changes(inner)
+        if inner is parsed:
+            return encode(result)
+        found = result.items if isinstance(result, ListResult) else result.changes
+        return encode(TtlsResult(result, [self.times.find(each.key)[0] for each in found], self._revision))
 
     def watch(self, query: bytes, wake: Callable[[], None]) -> KvWatch:
         """Return a watch that answers a Changes query once there is a change. Raises CommandRefused."""
@@ -321,6 +328,8 @@ class KvMachine:
     def query_keys(self, query: bytes) -> tuple[bytes, ...]:
         """Return the key of a Get, or the prefix of a List or a Changes. Raises CommandRefused."""
         parsed = _checked_query(query)
+        if isinstance(parsed, WithTtls):
+            parsed = parsed.query
         # A List's `start` lies within its prefix, or the answer is empty.
         return (parsed.key if isinstance(parsed, Get) else parsed.prefix,)
 
@@ -418,6 +427,6 @@ def _checked_query(data: bytes) -> KvQuery:
     if isinstance(query, Get):
         if not 0 < len(query.key) <= KEY_BYTES_MAX:
             raise CommandRefused(key_over_limit(query.key), too_large=bool(query.key))
-    elif query.limit < 1:
-        raise CommandRefused(f"the limit is {query.limit}; the least is 1")
+    elif (limit := (query.query if isinstance(query, WithTtls) else query).limit) < 1:
+        raise CommandRefused(f"the limit is {limit}; the least is 1")
     return query
