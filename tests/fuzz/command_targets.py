@@ -7,6 +7,7 @@ import contextlib
 import fcntl
 import io
 import os
+import zlib
 import shutil
 import sys
 import zlib
@@ -18,7 +19,9 @@ import msgspec
 import pytest
 
 from raftctl.commands.cluster.figures import ratios, read_earlier
+from raftctl.commands.kv.export_file import ExportReader, ExportWriter, Item
 from raftctl.commands.kv.values import take_value
+from raftctl.commands.kv.watch_state import StateFile
 from raftctl.local.cluster_files import load_cluster_file
 from raftctl.local.contexts import endpoint_places
 from raftctl.local.processes import Child, locked_by
@@ -56,6 +59,7 @@ LOG_COMMANDS = (
 ENVIRONMENT = (b"127.0.0.1:7001,[::1]:7002", b"demo", b"n1.example:65535", b" a:1 , b:2,")
 BENCHMARK = b"""{"schema": "raftctl.cluster.bench/1", "op": "put", "connections": 100, "depth": 1,
 "ops_per_second": 15000.5, "p50_ms": 6.1, "p99_ms": 10.2, "max_ms": 31.0}"""
+WATCH_STATE = b'{"schema":"raftctl.kv.watch.state/1","cluster_id":"c0ffee","prefix":"a/","revision":8}'
 LOG = b'ts=2026-11-23T03:10:12.677Z level=info node=n1 event=node.starting\nTraceback\n  File "x"\n' * 4
 
 
@@ -71,6 +75,9 @@ def command_targets(directory: Path) -> list[Target]:
         Target("LOCK", [b"4711\n", b"1"], _lock(directory)),
         Target("raftnode.log", [LOG], _file(directory / "raftnode.log", _read_log_tail)),
         Target("a value's file", [b"value"], _file(directory / "value", _take_value)),
+        Target("an export", [_export()], _read_export),
+        Target("an export, sealed", [_export()], lambda data: _read_export(_with_crcs(data))),
+        Target("the state of a watch", [WATCH_STATE], _file(directory / "watch.json", _load_watch_state)),
         Target("an earlier benchmark", [BENCHMARK], _file(directory / "earlier.json", _read_earlier)),
         Target("statuses", statuses, _show_status),
         *_data_directory_commands(directory),
@@ -91,6 +98,30 @@ def _file(path: Path, read: Callable[[Path], object]) -> Callable[[bytes], None]
         read(path)
 
     return run
+
+
+def _export() -> bytes:
+    pieces: list[bytes] = []
+    writer = ExportWriter(pieces.append)
+    writer.begin("c0ffee", b"a/")
+    writer.add([Item(b"a/1", b"x", 9000), Item(b"a/\xff", b"\0"), Item(b"a/1", None, 0, 8)])
+    writer.end(8)
+    return b"".join(pieces)
+
+
+def _with_crcs(data: bytes) -> bytes:
+    bodies = (line.partition(b',"crc"')[0] for line in data.splitlines())
+    return b"".join(b'%s,"crc":"%08x"}\n' % (body, zlib.crc32(body)) for body in bodies)
+
+
+def _read_export(data: bytes) -> None:
+    with contextlib.suppress(CommandError):
+        list(ExportReader(io.BytesIO(data), "-").items())
+
+
+def _load_watch_state(path: Path) -> None:
+    with contextlib.suppress(CommandError):
+        StateFile(str(path), "c0ffee", b"a/").load(9)
 
 
 def _read_earlier(path: Path) -> None:

@@ -110,7 +110,12 @@ READERS = {
     "raftctl.bundle.archive:BundleReader.text_lines": "a bundle's files, sealed",
     "raftnode.daemon.http_connection:HttpConnection._respond": "HTTP requests",
     "raftctl.commands.cluster.figures:read_earlier": "an earlier benchmark",
-    "raftctl.commands.kv.values:_read_file": "a value's file",
+    "raftctl.commands.kv.values:read_file": "a value's file",
+    "raftctl.commands.kv.export_file:ExportReader._check_line": "an export",
+    "raftctl.commands.kv.export_file:ExportReader._decoded": "an export, sealed",
+    "raftctl.commands.kv.export_file:ExportReader._head": "an export",
+    "raftctl.commands.kv.export_file:ExportReader._lines": "an export",
+    "raftctl.commands.kv.watch_state:StateFile.load": "the state of a watch",
     "raftctl.commands.snapshot.files:_read_standard_input.chunks": "raftctl snapshot",
     "raftctl.commands.snapshot.files:sha256_of": "raftctl snapshot",
     "raftctl.local.credentials:_read_token": "a token's file",
@@ -125,6 +130,8 @@ READERS = {
 
 NO_READERS = {
     "raftctl.commands.cluster.load:run_load": "reads what its own processes have measured",
+    "raftctl.commands.kv.earlier:in_the_log": "makes text of a key, whatever bytes it has",
+    "raftctl.commands.kv.export_file:_text_or_bytes": "makes text of any bytes",
     "raftctl.commands.metrics:metrics": "makes text of metrics",
     "raftctl.output.text:escape_bytes": "makes text of any bytes",
     "raftctl.output.text:key_shown_as": "reads a word of the command line",
