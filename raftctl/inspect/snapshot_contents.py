@@ -104,21 +104,22 @@ def read_contents(
 def read_level(chunks: Iterable[bytes]) -> int:
     """Return the feature level of a snapshot, from its beginning. It is 1 for a snapshot of another state machine."""
     with suppress(FrameError):
-        if isinstance(header := next(_store_parts(chunks), None), KvHeader):
+        if isinstance(header := next(store_parts(chunks), None), KvHeader):
             return header.level
     return 1
 
 
 def read_ttls(chunks: Iterable[bytes]) -> Iterator[tuple[bytes, int]]:
     """Give the keys of a snapshot that have a time to live, with its milliseconds. Raises FrameError."""
-    for part in _store_parts(chunks):
+    for part in store_parts(chunks):
         if isinstance(part, KvHeader) and not part.expiring:
             return
         if isinstance(part, KvTimes):
             yield from ((key, ttl_ms) for key, ttl_ms, _ in part.times)
 
 
-def _store_parts(chunks: Iterable[bytes]) -> Iterator[KvPart]:
+def store_parts(chunks: Iterable[bytes]) -> Iterator[KvPart]:
+    """Give the parts of the store in a snapshot. Raises FrameError."""
     decoder = FrameDecoder()
     for part in _parts(chunks, lambda size: None):
         if isinstance(part, InnerChunk):

@@ -7,7 +7,6 @@ import contextlib
 import fcntl
 import io
 import os
-import zlib
 import shutil
 import sys
 import zlib

@@ -11,7 +11,7 @@ from raftctl.cluster import Cluster
 from raftctl.commands.kv.export_file import ExportWriter, Item, seekable
 from raftctl.commands.kv.store import read, resolve_prefix
 from raftctl.commands.kv.values import decode_key
-from raftctl.inspect.snapshot_contents import _store_parts, read_ttls
+from raftctl.inspect.snapshot_contents import read_ttls, store_parts
 from raftctl.output.text import escape_key
 from raftnode.client.errors import Refused
 from raftnode.client.transport import Deadline
@@ -170,4 +170,4 @@ def _from_snapshot(ctx: CommandContext, file: str, prefix: bytes, writer: Export
 
 def _batches(chunks: Iterator[bytes]) -> Iterator[list[kv.KeyValue]]:
     """Give the keys of a snapshot that was checked."""
-    return (part.records for part in _store_parts(chunks) if isinstance(part, KvBatch))
+    return (part.records for part in store_parts(chunks) if isinstance(part, KvBatch))

@@ -1,16 +1,16 @@
 """Runs a program while this host holds a lock."""
 
-import contextlib
 import os
 import signal
 import sys
 from _thread import start_new_thread
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import Final, NamedTuple, NoReturn
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster, command_error
 from raftctl.commands.lock.environment import environment_for, outer_lock
+from raftctl.commands.programs import explained, tell_systemd
 from raftctl.local.process_tree import PASSED_ON, ProcessTree, can_see_processes, check_program
 from raftctl.output.text import escape_bytes, escape_key
 from raftnode.client.blocking import run
@@ -19,16 +19,13 @@ from raftnode.client.holding import ELECTION_S, now
 from raftnode.client.locking import Contender, HeldKey, Keeper, write_as_holder
 from raftnode.client.transport import Deadline
 from raftnode.config.errors import (
-    CannotRunError,
     CommandError,
     ExitWith,
     LockLostError,
     LockTakenError,
-    NoProgramError,
     RefusedError,
     UsageError,
 )
-from raftnode.config.systemd import notify
 from raftnode.config.text import quote
 from raftnode.wire import kv
 
@@ -108,7 +105,7 @@ class Runner:
     def _run_once(self) -> int:
         """Return the program's exit code. Raises CommandError."""
         program = self._words[0]
-        with _explained(program):
+        with explained(program):
             check_program(program)
         if not can_see_processes():
             why = f"without it, the processes of {program} cannot be found and stopped"
@@ -116,9 +113,9 @@ class Runner:
         held = self._acquire()
         keep_until = now() + self._terms.hold
         key = escape_key(held.key)
-        _tell("READY=1", f"STATUS=has {key}, with token {held.token}")
+        tell_systemd("READY=1", f"STATUS=has {key}, with token {held.token}")
         try:
-            with _explained(program, exists=True):
+            with explained(program, exists=True):
                 tree = ProcessTree(self._words, environment_for(self._ctx, held.key, held.token), held.time.until)
         except CommandError:
             self._release(held, 0.0)
@@ -173,7 +170,7 @@ class Runner:
             if [(item.key, item.create_revision) for item in contender.taken.values()] == [outer_lock()]:
                 why = "this command already runs under that lock, so it would wait for itself"
                 raise UsageError(f"cannot take {key} twice", why, "run the program without raftctl lock")
-            _tell("READY=1", f"STATUS=waits for {key}, held by {holders()}")
+            tell_systemd("READY=1", f"STATUS=waits for {key}, held by {holders()}")
 
         contender.on_taken = on_taken
         first = min(terms.wait, NOTE_S)
@@ -230,26 +227,3 @@ class Runner:
             step = "released" if hold_s <= 0 else "kept for the time of --hold"
             self._ctx.note(f"{escape_key(held.key)} could not be {step}, and expires: {error.what}")
             return True
-
-
-@contextlib.contextmanager
-def _explained(program: str, *, exists: bool = False) -> Iterator[None]:
-    """Turn the system's error for a program that cannot be run into one for the user."""
-    try:
-        yield
-    except OSError as error:
-        why, name = error.strerror or str(error), quote(program)
-        if not isinstance(error, FileNotFoundError):
-            raise CannotRunError(f"cannot run {name}", why, "check its permissions, and its first line") from error
-        if exists:
-            raise NoProgramError(f"there is no interpreter for {name}", why, "check its first line") from error
-        if "/" not in program:
-            # cron and systemd have a short PATH.
-            why = f"PATH is {os.pathsep.join(os.get_exec_path())}"
-        raise NoProgramError(f"there is no program {name}", why, "check its name and its path") from error
-
-
-def _tell(*lines: str) -> None:
-    """Tell systemd, if it listens."""
-    with contextlib.suppress(OSError):
-        notify(*lines)
