@@ -133,12 +133,14 @@ NUMBERS = {
     "index",
     "log.first_index",
     "SKIP_INDEXES",
+    "skip",
+    "f' --slots {slots}' * (slots > 1)",
     "node",
     "process.process",
     "details.process",
     "described.details.process",
 }
-QUOTED = {"' '.join(options)", "directory", "holder", "reach", "told", "used", "where"}
+QUOTED = {"' '.join(options)", "addresses", "directory", "holder", "reach", "told", "used", "where"}
 PLAIN = {
     *NUMBERS,
     *QUOTED,
@@ -151,6 +153,7 @@ PLAIN = {
     "_at(others)",
     "_reach(node)",
     "_with(node)",
+    "_with(occupant)",
     "asked",
     "chosen",
     "kind",
@@ -186,7 +189,7 @@ def test_every_value_in_a_printed_command_is_quoted() -> None:
     assert [
         (f, line, v)
         for f, line, v in found
-        if not v.startswith(("quote(", "quote_path(", "' '.join(map(quote, ")) and v not in PLAIN
+        if not v.startswith(("quote(", "quote_path(", "' '.join(map(quote, ", "' '.join((quote(")) and v not in PLAIN
     ] == []
 
 
