@@ -43,7 +43,7 @@ def main() -> None:
     use_utf8()
     open_standard_streams()
     if sys.stdout is None:
-        code = report(closed_output("raftctl"), as_json=_wants_json(sys.argv[1:]))
+        code = report(_before_program(closed_output("raftctl"), sys.argv[1:]), as_json=_wants_json(sys.argv[1:]))
     else:
         code = run(sys.argv[1:])
     sys.stderr.flush()
@@ -195,11 +195,7 @@ def run_raw(command: Command, raw: dict[str, RawValue]) -> None:
 
 def _fail(error: CommandError, arguments: Sequence[str]) -> int:
     """Report an error and return the exit code. With --check, use the format and exit codes for monitors."""
-    if error.exit_code < EXIT_LOCK_LOST and _runs_program(arguments):
-        settle_code(error)
-        details = error.details
-        error = NotRunError(error.what, error.why, error.next_step, code=error.code)
-        error.details = details
+    error = _before_program(error, arguments)
     if not _is_check(arguments):
         return report(error, as_json=_wants_json(arguments))
     from raftctl.diagnosis.diagnose import unknown_line
@@ -214,6 +210,16 @@ def _is_check(arguments: Sequence[str]) -> bool:
     words = arguments[: arguments.index("--")] if "--" in arguments else arguments
     found = registry.find(leading_options(words)[1])
     return "--check" in words and (found is None or found[0] in registry.MONITORS)
+
+
+def _before_program(error: CommandError, arguments: Sequence[str]) -> CommandError:
+    """Return the error with an exit code that cannot be taken for that of a program that the command line runs."""
+    if error.exit_code >= EXIT_LOCK_LOST or not _runs_program(arguments):
+        return error
+    settle_code(error)
+    not_run = NotRunError(error.what, error.why, error.next_step, code=error.code)
+    not_run.details = error.details
+    return not_run
 
 
 def _runs_program(arguments: Sequence[str]) -> bool:

@@ -181,6 +181,8 @@ def test_a_closed_standard_output_is_a_plain_error() -> None:
     done = subprocess.run(["sh", "-c", script], capture_output=True, text=True, check=False)
     assert done.returncode == 1
     assert done.stderr.startswith("error: standard output is closed  [E_OUTPUT, exit 1]")
+    script = f"{shlex.quote(sys.executable)} -m raftctl.main lock job -- true >&-"
+    assert subprocess.run(["sh", "-c", script], capture_output=True, check=False).returncode == 125
 
 
 @pytest.mark.parametrize(
