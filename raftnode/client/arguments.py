@@ -9,7 +9,7 @@ from typing import Final, Literal, TypeAlias
 from raftnode.client.errors import Refused
 from raftnode.wire.address import parse_address, split_endpoints
 from raftnode.wire.client import Consistency, ErrorCode
-from raftnode.wire.kv import VALUE_BYTES_MAX
+from raftnode.wire.kv import VALUE_BYTES_MAX, whole_ms
 
 Text: TypeAlias = bytes | str
 """A key or a value; a str is sent as UTF-8."""
@@ -93,11 +93,9 @@ def check_seconds(name: str, value: float) -> float:
 
 def as_ttl_ms(ttl: float) -> int:
     """Return a time to live in milliseconds; 0: none. Raises TypeError, ValueError."""
-    milliseconds = check_seconds("ttl", ttl) * 1000
-    if milliseconds > INTEGER_MAX:
+    if check_seconds("ttl", ttl) * 1000 > INTEGER_MAX:
         raise ValueError(f"ttl must be a number of seconds up to {INTEGER_MAX // 1000}, not {ttl}")
-    # A very short time must not become "none".
-    return math.ceil(milliseconds)
+    return whole_ms(ttl)
 
 
 def as_consistency(value: Reading) -> Consistency:

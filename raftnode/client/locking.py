@@ -149,8 +149,7 @@ class Contender:
 
     async def _create(self, key: bytes, deadline: Deadline) -> None:
         """Try to create a key. Afterwards it is `own` or `taken`."""
-        # A TTL of 0 would be none.
-        command = kv.PutExpiring(key, self._value, max(1, round(self._ttl * 1000)), expected_revision=0)
+        command = kv.PutExpiring(key, self._value, kv.whole_ms(self._ttl), expected_revision=0)
         take = partial(self._take_result, key)
         take(await self._dispatcher.write(kv.encode(command), deadline, if_interrupted=take))
 

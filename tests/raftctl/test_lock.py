@@ -111,6 +111,14 @@ def test_put_can_set_a_time_to_live(cluster: FakeCluster, cli: Cli) -> None:
     assert cluster.ttl_ms(b"session/17") == 0
 
 
+def test_a_tiny_time_to_live_is_not_taken_for_none(cluster: FakeCluster, cli: Cli) -> None:
+    """The key would stay for ever."""
+    cluster.machine.ttl_ms_min = 6000
+    assert cli("kv put session/17 alice --ttl 0.1ms").code == 2
+    assert cli("kv txn if session/17 absent then put-ttl session/17 alice 0.1ms").code == 2
+    assert cluster.machine.record(b"session/17") is None
+
+
 def test_put_locked_writes_for_the_holder_only(cluster: FakeCluster, cli: Cli, token: int) -> None:
     """After the lock has another holder, nothing is written."""
     assert cli("kv put report/last monday --locked --dry-run -o json").json["would_change"]

@@ -122,7 +122,7 @@ class _Reader:
             case "put":
                 return kv.Put(key, self._value(given[0]))
             case "put-ttl":
-                return kv.PutExpiring(key, self._value(given[0]), round(duration(given[1]) * 1000))
+                return kv.PutExpiring(key, self._value(given[0]), kv.whole_ms(duration(given[1])))
             case "incr" | "add":
                 return kv.Increment(key, _number(given[0], -WHOLE_MAX - 1) if given else 1)
         return kv.Delete(key) if verb == "delete" else kv.GetKey(key)

@@ -50,7 +50,7 @@ def put(
     content = take_value(value, file, hex_=hex_)
     change: kv.Put | kv.PutExpiring = kv.Put(name, content, expected_revision)
     if ttl is not None:
-        change = kv.PutExpiring(name, content, round(ttl * 1000), expected_revision)
+        change = kv.PutExpiring(name, content, kv.whole_ms(ttl), expected_revision)
     if locked:
         from raftctl.commands.kv.locked import write_locked
 

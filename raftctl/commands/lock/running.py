@@ -213,7 +213,7 @@ class Runner:
             return self._cluster.run(write_as_holder(self._cluster.dispatcher(), held, [operation], limit)).held
 
         def keep(ttl_min: float) -> bool:
-            return write(kv.PutExpiring(held.key, self._terms.value, round(max(hold_s, ttl_min) * 1000)))
+            return write(kv.PutExpiring(held.key, self._terms.value, kv.whole_ms(max(hold_s, ttl_min))))
 
         try:
             if hold_s <= 0:
