@@ -102,7 +102,8 @@ def listen_problem(listen: str, error: OSError, section: str = "node") -> Comman
         return ConflictError(
             f"cannot listen at {listen}",
             "another process listens there already",
-            f"stop it, or set {section}.listen in {data_files.SETTINGS}; find it with: ss -ltnp",
+            "if that is a node that has replaced this one, as after a recovery, leave it running, and never start this "
+            f"one again; otherwise stop it, or set {section}.listen in {data_files.SETTINGS}; find it with: ss -ltnp",
             code="E_ADDRESS_IN_USE",
         )
     return ConflictError(

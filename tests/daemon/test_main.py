@@ -380,6 +380,7 @@ def test_run_names_a_port_that_is_in_use(raftnode: Command, cluster_file: Path, 
         (tmp_path / "d" / "node.toml").write_text(f'[node]\nlisten = "{address}"\n')
         assert raftnode("run", "--data-dir", tmp_path / "d") == 8
     assert f"error: cannot listen at {address}  [E_ADDRESS_IN_USE, exit 8]" in raftnode.err
+    assert "as after a recovery, leave it running" in raftnode.err
 
 
 def test_one_port_for_members_and_for_http_is_refused(raftnode: Command, cluster_file: Path, tmp_path: Path) -> None:
