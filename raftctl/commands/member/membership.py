@@ -252,11 +252,11 @@ def tolerance_text(effect: MembersChanged) -> str:
 
 
 def say_how_to_revoke(ctx: CommandContext, name: str) -> None:
-    """Say that a removed member's certificate is still valid, and how to revoke it."""
+    """Say that a removed member's certificate stays valid, and how to revoke it."""
     if ctx.trust is not None:
         ctx.note(
-            f"the certificate of {name} still lets in whoever has it, with every right; unless {name} joins again, "
-            f"revoke it: {ctx.with_authority(f'raftctl tls revoke {quote(name)}')}"
+            f"until it is revoked or ends, the certificate of {name} lets in whoever has it, with every right; "
+            f"unless {name} joins again, revoke it: {ctx.with_authority(f'raftctl tls revoke {quote(name)}')}"
         )
 
 
