@@ -91,14 +91,17 @@ class Cluster:
         deadline: Deadline,
         *,
         enough: Callable[[Answers[T]], bool] | None = None,
+        any_cluster: bool = False,
     ) -> Answers[T]:
         """Send a request to these nodes at the same time. A missing answer is not an error."""
-        return _run(self._network.ask_all(Round(addresses, deadline, enough=enough), request))
+        return _run(self._network.ask_all(Round(addresses, deadline, enough=enough), request, any_cluster=any_cluster))
 
     def statuses(
-        self, patience: float | None = None, *, at_least: float = 0.0
+        self, patience: float | None = None, *, at_least: float = 0.0, probe: bool = True
     ) -> tuple[list[NodeStatus], Answers[StatusResult]]:
-        """Return the status of every node that answers, once each. The leader's also proves which members are up.
+        """Return the status of every node that answers, once each.
+
+        With `probe`, the leader's also proves which members are up, for which it waits for silent ones.
 
         Raises Unreachable if no node answers.
 
@@ -109,11 +112,11 @@ class Cluster:
         deadline = self.deadline if patience is None else self.deadline.for_one_try(patience)
         if at_least > deadline.remaining():
             deadline = Deadline(at_least)
-        self.asked = found = _run(self._dispatcher.survey(deadline, probe=True))
+        self.asked = found = _run(self._dispatcher.survey(deadline, probe=probe))
         statuses = {a.status.node_id: a.status for a in found.answers.values()}
         if not statuses:
             raise command_error(NoNodeAnswers(found.failures))
-        if not self.is_recorded and not any(status.role == "leader" for status in statuses.values()):
+        if probe and not self.is_recorded and not any(status.role == "leader" for status in statuses.values()):
             self._look_for_leader(found, began, deadline)
         return [statuses[i] for i in sorted(statuses)], found
 

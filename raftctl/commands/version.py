@@ -35,13 +35,17 @@ def version(ctx: CommandContext) -> None:
 
 
 def _nodes(ctx: CommandContext) -> list[dict[str, Any]]:
-    """Return the nodes that answer, each with its version."""
+    """Return the nodes that answer, each with its version, and name the members that do not."""
     if not ctx.names_endpoints:
         return []
     try:
         with ctx.cluster() as cluster:
-            statuses, _ = cluster.statuses()
+            statuses, _ = cluster.statuses(probe=False)
     except CommandError as error:
-        ctx.note(f"the nodes' versions are not known: {error}")
+        ctx.note(f"the nodes' versions are not known: {error.what}: {error.why}")
         return []
+    answered = {status.node_id for status in statuses}
+    for member in max(statuses, key=lambda status: (status.configuration_index, status.term)).members:
+        if member.id not in answered:
+            ctx.note(f"{escape_text(member.name or str(member.id))} does not answer: its version is not known")
     return [{"name": status.node_name, "id": status.node_id, "version": status.version} for status in statuses]

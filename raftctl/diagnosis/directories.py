@@ -185,7 +185,7 @@ def _run(directory: NodeDirectory) -> Iterator[Finding]:
     elif process.process is None:
         yield Finding(Severity.WARNING, "process.none", name, f"{name} does not run", run)
     if directory.content.state == EMPTY:
-        text = f"the log of {name} is empty: it has never run, or its data was deleted"
+        text = f"the log of {name} is empty: no leader has reached it yet, or its data was deleted"
         yield Finding(
             Severity.NOTE, "directory.empty", name, text, run if process.process is None else "raftctl status"
         )

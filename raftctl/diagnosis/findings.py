@@ -66,6 +66,8 @@ class Facts:
     """Members that answer only at another address than the others use, with that address."""
     twins: Mapping[str, Sequence[str]] = field(default_factory=dict)
     """Members as which several processes answer, with their addresses."""
+    foreign_directories: Mapping[str, str] = field(default_factory=dict)
+    """The data directories of other clusters' nodes that answer at members' addresses, by address."""
     machine: str = ""
     """This program's machine, in the form of `NodeDetails.machine`."""
     apart: Collection[str] = ()

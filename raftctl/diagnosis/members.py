@@ -9,7 +9,7 @@ from typing import Final
 
 from raftctl.diagnosis.findings import MANUAL, MANUAL_PAGE, Facts, Finding, Severity, by_urgency, find_large_files
 from raftctl.output.text import human_duration
-from raftctl.view.cluster_view import CUT_OFF, DOWN, FOREIGN, FULL, Member
+from raftctl.view.cluster_view import CUT_OFF, DOWN, FOREIGN, FULL, Member, foreign_options
 from raftctl.view.problems import COPIED, REPLACED, SETTLED_MS, Problem, reach_table, replaced_data
 from raftctl.view.take import UNKNOWN_DIR
 from raftnode.config.cluster_file import join_command, move_away
@@ -196,6 +196,10 @@ def _finding(facts: Facts, name: str, problems: Sequence[Problem]) -> Finding:
         evidence.append(f"then start it: raftnode run --data-dir {quote(facts.data_dir(name))}")
         if facts.view.leader is not None and facts.view.leader.tls is not None and facts.view.leader.tls.until:
             evidence.insert(0, f"its certificate must be there first: raftctl tls node {quote(name)}")
+        if member.address not in facts.not_listening:
+            text += f": {_why_down(facts, member)}"
+            examine = f"raftctl doctor --data-dir {quote(facts.data_dir(name))}"
+            evidence.append(f"if it runs already, it may be cut off; see on its machine: {examine}")
     elif word == "down" and member.has_run:
         # The machine may run, but be cut off by the network.
         text += f"{' or cut off' if member.address in facts.unreached else ''}: {_why_down(facts, member)}"
@@ -207,12 +211,19 @@ def _finding(facts: Facts, name: str, problems: Sequence[Problem]) -> Finding:
         evidence.append(f"{facts.view.leader.node_name} last heard from it at about {rfc3339(heard)}, {ago} ago")
     if word == "cut-off":
         evidence += [p.text for p in facts.view.problems if p.code == "election.silent"]
-    is_certain = facts.view.voters_up >= facts.view.quorum
+    is_certain = facts.view.voters_up >= facts.view.quorum and not _is_displaced(facts, member)
     if word == "foreign":
         evidence.append(
-            f"the node there has data of another cluster; see whose: raftctl status -e {quote(member.address)}"
+            f"the node there has data of another cluster; see whose: raftctl status {foreign_options([member])}"
         )
-        if is_certain:
+        if _is_displaced(facts, member):
+            evidence.append(
+                f"it runs on {facts.foreign_directories[member.address]}, not on the directory of {name}; to bring "
+                f"{name} back, stop that node, then: raftnode run --data-dir {quote(facts.data_dir(name))}"
+            )
+        elif is_certain:
+            if facts.foreign_directories.get(member.address) != (own := facts.data_dir(name)):
+                evidence.append(f"if it does not run on {own}, only stop it, and start {name}: its data may be whole")
             evidence.append(
                 f"to bring {name} back, first stop that node and move its data away, on its machine: "
                 f"{move_away(Path(facts.data_dir(name)))}"
@@ -235,6 +246,15 @@ def _finding(facts: Facts, name: str, problems: Sequence[Problem]) -> Finding:
         evidence.append(f"{name} runs as process {process.process}, which should listen at {where}")
     command, on = _way_out(facts, member, word)
     return Finding(severity, main.code, name, text, command, on, tuple(evidence))
+
+
+def _is_displaced(facts: Facts, member: Member) -> bool:
+    """Return whether a node of another cluster has the member's address, but has left its data directory alone.
+
+    Without a majority, that node may be the member's successor, which must not be stopped.
+    """
+    own, other = facts.data_dir(member.name), facts.foreign_directories.get(member.address, "")
+    return facts.view.voters_up >= facts.view.quorum and own != UNKNOWN_DIR and other not in ("", own)
 
 
 def _is_taken(facts: Facts, member: Member) -> bool:
@@ -299,17 +319,18 @@ def _save_the_rest(facts: Facts) -> tuple[str, str]:
 
 def _replace_foreign(facts: Facts, member: Member) -> tuple[str, str]:
     """Without a majority, the node that was asked may itself be of the wrong cluster, so no data may be moved away."""
+    if _is_displaced(facts, member):
+        return _find_listener(facts, member)
     return (_replace if facts.view.voters_up >= facts.view.quorum else _ask_who_is_there)(facts, member)
 
 
 def _ask_the_others(facts: Facts, member: Member) -> tuple[str, str]:
     """Ask the cluster of the other machines how to bring this member back."""
-    others = ",".join(m.address for m in facts.view.members if m.state == FOREIGN)
-    return f"raftctl doctor -e {quote(others)}", ""
+    return f"raftctl doctor {foreign_options([m for m in facts.view.members if m.state == FOREIGN])}", ""
 
 
 def _ask_who_is_there(facts: Facts, member: Member) -> tuple[str, str]:
-    return f"raftctl status -e {quote(member.address)}", ""
+    return f"raftctl status {foreign_options([member])}", ""
 
 
 def _find_what_fills_the_disk(facts: Facts, member: Member) -> tuple[str, str]:
@@ -379,8 +400,12 @@ def _find_who_answers(facts: Facts, member: Member) -> tuple[str, str]:
     """One side refuses the other: examine the node's own certificate, if that node answers at the address."""
     on, process = facts.machine_of(member.name), facts.processes.get(member.name)
     if process is not None and process.process is None:
-        return f"ss -ltnp 'sport = :{member.address.rpartition(':')[2]}'", on
+        return _find_listener(facts, member)
     return f"raftctl doctor --data-dir {quote(facts.data_dir(member.name))}", on
+
+
+def _find_listener(facts: Facts, member: Member) -> tuple[str, str]:
+    return f"ss -ltnp 'sport = :{member.address.rpartition(':')[2]}'", facts.machine_of(member.name)
 
 
 def _check_network(facts: Facts, member: Member) -> tuple[str, str]:

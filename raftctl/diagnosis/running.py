@@ -354,7 +354,11 @@ def _refusals(process: NodeProcess, node: RunningNode, status: NodeStatus) -> It
         elif code in (REJECT_TLS_EXPIRED, REJECT_TLS_NOT_YET):
             command, evidence = nodes.SET_CLOCK, ("if the clocks are right, renew the certificate that has ended",)
         elif code in DISTRUST:
-            command, evidence = f"raftctl tls renew {quote(name)}", (AT_AUTHORITY,)
+            suspects, evidence = [name], (AT_AUTHORITY,)
+            if sum(dial_refusal(status, m.id) in DISTRUST for m in node.others) == 1:
+                suspects.append(names)
+                evidence = (f"the wrong certificate may be that of {name} or of {names}", AT_AUTHORITY)
+            command = f"raftctl tls renew {' '.join(map(quote, suspects))}"
         else:
             command = f"raftctl status -e {quote(members[0].address)}{_with(node)}"
         severity = Severity.WARNING if node.is_in_touch else Severity.CRITICAL

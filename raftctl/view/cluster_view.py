@@ -51,7 +51,7 @@ _NODES: Final = re.compile(r"\bnode (\d+(?:, \d+)*)\b")
 
 _EXPLAINED: Final = {
     REJECTED: "the others refuse it, because it was wiped or replaced",
-    ISOLATED: "it runs, but the leader has no contact with it",
+    ISOLATED: "it runs, but does not answer the leader",
     STARTING: "it runs, but has not answered the leader since it started",
 }
 """Explains the states whose names do not explain themselves."""
@@ -86,7 +86,9 @@ class Member(NamedTuple):
     snapshot_bytes: int = 0
     """The size of that snapshot; 0: none is being sent."""
     has_run: bool = True
-    """False: it was added, and no node has run as this member yet."""
+    """False: it was added, and no node that answers has met it. It may not have joined yet, or be cut off."""
+    foreign_id: str = ""
+    """The id of the other cluster that answers at its address; "": there is none, or its id is not known."""
 
     @property
     def state_text(self) -> str:
@@ -218,6 +220,8 @@ class Silent(NamedTuple):
     """The addresses whose machine does not answer."""
     denied: Collection[str] = ()
     """The addresses whose node runs, but does not admit this client."""
+    foreign_ids: Mapping[str, str] = {}
+    """The id of the other cluster at an address of `foreign`, if it is known."""
 
 
 def build_view(
@@ -229,15 +233,16 @@ def build_view(
     unreached: Collection[str] = (),
     denied: Collection[str] = (),
     heard: Collection[int] = (),
+    foreign_ids: Mapping[str, str] | None = None,
 ) -> View:
     """Return the view of the cluster from the answers. There must be at least one.
 
     `refused` has the addresses where no program listens: a member there is down, even if the leader has just heard from
     it. At `foreign`, another cluster answers; at `denied`, a node that refuses this client; at `unreached`, not even a
     machine. `failures` has the reason for each address without a status. The nodes in `heard` run, although they did
-    not answer. `now` is the time of the answers; None: they are new.
+    not answer. `now` is the time of the answers; None: they are new. `foreign_ids` has the other clusters' ids.
     """
-    silent = Silent(refused, foreign or {}, failures or {}, unreached, denied)
+    silent = Silent(refused, foreign or {}, failures or {}, unreached, denied, foreign_ids or {})
     leader = find_leader(statuses)
     source = leader or max(statuses, key=lambda s: (s.configuration_index, s.term))
     own = {s.node_id: s for s in statuses}
@@ -300,6 +305,7 @@ def view_of(statuses: Sequence[NodeStatus], answers: Answers[StatusResult], now:
         unreached=answers.unreached,
         denied=answers.denied,
         heard=answers.heard,
+        foreign_ids=answers.foreign_ids,
     )
 
 
@@ -361,6 +367,7 @@ def _member(
         snapshot_sent=listed.snapshot_sent,
         snapshot_bytes=listed.snapshot_bytes,
         has_run=own is not None or not _is_awaited(listed, leader, met),
+        foreign_id=silent.foreign_ids.get(listed.address, ""),
     )
 
 
@@ -474,12 +481,23 @@ def _other_cluster_problems(
 ) -> Iterator[Problem]:
     """Give the reason why a node that was formatted for the wrong cluster finds no leader, and the nodes to ask."""
     others = ", ".join(m.name for m in foreign)
-    asked = quote(",".join(m.address for m in foreign))
+    asked = foreign_options(foreign)
     for member in members:
         if member.status is not None:
-            text = f"{member.name} has data of another cluster than {others}; ask those: raftctl status -e {asked}"
+            text = f"{member.name} has data of another cluster than {others}; ask those: raftctl status {asked}"
             yield Problem(OTHER_CLUSTER, member.name, text)
     yield Problem("quorum.lost", "", f"{count_up(up)} and {quorum} are needed")
+
+
+def foreign_options(foreign: Sequence[Member]) -> str:
+    """Return the options that ask the other cluster at the addresses of these members, or at most of them.
+
+    Without --cluster-id, -e may take the id from the current context, and the other cluster would be refused.
+    """
+    ids = [m.foreign_id for m in foreign]
+    most = max(ids, key=ids.count)
+    endpoints = quote(",".join(m.address for m in foreign if m.foreign_id == most))
+    return f"-e {endpoints} --cluster-id {quote(most)}" if most else f"-e {endpoints}"
 
 
 def _has_data(status: NodeStatus) -> bool:
@@ -500,7 +518,7 @@ def _member_problem(member: Member, silent: Silent, *, has_quorum: bool) -> Prob
     elif member.reason and not explained and member.state != DOWN:
         text = member.reason
     elif not member.has_run:
-        text = f"{member.name} was added, and has never run"
+        text = f"{member.name} was added, and has never answered"
     else:
         text = f"{member.name} is {member.state}" + (f": {explained}" if explained else "")
     if member.state == REJECTED and has_quorum:

@@ -125,10 +125,23 @@ def connection_problems(
             else:
                 advice = f" (on {name}, check node.listen, the firewall, and what its address resolves to)"
             code = "connection.refused" if refused else "connection.failed"
-            yield Problem(code, name, f"{leads}{text}{advice}")
+            outcast = _refused_by_all(member.id, statuses) if refused else ""
+            yield Problem(code, outcast or name, f"{leads}{text}{advice}")
         elif silence:
             text = f"{leads}raftctl cannot reach it at {member.address}: {escape_text(silence)}"
             yield Problem("leader.unreachable", name, text)
+
+
+def _refused_by_all(member: int, statuses: Sequence[NodeStatus]) -> str:
+    """Return the name of the only node that cannot connect to `member`, if all others refuse that node; else "".
+
+    The cause is then on that node's machine. With only one other node, it is not known which side is wrong.
+    """
+    unable = [status for status in statuses if member in status.cannot_dial]
+    others = [status for status in statuses if status is not unable[0]]
+    if len(unable) == 1 and len(others) > 1 and all(dial_refusal(other, unable[0].node_id) for other in others):
+        return unable[0].node_name
+    return ""
 
 
 COPIED: Final = "identity.twice"

@@ -64,7 +64,7 @@ AHEAD_S_MAX: Final = 1e9
 
 
 def ask_details(
-    cluster: Cluster, addresses: Iterable[str], deadline: Deadline
+    cluster: Cluster, addresses: Iterable[str], deadline: Deadline, *, any_cluster: bool = False
 ) -> tuple[dict[str, Described], dict[str, str], Failed | None]:
     """Return the nodes' details by address, the reasons for missing ones, and a denial if there was one."""
     sent: dict[str, float] = {}
@@ -80,7 +80,7 @@ def ask_details(
         return False
 
     wanted = list(addresses)
-    asked = cluster.ask(wanted, request, deadline, enough=note_arrivals)
+    asked = cluster.ask(wanted, request, deadline, enough=note_arrivals, any_cluster=any_cluster)
     note_arrivals(asked)
     failures = dict.fromkeys(wanted, "no answer in time")
     failures |= {address: failure.message for address, failure in asked.failed.items()}

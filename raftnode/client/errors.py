@@ -73,6 +73,8 @@ class ConnectionFailed(ClientError):
         self.refused = refused
         self.sent = sent
         self.foreign = foreign
+        self.foreign_id = ""
+        """The id of that other cluster; "": not known."""
         self.unreached = unreached
         super().__init__(f"{address}: {reason}")
 

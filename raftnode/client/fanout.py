@@ -72,6 +72,11 @@ class Answers(Generic[T]):
         return {address: failure.reason for address, failure in self.failures.items() if failure.foreign}
 
     @property
+    def foreign_ids(self) -> dict[str, str]:
+        """The id of the other cluster at each of these addresses, if it is known."""
+        return {address: failure.foreign_id for address, failure in self.failures.items() if failure.foreign_id}
+
+    @property
     def denied(self) -> set[str]:
         """The addresses of nodes that run, but refuse this client or are refused by it."""
         return {

@@ -102,6 +102,8 @@ class KnownNodes:
             self._left_out = strangers
             left_out = ", ".join(strangers)
             guard.on_left_out(f"asking cluster {guard.cluster_id} without {left_out}, where another cluster answers")
+        if probe:
+            await self._ask_foreign_ids(found, deadline)
         self._statuses = [a.status for a in found.answers.values()] or self._statuses
         # A new dictionary, because another thread may be reading the old one.
         self._failures = self._failures | found.failures
@@ -166,6 +168,19 @@ class KnownNodes:
             found.answers[address] = answer
             del found.failures[address]
 
+    async def _ask_foreign_ids(self, found: StatusAnswers, deadline: Deadline) -> None:
+        """Add the ids of other clusters to the failures: a command that asks such a cluster needs its id."""
+        if not found.foreign:
+            return
+        round_: Round[StatusResult] = Round(found.foreign, self._time_to_explain(deadline))
+        every = await self._network.ask_all(round_, GetStatus(0), any_cluster=True)
+        for address, answer in every.answers.items():
+            found.failures[address].foreign_id = answer.status.cluster_id
+
+    def _time_to_explain(self, deadline: Deadline) -> Deadline:
+        """Return the deadline for asking nodes which cluster they belong to."""
+        return Deadline(min(DIAL_S, max(deadline.remaining(), self._explain_s)))
+
     async def _find_meant(self, found: StatusAnswers, deadline: Deadline) -> str:
         """Return the id of the cluster that the endpoints mean. Raises WrongCluster if that is not clear."""
         every, error = await self._ask_whose(found, deadline)
@@ -186,7 +201,7 @@ class KnownNodes:
         every = await self._network.ask_all(
             Round(
                 self.endpoints,
-                Deadline(min(DIAL_S, max(deadline.remaining(), self._explain_s))),
+                self._time_to_explain(deadline),
                 more=lambda answer: [m.address for m in answer.status.members if m.address],
                 enough=is_clear,
             ),
@@ -266,6 +281,7 @@ class KnownNodes:
             said = said or reason
         else:
             found = await self.survey(Deadline(self._explain_s))
+            await self._ask_foreign_ids(found, deadline)
             statuses, failures = [a.status for a in found.answers.values()] or statuses, found.failures
         return NoLeader(deadline.seconds, said, statuses, failures)
 

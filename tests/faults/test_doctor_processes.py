@@ -228,7 +228,7 @@ def another_cluster_has_the_address(ward: Ward) -> Iterator[Planted]:
     try:
         other.start()
         other.wait_for("it answers", bool)
-        yield Planted("voter.foreign", "n3", f"n3 is not at {there}: another cluster", "raftctl member remove n3")
+        yield Planted("voter.foreign", "n3", f"n3 is not at {there}: another cluster", "ss -ltnp")
     finally:
         other.kill()
 

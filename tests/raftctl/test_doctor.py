@@ -751,8 +751,31 @@ def test_a_member_that_was_added_and_never_ran_has_to_join() -> None:
         found = diagnose(replace(healthy(), view=view, not_listening=["10.0.0.4:1"]), HEALTH)[0]
         assert (found.subject, found.on) == ("n4", "n4")
         assert found.next == f"{command} --data-dir DATA_DIR"
-        assert ("has never run" in found.text) == (not met)
+        assert ("has never answered" in found.text) == (not met)
         assert found.text.startswith(view.reasons[0])
+
+
+def test_a_new_member_that_is_cut_off_may_run() -> None:
+    """The others know only that it has never answered them."""
+    added = wire.MemberStatus(4, "n4", "10.0.0.4:1", "learner", 0, 9, "probe", -1, False)
+    statuses = [m.status for m in make_view().members if m.status is not None]
+    shown = [msgspec.structs.replace(s, members=[*s.members, added], tls=wire.TlsStatus("off")) for s in statuses]
+    failures = {added.address: "no route to host"}
+    view = build_view(shown, failures=failures, unreached=failures)
+    found = diagnose(replace(healthy(), view=view, failures=failures, unreached=failures), HEALTH)[0]
+    assert found.text == "n4 was added, and has never answered: no route to host"
+    assert any(line.endswith("raftctl doctor --data-dir DATA_DIR") for line in found.evidence)
+
+
+def test_a_member_that_all_others_refuse_is_one_finding() -> None:
+    """It cannot connect to them either, but there is nothing to find on their machines."""
+    statuses = []
+    for status in (m.status for m in make_view().members if m.status is not None):
+        peers = (1, 2) if status.node_id == 3 else (3,)
+        reasons, codes = dict.fromkeys(peers, "n3 was revoked"), dict.fromkeys(peers, "denied")
+        statuses.append(msgspec.structs.replace(status, cannot_dial=reasons, cannot_dial_codes=codes))
+    found = diagnose(replace(healthy(), view=build_view(statuses)), HEALTH)
+    assert [(f.code, f.subject) for f in found] == [("connection.refused", "n3")]
 
 
 def test_every_reason_of_the_health_is_in_a_finding() -> None:
@@ -833,6 +856,33 @@ def test_a_node_with_wrong_data_names_those_to_ask_instead(cli: Cli, well: FakeC
     assert "n3 has data of another cluster than n1, n2" in said
     assert f"raftctl status -e {others}" in said
     assert not any(wrong in said for wrong in ("start n", "mkdir", "member remove", "raftnode run", "is not at"))
+
+
+def test_a_member_keeps_its_data_if_the_stranger_has_another_directory(tmp_path: Path) -> None:
+    """After a recovery, a unit may start the old node, which takes the address of the new one."""
+    statuses = [m.status for m in make_view().members[:2] if m.status is not None]
+    address = make_view().members[2].address
+    foreign = {address: "another cluster answers there"}
+    file = ClusterFile(tmp_path / "cluster.toml", "demo", "", "", (ClusterNode(3, "n3", address, Path("/srv/new")),))
+    facts = Facts(NOW, build_view(statuses, foreign=foreign, failures=foreign), failures=foreign, cluster_file=file)
+    found = diagnose(replace(facts, foreign_directories={address: "/srv/old"}), HEALTH)[0]
+    assert (found.code, found.next) == ("voter.foreign", "ss -ltnp 'sport = :1'")
+    assert found.evidence[-1].endswith("raftnode run --data-dir /srv/new")
+    assert not any("mv -t" in line for line in found.evidence)
+    same = diagnose(replace(facts, foreign_directories={address: "/srv/new"}), HEALTH)[0]
+    assert same.next == "raftctl member remove n3"
+    assert any(line.startswith("if it does not run on /srv/new, ") for line in diagnose(facts, HEALTH)[0].evidence)
+
+
+def test_the_command_for_another_cluster_has_its_id(cli: Cli, well: FakeCluster) -> None:
+    """Otherwise -e takes the id from the current context, which after a recovery is that of the old cluster."""
+    address = well.format_wrongly(3).address
+    others = f"-e {well.nodes[1].address},{well.nodes[2].address} --cluster-id {well.status(1).cluster_id}"
+    for command in ("status", "cluster health", "doctor", "kv get a --timeout 300ms"):
+        got = cli(command, "-e", address)
+        assert f"raftctl status {others}" in got.out + got.err
+    assert cli("doctor -o json -e", address).json["findings"][0]["next"] == f"raftctl doctor {others}"
+    assert f"raftctl status -e {address} --cluster-id beef" in cli("doctor").out
 
 
 def test_a_member_with_data_of_another_cluster_comes_back_without_it(cli: Cli, well: FakeCluster) -> None:
@@ -1075,6 +1125,9 @@ def test_a_voter_that_is_only_down_is_no_lost_majority() -> None:
 
 
 def test_a_path_beside_the_cluster_file_is_not_that_of_another_machine(tmp_path: Path) -> None:
-    nodes = (ClusterNode(2, "n2", "192.0.2.2:1", tmp_path / "n2"), ClusterNode(3, "n3", "192.0.2.3:1", Path("/srv/n3")))
+    nodes = (
+        ClusterNode(2, "n2", "203.0.113.2:1", tmp_path / "n2"),
+        ClusterNode(3, "n3", "203.0.113.3:1", Path("/srv/n3")),
+    )
     facts = Facts(NOW, make_view(), cluster_file=ClusterFile(tmp_path / "cluster.toml", "demo", "", "", nodes))
     assert (facts.data_dir("n2"), facts.data_dir("n3")) == ("DATA_DIR", "/srv/n3")

@@ -17,7 +17,7 @@ from raftctl.inspect.node_directory import read_node_directory
 from raftnode.config import data_files
 from raftnode.storage.data_dir import read_identity
 from raftnode.wire import client as wire
-from raftnode.wire.hello import REJECT_INSTANCE
+from raftnode.wire.hello import REJECT_DENIED, REJECT_INSTANCE
 from tests.raftctl.conftest import Cli, Outcome
 from tests.raftctl.data_dirs import make_data_dir
 from tests.support.certificates import authority
@@ -128,6 +128,19 @@ def test_a_node_that_the_others_refuse_is_to_be_replaced(cli: Cli, here: Here) -
     assert (found["code"], found["text"]) == ("node.refused", "n2, n3 refuse n1: it was wiped")
     assert found["next"] == f"raftctl member remove n1 -e {GONE},{GONE}"
     assert "-exec mv -t " in found["evidence"][0]
+
+
+@pytest.mark.parametrize(("refusing", "renewed"), [((2, 3), "n1"), ((3,), "n1 n3")])
+def test_a_single_refusal_may_be_about_either_certificate(
+    cli: Cli, here: Here, refusing: tuple[int, ...], renewed: str
+) -> None:
+    """If n3 is revoked, a new certificate for n1 does not help."""
+    here.fields |= {
+        "cannot_dial": dict.fromkeys(refusing, "revoked"),
+        "cannot_dial_codes": dict.fromkeys(refusing, REJECT_DENIED),
+    }
+    done, _ = examine(cli, here)
+    assert done.json["findings"][0]["next"] == f"raftctl tls renew {renewed}"
 
 
 def test_a_node_with_data_is_never_told_to_give_way(cli: Cli, here: Here) -> None:

@@ -231,7 +231,16 @@ def test_version_shows_which_nodes_are_new(cluster: FakeCluster, cli: Cli) -> No
     ]
     alone = cli("version -e 127.0.0.1:1")
     assert (alone.code, alone.out) == (0, got.out.splitlines(keepends=True)[0])
-    assert alone.err == "the nodes' versions are not known: no node answers\n"
+    assert alone.err == "the nodes' versions are not known: no node answers: 127.0.0.1:1: connection refused\n"
+
+
+def test_version_does_not_wait_for_the_leader_to_check_its_members(cli: Cli, cluster: FakeCluster) -> None:
+    """While a member hangs, that takes all the time of this command. The member is named: it may be the old one."""
+    cluster.stop(3)
+    probes: list[bool] = []
+    cluster.interfere = lambda _, request: probes.append(request.probe)
+    got = cli("version")
+    assert (got.err, any(probes)) == ("n3 does not answer: its version is not known\n", False)
 
 
 def test_completion_gives_a_script_for_each_shell(cli: Cli) -> None:
