@@ -110,12 +110,12 @@ class PutExpiring(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=5)
     expected_revision: int | None = None
 
 
-@final
 def whole_ms(ttl: float) -> int:
     """Return a time to live, given in seconds, as a `ttl_ms`. A very short time does not become 0, which is none."""
     return max(1, round(ttl * 1000)) if ttl else 0
 
 
+@final
 class Expire(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=6):
     """Delete each key that still has this mod_revision. Only a leader writes this."""
 
