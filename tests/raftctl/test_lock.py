@@ -112,11 +112,10 @@ def test_put_can_set_a_time_to_live(cluster: FakeCluster, cli: Cli) -> None:
 
 
 def test_a_tiny_time_to_live_is_not_taken_for_none(cluster: FakeCluster, cli: Cli) -> None:
-    """The key would stay for ever."""
-    cluster.machine.ttl_ms_min = 6000
-    assert cli("kv put session/17 alice --ttl 0.1ms").code == 2
-    assert cli("kv txn if session/17 absent then put-ttl session/17 alice 0.1ms").code == 2
-    assert cluster.machine.record(b"session/17") is None
+    """The key would stay for ever. Unlike a real leader, the scripted one has no minimum."""
+    assert cli("kv put a alice --ttl 0.1ms").code == 0
+    assert cli("kv txn if b absent then put-ttl b bob 0.1ms").code == 0
+    assert (cluster.ttl_ms(b"a"), cluster.ttl_ms(b"b")) == (1, 1)
 
 
 def test_put_locked_writes_for_the_holder_only(cluster: FakeCluster, cli: Cli, token: int) -> None:

@@ -169,7 +169,7 @@ class Runner:
         def on_taken() -> None:
             if [(item.key, item.create_revision) for item in contender.taken.values()] == [outer_lock()]:
                 why = "this command already runs under that lock, so it would wait for itself"
-                raise UsageError(f"cannot take {key} twice", why, "run the program without raftctl lock")
+                raise UsageError(f"cannot take {key} twice", why, "run the program directly")
             tell_systemd("READY=1", f"STATUS=waits for {key}, held by {holders()}")
 
         contender.on_taken = on_taken
