@@ -21,7 +21,7 @@ import msgspec
 from raftnode import __version__
 from raftnode.client.errors import ConnectionFailed, Refused
 from raftnode.client.guard import ClusterGuard
-from raftnode.client.requests import is_later, refusal_of, unreadable_answer, with_own_version
+from raftnode.client.requests import is_later, of_older_leader, refusal_of, unreadable_answer, with_own_version
 from raftnode.wire.client import ANSWERED_BY, Answer, ErrorCode, Failed, GetStatus, Request, decode_answer
 from raftnode.wire.frame import FrameDecoder, FrameError, beginning_of, encode_frame
 from raftnode.wire.hello import Welcome
@@ -156,6 +156,8 @@ class ClientProtocol:
                     answer = self._take_unreadable(body, error)
                 if type(answer) is Failed and answer.version:
                     answer = with_own_version(answer)
+                elif type(answer) is Failed and self.welcome.level == 1:
+                    answer = of_older_leader(answer, self.welcome.node_name)
                 request = self._in_flight.pop(answer.id, None)
                 if request is not None and (type(answer) is ANSWERED_BY[request] or type(answer) is Failed):
                     if answer.id == self._status_id:

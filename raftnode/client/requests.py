@@ -9,6 +9,7 @@ know only if the status shows a later version.
 from __future__ import annotations
 
 import enum
+import re
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -35,6 +36,7 @@ from raftnode.wire.client import (
     Write,
     unknown_request,
 )
+from raftnode.wire.codes import Refusal
 
 
 class Repeat(enum.Enum):
@@ -109,6 +111,18 @@ def unreadable_answer(request: type[Request[Any]], number: int, node: str, versi
     outcome = NOT_DONE if not request.changes else UNKNOWN
     message = f"{node} runs raftnode {version}, and its answer cannot be read ({error})"
     return Failed(number, ErrorCode.BAD_REQUEST, message, outcome, version=version, reason_code=UNREADABLE_ANSWER)
+
+
+_UNKNOWN_COMMAND: Final = re.compile(r"not a key-value command: Invalid value [578] - at `\$\[0\]`")
+"""How the released versions refuse PutExpiring, DeletePrefix and Transact. They give no code for it."""
+
+
+def of_older_leader(failed: Failed, node: str) -> Failed:
+    """Return the failure at a node of feature level 1, in the words of a newer leader if it lacks the command."""
+    if not _UNKNOWN_COMMAND.fullmatch(failed.message):
+        return failed
+    message = f"{node} runs an older version without locks: upgrade it"
+    return replace(failed, code=ErrorCode.REFUSED, message=message, reason_code=Refusal.OLD_MEMBER)
 
 
 def with_own_version(failed: Failed) -> Failed:

@@ -253,7 +253,7 @@ def test_locks_need_every_member_upgraded_and_then_there_is_no_way_back(release:
     for name in cluster.names:
         cluster.run(name, None if name == "n1" else release)
     cluster.lead("n2")
-    assert "version" in refusal_of_a_lock(cluster)
+    assert "n2 runs an older version without locks" in refusal_of_a_lock(cluster)
     cluster.lead("n1")
     assert "n2 runs an older version without locks" in refusal_of_a_lock(cluster)
     cluster.must(None, "snapshot trigger --node n1")

@@ -87,13 +87,15 @@ def test_the_largest_value_is_read_at_once() -> None:
 def test_an_old_leader_is_named_as_the_cause(cluster: FakeCluster, cli: Cli, words: str) -> None:
     """Its own message is that of a decoder. Any other refusal keeps its message."""
     cli("kv put a 0")
-    refused: tuple[type, ...] = (wire.Write, wire.EvaluateWrite)
+    message = "not a key-value command: Invalid value 8 - at `$[0]`"
     cluster.interfere = lambda _node, request: (
-        wire.Failed(0, wire.ErrorCode.BAD_REQUEST, "Invalid value 8") if isinstance(request, refused) else None
+        wire.Failed(0, wire.ErrorCode.BAD_REQUEST, message) if isinstance(request, wire.Write) else None
     )
-    assert cli(words).error == "E_VERSION"
-    refused = (wire.Write,)
-    assert "Invalid value 8" in cli(words).err
+    got = cli(words)
+    assert got.code == 6
+    assert "n1 runs an older version" in got.err
+    message = "the key is empty"
+    assert message in cli(words).err
 
 
 def test_nothing_is_sent_after_a_mistake(cluster: FakeCluster, cli: Cli) -> None:

@@ -3,7 +3,6 @@
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import confirm, require_yes
 from raftctl.cluster import Cluster
-from raftctl.commands.kv.evaluation import check_version
 from raftctl.commands.kv.parts import count_keys
 from raftctl.commands.kv.store import resolve_prefix, stopped_halfway
 from raftctl.commands.kv.values import decode_key, kv_result
@@ -60,8 +59,6 @@ def _delete(ctx: CommandContext, cluster: Cluster, prefix: bytes) -> tuple[int, 
             except CommandError as error:
                 if count:
                     raise stopped_halfway(f"the deletion stopped {done()}", error, again) from error
-                if isinstance(error, UsageError):
-                    check_version(cluster, prefix, error)
                 raise
             count += deleted.count
             if not deleted.more:

@@ -2,7 +2,6 @@
 
 from raftctl.cluster import Cluster
 from raftctl.commands.kv.values import kv_result
-from raftnode.config.errors import UsageError
 from raftnode.wire import kv
 from raftnode.wire.client import EvaluateWrite, Read
 
@@ -16,22 +15,6 @@ def evaluate(cluster: Cluster, key: bytes, change: kv.KvCommand) -> bytes:
         return cluster.call(EvaluateWrite(0, command)).result
     found = kv_result(cluster.call(Read(0, kv.encode(kv.Get(key)))).result, kv.GetResult, key)
     return _apply(command, found)
-
-
-def check_version(cluster: Cluster, key: bytes, refusal: UsageError) -> None:
-    """Raise the error for an old leader, if that is why it refused a command of feature level 2 about this key."""
-    if refusal.code != UsageError.code:
-        return
-    try:
-        # Every leader that knows the level accepts this.
-        evaluate(cluster, key, kv.DeletePrefix(key, 1))
-    except UsageError:
-        raise UsageError(
-            "the leader runs an older version, without transactions, times to live and deletion by prefix",
-            "nothing was changed",
-            "upgrade all nodes; see their versions: raftctl status -o wide",
-            code="E_VERSION",
-        ) from refusal
 
 
 def _apply(command: bytes, found: kv.GetResult) -> bytes:

@@ -155,12 +155,6 @@ def write_key(ctx: CommandContext, key: bytes, change: kv.KvCommand, expected: t
         except KeyboardInterrupt:
             look = f"see: {get_command(key)}"
             raise Interrupted("interrupted", "the write may have been done, or may still be", look) from None
-        except UsageError as error:
-            if not isinstance(change, kv.BasicCommand):
-                from raftctl.commands.kv.evaluation import check_version
-
-                check_version(cluster, key, error)
-            raise
     return kv_result(result, expected, key)
 
 

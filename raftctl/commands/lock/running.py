@@ -38,8 +38,6 @@ REST_S: Final = 1.0
 TTL_S_MIN: Final = 3 * ELECTION_S
 """The shortest TTL that a cluster accepts by default."""
 
-VERSIONS_WITHOUT_LOCKS: Final = ("", "0.1.0")
-
 ENDING: Final = frozenset({signal.SIGTERM, signal.SIGINT, signal.SIGQUIT})
 """The signals after which this host is no longer a candidate."""
 
@@ -177,8 +175,8 @@ class Runner:
         try:
             held = self._cluster.run(contender.acquire(first, self._ctx.timeout))
         except UsageError as error:
-            if isinstance(error.__cause__, Refused) and terms.key:
-                self._explain_refusal(error)
+            if isinstance(error.__cause__, Refused) and terms.key and terms.ttl < TTL_S_MIN:
+                error.next_step = "give a longer --ttl"
             raise
         if held is None and terms.wait > first:
             if sys.stderr.isatty():
@@ -191,19 +189,6 @@ class Runner:
         if terms.busy_exit is not None:
             raise ExitWith(terms.busy_exit)
         raise LockTakenError(f"{key} is taken", f"held by {holders()}", "to wait longer, give --wait")
-
-    def _explain_refusal(self, error: UsageError) -> None:
-        """Improve the advice for a lock that the leader has refused. Raises RefusedError if the leader is too old."""
-        try:
-            leader = self._cluster.leader_status(NOTE_S)
-        except CommandError:
-            # The first error says more.
-            return
-        if leader.version in VERSIONS_WITHOUT_LOCKS:
-            what = f"{leader.node_name} runs an older version without locks"
-            raise RefusedError(what, "it is the leader", "upgrade it; see: raftctl status -o wide") from error
-        if self._terms.ttl < TTL_S_MIN:
-            error.next_step = "give a longer --ttl"
 
     def _release(self, held: HeldKey, hold_s: float) -> bool:
         """Release the lock, or keep it for some more seconds without renewing it. Return False if it was lost."""
