@@ -1,4 +1,4 @@
-"""Snapshot files: reads and shows them, makes a data directory from one, and names and removes those of `--to DIR`.
+"""Snapshot files: reads and shows them, and names and removes those of `--to DIR`.
 
 The name of a backup is CLUSTER-TIME.snap, with the time in UTC, so that names sort by time:
 demo-20261123T031012.677Z.snap
@@ -23,9 +23,7 @@ from raftctl.inspect.snapshot_contents import Contents, OtherFormat, read_conten
 from raftctl.local.whole_file import cannot_read
 from raftctl.output.progress import ProgressDisplay
 from raftctl.view.cluster_view import View
-from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.errors import CommandError, InternalError, NotFound, UsageError
-from raftnode.config.interrupts import interruptible
 from raftnode.wire.address import parse_node_name
 from raftnode.wire.frame import FrameError
 
@@ -177,32 +175,6 @@ def sha256_of(file: str) -> str:
     """Return the SHA-256 of a file's bytes, by which copies of it are compared."""
     with open(file, "rb") as source:
         return hashlib.file_digest(source, "sha256").hexdigest()
-
-
-def restore_node(
-    ctx: CommandContext, stored: Any, cluster: ClusterFile, node: ClusterNode, path: str, skip_indexes: int = 0
-) -> None:
-    """Make the data directory `path` of a node from a StoredSnapshot. Raises CommandError, and then leaves nothing."""
-    from raftnode.storage.restore import restore_data_dir
-    from raftnode.wire.peer import encode_member_context
-
-    with (
-        interruptible(),
-        storage_errors(),
-        ProgressDisplay("restoring", stored.size_bytes, quiet=ctx.output.structured) as progress,
-    ):
-        restore_data_dir(
-            path,
-            stored,
-            cluster_id=cluster.id,
-            cluster_name=cluster.name,
-            node_id=node.id,
-            node_name=node.name,
-            address=node.address,
-            voters={n.id: encode_member_context(n.name, n.address) for n in cluster.voters},
-            skip_indexes=skip_indexes,
-            progress=progress.at,
-        )
 
 
 _TIME: Final = r"\d{8}T\d{6}\.\d{3}Z"
