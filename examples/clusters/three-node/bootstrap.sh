@@ -188,9 +188,9 @@ elif [ "$kind" != voter ] || [ "$join" = yes ]; then
   "$python" -P -m raftnode join --cluster "$voters" --name "$name" --address "$address" --data-dir "$data" \
     "${options[@]}"
 elif [ -n "$backup" ]; then
-  # The new log begins so much later that no revision which a client got after the backup is used again.
+  # The new log begins so much later that no revision or lock token from after the backup is used again.
   raftctl snapshot restore "$backup" -f "$prefix/cluster.toml" --name "$name" --data-dir "$data" \
-    --skip-indexes 1000000 >&2
+    --skip-indexes $((2 ** 40)) >&2
 else
   "$python" -P -m raftnode format --cluster-file "$prefix/cluster.toml" --name "$name" --data-dir "$data"
 fi
