@@ -244,6 +244,17 @@ def test_only_the_holder_can_write(nodes: FakeCluster, dispatcher: Dispatcher) -
     assert record.create_revision == again.token
 
 
+def test_a_longer_key_is_another_lock(nodes: FakeCluster, dispatcher: Dispatcher) -> None:
+    """It neither keeps a contender waiting, nor ends its wait, although the watch of the lock sees it (etcd#6278)."""
+    longer = KEY + b"s"
+    nodes.machine.apply(nodes.append(b"", "another client"), kv.encode(kv.PutExpiring(longer, b"h2", 30_000)))
+    acquire(dispatcher)
+    other = contender(dispatcher)
+    assert run(other.attempt(Deadline(5))) is None
+    delete(nodes, longer)
+    assert not run(other.wait(Deadline(0.1)))
+
+
 def test_a_wait_for_a_key_that_is_older_than_the_history_writes_nothing(
     nodes: FakeCluster, dispatcher: Dispatcher
 ) -> None:
