@@ -338,12 +338,15 @@ class Deleted(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=9):
 class Transacted(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=10):
     """A transaction was done: `then` if the conditions `held`, else `otherwise`. Each operation has its result.
 
-    `revision` is the machine's latest.
+    `revision` is the machine's latest. In an `if`, it is true if the conditions held.
     """
 
     revision: int
     held: bool
     results: list[PutResult | DeleteResult | IncrementResult | GetResult]
+
+    def __bool__(self) -> bool:
+        return self.held
 
 
 class TtlsResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=11):

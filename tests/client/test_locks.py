@@ -172,6 +172,11 @@ def test_put_has_a_time_to_live_and_conditions(nodes: FakeCluster, client: Clien
     assert conflict.value.current.value == b"bob"
 
 
+def test_a_transaction_is_true_if_its_conditions_held(client: Client) -> None:
+    """As the result of cas() is."""
+    assert [bool(client.txn(when=[Absent("a")], then=[Put("a", "1")])) for _ in range(2)] == [True, False]
+
+
 def test_a_transaction_does_all_or_the_other(nodes: FakeCluster, client: Client) -> None:
     client.put("a", "1")
     done = client.txn(
