@@ -20,5 +20,7 @@ The parts share one `Home` (`part.py`) and do not refer to the replica. These pa
     who can store an entry      evidence.py: what a leader can prove about the members
     who leads next              succession.py, shutdown.py
     long turns                  pauses.py
+    keys that expire            requests/expiry.py
+    members of older versions   levels.py
     reports to operators        status.py, events.py, audit.py, outages.py
 """
