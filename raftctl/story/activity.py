@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Final, NamedTuple
 
-from raftctl.story.outages import INF, number_of
+from raftctl.story.outages import INF, STALLED_S, number_of
 from raftctl.story.runs import SILENT_S, Runs, heard_ago
 from raftctl.story.timeline import CLOCKS_BEAR_S, added_times, seconds_of, with_names, without_id
 from raftnode.wire.client import EventRecord
@@ -179,6 +179,7 @@ class _Contacts:
 
     def __init__(self) -> None:
         self._changes: dict[str, list[tuple[float, bool]]] = {}
+        self._pauses: dict[str, tuple[float, float]] = {}
 
     def take(self, event: EventRecord, at: float, runs: Runs) -> None:
         """Take an event that `runs` has already."""
@@ -186,7 +187,12 @@ class _Contacts:
         match event.type:
             case "leader.changed":
                 if data.get("from") is not None:
-                    changes.append((at - (number_of(event, "silent_seconds") or 0.0), False))
+                    heard_at = at - (number_of(event, "silent_seconds") or 0.0)
+                    paused_at, paused_until = self._pauses.get(event.node, (-INF, -INF))
+                    # Messages that the node read after a pause had arrived before.
+                    changes.append(
+                        (min(heard_at, paused_at) if heard_at - paused_until < STALLED_S else heard_at, False)
+                    )
                 if data.get("to") is not None:
                     changes.append((at, True))
             case "role.changed" if data.get("was") == "leader":
@@ -197,7 +203,9 @@ class _Contacts:
                 changes.append((at, False))
             case "node.paused":
                 was_in_contact = bool(changes) and changes[-1][1]
-                changes += [(at - (number_of(event, "seconds") or 0.0), False), (at, was_in_contact)]
+                paused_at = at - (number_of(event, "seconds") or 0.0)
+                self._pauses[event.node] = paused_at, at
+                changes += [(paused_at, False), (at, was_in_contact)]
 
     def blind(self) -> list[tuple[float, float]]:
         """Return the times in which none of them did, after the first one did."""
@@ -222,8 +230,13 @@ class _Contacts:
 def _without_leader(activities: Iterable[Activity]) -> list[tuple[float, float]]:
     """Return the times in which no node with known events led."""
     spans = (pair for a in activities if not a.is_missing for pair in pairwise([*a.spans, Span(INF, Doing.UNKNOWN)]))
+    return times_outside((span.begun, later.begun) for span, later in spans if span.doing is Doing.LEADS)
+
+
+def times_outside(times: Iterable[tuple[float, float]]) -> list[tuple[float, float]]:
+    """Return the times before, between and after `times`, which may overlap."""
     found, since = [], -INF
-    for begun, ended in sorted((span.begun, later.begun) for span, later in spans if span.doing is Doing.LEADS):
+    for begun, ended in sorted(times):
         if since < begun:
             found.append((since, begun))
         since = max(since, ended)

@@ -348,7 +348,7 @@ def _no_writes(outages: Sequence[Outage]) -> str:
 
 
 def no_witness(nodes: Collection[str]) -> str:
-    """Return that these nodes, whose events are the only ones, were not in contact with a leader."""
+    """Return that these nodes, whose events are the only ones, do not show whether writes were possible."""
     return f"the events of {_names(sorted(nodes))} do not show whether anybody could write then"
 
 

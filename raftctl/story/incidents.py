@@ -534,10 +534,11 @@ def _join_repeated(found: list[tuple[Case, Story]]) -> list[tuple[Case, Story]]:
 def incident_of(
     case: Case, story: Story, positions: Mapping[str, int], blind: Sequence[tuple[float, float]]
 ) -> Incident:
-    """Return a case as an incident. `blind`: when no node with known events was in contact with a leader."""
+    """Return a case as an incident. `blind`: when the events do not show whether anybody could write."""
     events = case.events + [event for election in case.elections for event in election.events]
     last = max([case.last, *(election.last for election in case.elections)])
-    befell = not case.kind and not case.all_outages and any(event.data.get("after") != "first" for event in events)
+    is_first_start = story.code in ("node.started", "node.restored")
+    befell = bool(events) and not (case.kind or case.all_outages or is_first_start)
     is_blind = befell and any(begun <= last and ended > case.begun for begun, ended in blind)
     unknown = f"; {no_witness({event.node for event in events})}" if is_blind else ""
     return Incident(

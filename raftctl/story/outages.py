@@ -168,7 +168,8 @@ class Outages:
                 self._follow(event, at)
             case "quorum.lost" if node not in self._open and node in self._left:
                 self._seekers.add(node)
-            case "quorum.lost" if node in self._open:
+            case "quorum.lost" if node in self._open and at - self._paused_until(node) >= STALLED_S:
+                # Just after its own pause, a leader has heard from no member, whether it has a majority or not.
                 reign = self._open[node]
                 reign.powerless_since = max([reign.since, *self._impaired.values()] if self._impaired else [at])
             case "quorum.recovered":
@@ -377,6 +378,11 @@ class Outages:
         if last is not None and last.until < INF:
             outages.append(self._between(last, None, missing))
         return outages
+
+    def proved(self) -> list[tuple[float, float]]:
+        """Return the times in which a leader's own events show that it could commit."""
+        reigns = (reign for reign in self._reigns if reign.node in self._heard)
+        return [(piece.since, piece.until) for reign in reigns for piece in self._pieces(reign)]
 
     def _alone(self, reign: _Reign, missing: Collection[str]) -> Iterator[tuple[float, float, EventRecord]]:
         """Return when no node with known events followed a leader whose own events are missing.

@@ -9,12 +9,12 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from raftctl.story.activity import Activity, Doing, Span, blind_times, find_activities
+from raftctl.story.activity import Activity, Doing, Span, find_activities, times_outside
 from raftctl.story.cases import CHANGE, Case, Cases
 from raftctl.story.elections import LEADERSHIP
 from raftctl.story.incident_texts import Story, about_members, about_stepping_down, lasting, tell
 from raftctl.story.incidents import Incident, incident_of
-from raftctl.story.outages import INF, LOOK_S, Outage, number_of
+from raftctl.story.outages import INF, LOOK_S, Outage, Outages, number_of
 from raftctl.story.runs import Runs, heard_ago
 from raftctl.story.timeline import CLOCKS_BEAR_S, added_times, seconds_of, with_names
 from raftnode.config.values import rfc3339
@@ -127,6 +127,19 @@ def find_own_incidents(events: Iterable[EventRecord]) -> list[Incident]:
     return sorted((found for own in by_node.values() for found in _incidents_of(own)), key=lambda found: found.start)
 
 
+def unproved_times(events: Iterable[EventRecord]) -> list[tuple[float, float]]:
+    """Return the times in which these events do not show that writes were possible.
+
+    Only a leader that commits shows that. A follower also follows a leader whose majority cannot store entries.
+    """
+    runs, outages = Runs(), Outages()
+    for event in events:
+        at = seconds_of(event)
+        runs.take(event, at)
+        outages.take(event, at, runs.ran_until(event.node) if event.type == "node.started" else INF)
+    return times_outside(outages.proved())
+
+
 def _incidents_of(events: Sequence[EventRecord]) -> list[Incident]:
     """Return the incidents in one node's events."""
     runs, searches, outages = Runs(), _Searches(), list[Outage]()
@@ -202,7 +215,7 @@ def _told(
 ) -> list[Incident]:
     """Return the incidents. A search belongs to the fault of the node that explains it."""
     positions = {event.cursor: position for position, event in enumerate(events)}
-    blind = blind_times(events)
+    blind = unproved_times(events)
     nodes = {event.node for event in events}
     faults = [case for case in cases if case.node in nodes and case.fault in ("run", "pause", "slow", "full")]
     explained: dict[Case, list[_Search]] = {}
@@ -224,11 +237,13 @@ def _told(
             continue
         during = explained.get(case, [])
         case.events += [event for search in during for event in search.events]
-        if during:
+        if during and not case.open:
             whole = replace(during[-1], before=during[0].before)
             if whole.before and whole.after and whole.before != whole.after:
                 story = story._replace(text=f"{story.text}; {whole.leaders}")
-        found.append(replace(incident_of(case, story, positions, blind), elections=_elections(during)))
+        # A new leader misses a member from its election on, and its first commit follows a moment later.
+        unproved = blind if case.node in nodes else [(begun, ended - LOOK_S) for begun, ended in blind]
+        found.append(replace(incident_of(case, story, positions, unproved), elections=_elections(during)))
     for search in alone:
         last = search.ended if search.ended < INF else seconds_of(events[-1])
         case = Case(search.node, search.begun, last, events=search.events, fault="contact")

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from raftctl.story.activity import Doing, find_activities
 from raftctl.story.incidents import find_incidents, outages_of
 from raftctl.story.outages import INF
-from raftctl.story.own import find_own_incidents
+from raftctl.story.own import find_own_activities, find_own_incidents, unproved_times
 from raftctl.story.picture import draw
 from raftctl.story.timeline import is_minority
 from raftnode.config.values import rfc3339
@@ -609,6 +609,7 @@ def test_a_new_leader_missed_a_node_since_its_election() -> None:
     events = story("""
          0 n1 1 leader.changed   from=null to=n3
          1 n1 2 leader.changed   from=n3 to=n1 silent_seconds=0.5
+       1.1 n1 2 leader.ready
          3 n1 2 member.impaired  member=n3 state=down reason=silence
          9 n1 2 member.recovered member=n3 was=down
     """)
@@ -625,7 +626,8 @@ def test_an_election_just_before_a_stop_is_not_its_effect() -> None:
          9.1 n2 3 node.stopped
     """)
     _, stopped = find_own_incidents(events)
-    assert "; it led before and followed n3 after" in stopped.text
+    # It followed n3 before it stopped, not afterwards.
+    assert (stopped.elections, "followed" in stopped.text) == (1, False)
 
 
 def test_each_time_without_a_leader_counts_however_soon_the_next_one_comes() -> None:
@@ -683,6 +685,7 @@ def test_a_member_is_not_missed_before_it_was_added() -> None:
     """The leader may report a new member as down just before it records the change."""
     events = story("""
          1 n1 1 leader.changed   from=null to=n1
+         1 n1 1 leader.ready
         20 n1 1 member.impaired  member=n3 state=down
         20 n1 1 member.added     member=n3 id=3 kind=learner index=9 client=host:1
         25 n1 1 member.recovered member=n3 was=down
@@ -774,3 +777,64 @@ def test_a_follower_knows_only_when_it_learned_of_a_change() -> None:
         50 n3 1 member.undrained member=n1 id=1 kind=voter index=20
     """)
     assert own_texts(events) == ["n3 learned that n1 was drained and may lead again"]
+
+
+def test_a_leader_that_did_not_run_does_not_know_that_its_majority_is_lost() -> None:
+    """It records the loss as soon as it runs again, and the recovery only at its next check."""
+    events = story("""
+         1 n1 1 leader.changed from=null to=n1
+         1 n2 1 leader.changed from=null to=n1
+         1 n1 1 leader.ready
+        15 n1 1 node.paused    seconds=5 leads=true
+        15 n1 1 quorum.lost
+        15 n2 1 node.paused    seconds=5
+    """)
+    assert [(outage.begun, outage.ended) for outage in outages_of(find_incidents(events))] == [(10.0, 15.0)]
+
+
+def test_messages_that_waited_during_a_pause_do_not_show_who_leads() -> None:
+    """n1 may have stepped down long before n2 read them."""
+    events = story("""
+         1 n2 1 leader.changed from=null to=n1
+        20 n2 1 node.paused    seconds=10
+        22 n2 1 leader.changed from=n1 to=null silent_seconds=1.5
+    """)
+    leader, _ = find_own_activities(events)
+    assert leader.spans[:2] == [(1.0, Doing.LEADS), (10.0, Doing.UNKNOWN)]
+    assert all(span.doing is Doing.UNKNOWN for span in leader.spans[2:])
+
+
+@pytest.mark.parametrize(("node", "is_blind"), [("n1", [True]), ("n3", [True, True, False])])
+def test_only_a_leader_that_commits_shows_that_writes_were_possible(node: str, is_blind: list[bool]) -> None:
+    """n3 was elected at once, but its only follower had no room for ten seconds."""
+    text = """
+         1 n1 1 leader.changed    from=null to=n2
+         1 n3 1 leader.changed    from=null to=n2
+        10 n3 2 leader.changed    from=n2 to=n3 silent_seconds=0.3
+        10 n1 2 leader.changed    from=n2 to=n3 silent_seconds=0.3
+        12 n3 2 member.impaired   member=n1 state=full
+        20 n3 2 leader.ready
+        20 n3 2 member.recovered  member=n1 was=full
+        40 n3 2 member.impaired   member=n1 state=full
+    """
+    events = story(text, node)
+    assert [incident.is_blind for incident in find_own_incidents(events)] == is_blind
+    assert unproved_times(events) == [(-INF, 20.0 if node == "n3" else INF)]
+
+
+def test_a_first_start_does_not_ask_whether_anybody_could_write() -> None:
+    """Nothing befell the node."""
+    events = story("""
+         1 n1 0 node.started   after=first
+         2 n1 1 leader.changed from=null to=n2
+    """)
+    assert own_texts(events) == ["n1 was started for the first time"]
+
+
+def test_a_search_for_a_leader_is_told_before_it_has_an_event() -> None:
+    """The node has only just been started."""
+    events = story("""
+         1 n1 1 leader.changed from=null to=n2
+        20 n1 1 node.started   after=crash alive_until=10.0
+    """)
+    assert own_texts(events)[-1].startswith("n1 had no leader since ")

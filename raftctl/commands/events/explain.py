@@ -19,7 +19,7 @@ from raftctl.story.activity import find_activities
 from raftctl.story.clocks import with_right_times
 from raftctl.story.incidents import Incident, find_incidents, outages_of, unknown_times
 from raftctl.story.outages import INF, Outage
-from raftctl.story.own import find_own_activities, find_own_incidents
+from raftctl.story.own import find_own_activities, find_own_incidents, unproved_times
 from raftctl.story.picture import draw
 from raftctl.story.timeline import is_minority, missing_nodes, seconds_of
 from raftnode.config.text import name_list
@@ -98,7 +98,7 @@ def _picture(
     if end <= begin:
         return ""
     activities = find_own_activities(events) if is_partial else find_activities(events)
-    blind = unknown_times(events, outages)
+    blind = unproved_times(events) if is_partial else unknown_times(events, outages)
     return draw(activities, outages, begin, end, columns=terminal_columns(), clock=clock, blind=blind)
 
 
