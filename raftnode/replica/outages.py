@@ -87,6 +87,8 @@ class QuorumWatch(Part):
 
     def _check(self, now: float) -> None:
         node = self._node
+        # Just after a pause, this node has heard from no member, whether they run or not.
+        self._check_at = max(self._check_at, self._pauses.judges_at)
         if now < self._check_at:
             self._alarm.set(self._check_at)
         elif node.role is NodeRole.LEADER:

@@ -358,7 +358,7 @@ class Replica:
         self.requests.end_turn()
         now = self.clock()
         self._timers.expire(now)
-        if not self._pauses.turn_is_long:
+        if may_judge and not self._pauses.turn_is_long:
             self._evidence.watch(now)
         if self.snapshots.has_work:
             more = self.snapshots.advance_taking() or more

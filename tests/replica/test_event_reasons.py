@@ -179,6 +179,24 @@ def test_a_cluster_that_did_not_run_at_all_keeps_its_leader() -> None:
     assert cluster.leading() == leader
 
 
+def test_a_leader_that_wakes_before_the_others_has_not_lost_its_quorum() -> None:
+    """It has heard from no member for as long as it did not run itself."""
+    cluster = Cluster()
+    leader = cluster.leader()
+    cluster.run_for(3.0)
+    nodes = [cluster.nodes[number] for number in (leader, *cluster.followers(leader))]
+    for node in reversed(nodes):
+        node.paused = True
+        cluster.run_for(0.05)
+    cluster.run_for(10.0)
+    for node in nodes:
+        node.paused = False
+        node.turn()
+        cluster.run_for(0.05)
+    cluster.run_for(10.0)
+    assert events(cluster, leader, "quorum.*") + events(cluster, leader, "member.impaired") == []
+
+
 def test_a_node_that_is_always_late_still_misses_its_leader() -> None:
     """Being late excuses the leader's silence once, not for ever."""
     cluster = Cluster()
