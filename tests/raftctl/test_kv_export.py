@@ -13,6 +13,7 @@ from typing import Any
 from zlib import crc32
 
 import pytest
+from msgspec.structs import replace
 
 from raftctl.commands.kv import export, import_
 from raftctl.commands.kv.export_file import ExportWriter, Item
@@ -44,6 +45,13 @@ def apply(cluster: FakeCluster, *commands: kv.KvCommand) -> None:
     """Write as another client does."""
     for data in map(kv.encode, commands):
         cluster.machine.apply(cluster.append(data, ""), data)
+
+
+def report_level(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, level: int) -> None:
+    """Raise the feature level, also in the nodes' status, which an import goes by."""
+    cluster.machine.raise_level(level)
+    status = cluster.status
+    monkeypatch.setattr(cluster, "status", lambda node: replace(status(node), level=level))
 
 
 def contents(cluster: FakeCluster, prefix: bytes = b"") -> dict[bytes, bytes]:
@@ -236,9 +244,9 @@ def test_an_editor_on_windows_does_no_harm(
 
 @pytest.mark.parametrize("level", [1, 2])
 def test_if_absent_also_keeps_a_key_that_comes_during_the_import(
-    cluster: FakeCluster, cli: Cli, file: Path, level: int
+    cluster: FakeCluster, cli: Cli, file: Path, level: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cluster.machine.raise_level(level)
+    report_level(cluster, monkeypatch, level)
     apply(cluster, kv.Put(b"k0", b"there"))
     cluster.interfere = lambda _node, request: (
         apply(cluster, kv.Put(b"k3", b"first")) if isinstance(request, wire.OpenSession) else None
@@ -278,3 +286,17 @@ def test_an_import_that_has_stopped_can_be_repeated(
     assert (stopped.code, stopped.error) == (7, "E_NO_SPACE")
     assert cli(*stopped.advice).out == "changed: true  2 keys written, 3 unchanged\n"
     assert len(cluster.log) == 5
+
+
+def test_an_import_does_not_hide_that_its_keys_will_expire(
+    cluster: FakeCluster, cli: Cli, file: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A write keeps the time to live that a key has in the cluster, because the key may be a lock."""
+    report_level(cluster, monkeypatch, 2)
+    apply(cluster, *(kv.PutExpiring(key, b"1", 9000) for key in (b"a", b"b", b"c")))
+    export_of(file, [Item(b"a", b"1"), Item(b"b", b"2"), Item(b"c", b"1", 9000)])
+    done = cli(f"kv import {file} --expiring permanent -o json")
+    assert [cluster.ttl_ms(key) for key in (b"a", b"b", b"c")] == [9000, 9000, 0]
+    assert (done.json["written"], done.json["still_expiring"]) == (2, 2)
+    assert "'a'" in cli(f"kv import {file} --expiring permanent").err
+    assert cli(f"kv import {file} --expiring permanent -o json").json["written"] == 0

@@ -13,7 +13,7 @@ from raftctl.cluster import Cluster
 from raftctl.commands.kv.evaluation import evaluate
 from raftctl.commands.kv.export_file import ExportReader, Item, seekable
 from raftctl.commands.kv.pipeline import Pipeline
-from raftctl.commands.kv.store import DRY_RUN, read, stopped_halfway
+from raftctl.commands.kv.store import DRY_RUN, read, read_expiring, stopped_halfway
 from raftctl.commands.kv.values import decode_text, kv_result
 from raftctl.output.report import Report
 from raftctl.output.text import escape_key
@@ -62,6 +62,9 @@ def import_(
     The keys are written in many steps, which other clients can see. Keys that already have their value are not written,
     unless the export has a time to live for them. So if an import stops, run it again. --timeout is for each step.
 
+    If only the cluster has a time to live for a key, it stays, because the key may be a lock. A warning counts these
+    keys.
+
     Only keys with a time to live raise the cluster's feature level. Older versions refuse them: to move data to such a
     cluster, give --expiring skip, or --expiring permanent if none of these keys is a lock.
 
@@ -80,10 +83,19 @@ def import_(
                 "correct --from, or leave it out",
             )
         with ctx.cluster() as cluster, closing(Pipeline(ctx, cluster)) as pipeline:
-            run = _Import(ctx, cluster, pipeline, if_absent=if_absent, dry_run=dry_run)
+            run = _Import(
+                ctx, cluster, pipeline, if_absent=if_absent, permanent=expiring == "permanent", dry_run=dry_run
+            )
             run.write_all(chosen)
     unchanged = run.seen - run.written
     counts: dict[str, Any] = {"written": run.written, "unchanged": unchanged, "skipped": chosen.skipped}
+    if run.still_expiring:
+        counts["still_expiring"] = run.still_expiring
+        ctx.note(
+            f"warning: {counted(run.still_expiring, 'key')} without a time to live in the export will still expire",
+            f"a write keeps the time to live that a key has in the cluster; first: '{escape_key(run.first_expiring)}'",
+            "to keep such a key, write it with --ttl 0; or delete it, and import again",
+        )
     text = f"{counted(run.written, 'key')} {'to write' if dry_run else 'written'}, {unchanged} unchanged"
     text += f", {chosen.skipped} skipped" if chosen.skipped else ""
     ctx.output.emit(Report("kv.import", *ctx.changed(run.written > 0, text, **counts, export_revision=reader.revision)))
@@ -131,7 +143,7 @@ class _Selection:
         self._lines = reader.number
 
     def batches(self) -> Iterator[list[Item]]:
-        """Give the keys as they are to be written, some at a time."""
+        """Give the chosen keys under their new names, some at a time."""
         batch: list[Item] = []
         size = 0
         reader, cut = self._reader, len(self._old)
@@ -146,7 +158,7 @@ class _Selection:
             if batch and (len(batch) == BATCH_KEYS or size + len(key) + len(value) > BATCH_BYTES):
                 yield batch
                 batch, size = [], 0
-            batch.append(Item(key, value, ttl_ms if self._expiring == "keep" else 0))
+            batch.append(Item(key, value, ttl_ms))
             size += len(key) + len(value)
         if batch:
             yield batch
@@ -156,23 +168,35 @@ class _Import:
     """Compares keys with those of a cluster, and writes those that differ."""
 
     def __init__(
-        self, ctx: CommandContext, cluster: Cluster, pipeline: Pipeline, *, if_absent: bool, dry_run: bool
+        self,
+        ctx: CommandContext,
+        cluster: Cluster,
+        pipeline: Pipeline,
+        *,
+        if_absent: bool,
+        permanent: bool,
+        dry_run: bool,
     ) -> None:
         self._ctx = ctx
         self._cluster = cluster
         self._pipeline = pipeline
         self._if_absent = if_absent
         self._dry_run = dry_run
-        self.seen = self.written = 0
+        self._permanent = permanent
+        self._has_ttls = False
+        """Whether the cluster's feature level allows times to live."""
+        self.seen = self.written = self.still_expiring = 0
+        self.first_expiring = b""
+        """The first key that has a time to live only in the cluster."""
 
     def write_all(self, chosen: _Selection) -> None:
         """Raises CommandError."""
         progress, again = self._ctx.progress(), f"run it again for the rest: {self._ctx.again()}"
-        level = self._cluster.leader_status(self._ctx.timeout).level
+        self._has_ttls = self._cluster.leader_status(self._ctx.timeout).level >= kv.LATER_LEVEL
         if chosen.shortest is not None:
             self._check_ttl(chosen.shortest)
         # If the level must rise, the first write does that. So a refusal comes before anything is written.
-        in_transactions = level >= kv.LATER_LEVEL or chosen.shortest is not None
+        in_transactions = self._has_ttls or chosen.shortest is not None
 
         def done() -> str:
             return f"after {counted(self.seen, 'key')}"
@@ -202,25 +226,39 @@ class _Import:
 
     def _needed(self, batch: Iterable[Item]) -> list[Put]:
         """Return the writes for those keys that the cluster does not have as they should be."""
-        missing = {item.key: item for item in batch}
-        for found in self._present(sorted(missing)):
-            item = missing.get(found.key)
-            if item is not None and (self._if_absent or (item.value == found.value and not item.ttl_ms)):
-                del missing[found.key]
-        return [
-            kv.PutExpiring(key, value or b"", ttl_ms) if ttl_ms else kv.Put(key, value or b"")
-            for key, value, ttl_ms, _ in missing.values()
-        ]
+        puts: dict[bytes, Put] = {}
+        made_permanent = set()
+        for key, value, ttl_ms, _ in batch:
+            if ttl_ms and self._permanent:
+                made_permanent.add(key)
+            expires = ttl_ms and not self._permanent
+            puts[key] = kv.PutExpiring(key, value or b"", ttl_ms) if expires else kv.Put(key, value or b"")
+        for found, has_ttl in self._present(sorted(puts)):
+            put = puts.get(found.key)
+            if self._if_absent:
+                puts.pop(found.key, None)
+            elif isinstance(put, kv.Put) and has_ttl and put.key in made_permanent:
+                puts[put.key] = kv.PutExpiring(put.key, put.value, 0)
+            elif isinstance(put, kv.Put):
+                if has_ttl:
+                    self.still_expiring += 1
+                    self.first_expiring = self.first_expiring or put.key
+                if put.value == found.value:
+                    del puts[put.key]
+        return list(puts.values())
 
-    def _present(self, keys: list[bytes]) -> Iterator[kv.KeyValue]:
-        """Give those of these sorted keys that the cluster has, and perhaps others between them."""
+    def _present(self, keys: list[bytes]) -> Iterator[tuple[kv.KeyValue, bool]]:
+        """Give those of these sorted keys that the cluster has, and perhaps others, each with whether it expires."""
         # The caller may have the right to read only some prefixes.
         prefix = commonprefix([keys[0], keys[-1]]) or b""  # noqa: RUF071
         while keys:
             self._cluster.deadline = Deadline(self._ctx.timeout)
             query = kv.List(prefix, keys[0], len(keys), self._if_absent)
-            part, _ = read(self._cluster, query, kv.ListResult, "linearizable")
-            yield from part.items
+            if self._has_ttls:
+                part, expiring = read_expiring(self._cluster, query)
+            else:
+                part, expiring = read(self._cluster, query, kv.ListResult, "linearizable")[0], set()
+            yield from ((item, item.key in expiring) for item in part.items)
             keys = [key for key in keys if part.more and key > part.items[-1].key]
 
     def _write(self, puts: list[Put], *, in_transactions: bool) -> int:

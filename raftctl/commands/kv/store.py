@@ -2,7 +2,7 @@
 
 import sys
 from contextlib import suppress
-from typing import Any, Final, TypeVar
+from typing import Any, Final, TypeVar, cast
 
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
@@ -47,6 +47,13 @@ def read(cluster: Cluster, query: kv.KvQuery, expected: type[R], consistency: st
     """Return the store's answer, and how many log entries it may lack. Raises CommandError."""
     answer = cluster.call(Read(0, kv.encode(query), Consistency(consistency)))
     return kv_result(answer.result, expected), answer.unapplied
+
+
+def read_expiring(cluster: Cluster, query: kv.List) -> tuple[kv.ListResult, set[bytes]]:
+    """Return a list of keys, and those of them that have a time to live. Raises CommandError if the leader is old."""
+    found, _ = read(cluster, kv.WithTtls(query), kv.TtlsResult, "linearizable")
+    part = cast(kv.ListResult, found.result)
+    return part, {item.key for item, ttl_ms in zip(part.items, found.ttls_ms, strict=True) if ttl_ms}
 
 
 def check_complete(ctx: CommandContext, unapplied: int, *, found: bool) -> None:
