@@ -109,6 +109,8 @@ def dispatch(arguments: Sequence[str]) -> None:
     else:
         if path == "kv watch":
             _check_watched(command, words)
+        elif path in registry.RUNNERS:
+            _check_locked(command, words)
         run_raw(command, raw)
 
 
@@ -123,10 +125,30 @@ def _check_watched(command: Command, words: list[str]) -> None:
             "a program to run follows PREFIX and --",
             "write: raftctl kv watch PREFIX -- COMMAND; for all keys, PREFIX is ''",
         )
-    if len(given) == 1 and not before and "/" in given[0] and os.path.isfile(given[0]):
+    if len(given) == 1 and not before:
+        from shutil import which
+
         from raftctl.output.output import note
 
-        note(f"watching the prefix {quote(given[0])}; to run that program, put PREFIX before --")
+        if which(given[0]) or ("/" in given[0] and os.path.isfile(given[0])):
+            note(f"watching the prefix {quote(given[0])}; to run that program, put PREFIX before --")
+
+
+def _check_locked(command: Command, words: list[str]) -> None:
+    """Raise UsageError if a side of -- is empty, as in `lock $KEY -- $JOB` with an unset variable.
+
+    Otherwise the program's name would be the lock, or exit code 0 would say that the job has run.
+    """
+    if "--" not in words:
+        return
+    given = sort_words(command.params, words).positional
+    before = sort_words(command.params, words[: words.index("--")]).positional
+    form = f"write: raftctl {command.path} KEY -- COMMAND"
+    # A key that begins with a dash has its own -- before it.
+    if not before and not given[0].startswith("-"):
+        raise UsageError(f"{command.path} needs KEY before --", "a script's variable may be unset", form)
+    if given[1:] == ["--"] or (len(given) == 1 and before):
+        raise UsageError(f"{command.path} needs COMMAND after --", "a script's variable may be unset", form)
 
 
 def _print_help(arguments: Sequence[str]) -> bool:

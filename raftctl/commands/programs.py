@@ -19,11 +19,25 @@ def explained(program: str, *, exists: bool = False) -> Iterator[None]:
         if not isinstance(error, FileNotFoundError):
             raise CannotRunError(f"cannot run {name}", why, "check its permissions, and its first line") from error
         if exists:
-            raise NoProgramError(f"there is no interpreter for {name}", why, "check its first line") from error
+            advice = "check its first line"
+            if _first_line(program).endswith(b"\r\n"):
+                why, advice = "its first line ends as on Windows, with CR LF", "save it with the line ends of Unix"
+            raise NoProgramError(f"there is no interpreter for {name}", why, advice) from error
         if "/" not in program:
             # cron and systemd have a short PATH.
             why = f"PATH is {os.pathsep.join(os.get_exec_path())}"
         raise NoProgramError(f"there is no program {name}", why, "check its name and its path") from error
+
+
+def _first_line(program: str) -> bytes:
+    """Return the first line of a program; nothing if it cannot be read."""
+    from shutil import which
+
+    try:
+        with open(which(program) or program, "rb") as file:
+            return file.readline(4096)
+    except OSError:
+        return b""
 
 
 def tell_systemd(*lines: str) -> None:

@@ -100,3 +100,9 @@ def test_an_old_leader_is_named_as_the_cause(cluster: FakeCluster, cli: Cli, wor
 
 def test_nothing_is_sent_after_a_mistake(cluster: FakeCluster, cli: Cli) -> None:
     assert (cli("kv txn put a 1 del b").code, cluster.count(wire.Write)) == (2, 0)
+
+
+def test_utf16_is_named() -> None:
+    """PowerShell writes it."""
+    with pytest.raises(UsageError, match="UTF-16"):
+        list(words_of("put a 1\r\n".encode("utf-16")))

@@ -11,6 +11,7 @@ import pytest
 
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.wire import kv
+from tests.raftctl.conftest import Cli
 from tests.raftctl.test_kv_export import apply
 from tests.support.fake_node import FakeCluster
 from tests.support.processes import READY_SECONDS, python_module
@@ -93,3 +94,26 @@ def test_systemd_starts_and_stops_it(cluster: FakeCluster) -> None:
             finally:
                 process.kill()
     assert (process.returncode, saved()) == (-signal.SIGTERM, 0)
+
+
+def test_the_state_may_have_a_byte_order_mark(cluster: FakeCluster) -> None:
+    """An editor on Windows adds it when somebody corrects the revision."""
+    apply(cluster, kv.Put(b"a/1", b""))
+    run("true")
+    Path("state").write_text(Path("state").read_text(), encoding="utf-8-sig")
+    apply(cluster, kv.Put(b"a/2", b""))
+    assert run(SHOW) == (0, ["2 put a/2"], 2)
+
+
+def test_the_command_keeps_the_cluster_if_another_context_becomes_current(
+    cluster: FakeCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delenv("RAFTCTL_ENDPOINTS")
+    assert cli(f"context set prod -e {cluster.nodes[2].address}").code == cli("context use prod").code == 0
+    apply(cluster, kv.Put(b"a/1", b""))
+    assert run('echo "$RAFTCTL_CONTEXT"') == (0, ["prod"], 1)
+
+
+def test_a_program_in_place_of_the_prefix_is_pointed_out(cli: Cli) -> None:
+    """`kv watch $PREFIX -- sync` with an empty variable would wait for ever, and say nothing."""
+    assert "put PREFIX before --" in cli("kv watch --once -- sync").err

@@ -1,10 +1,13 @@
 """raftctl lock without a command, and what kv put has to do with locks."""
 
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
+from raftctl.commands.programs import explained
 from raftctl.output.text import escape_key
+from raftnode.config.errors import NoProgramError
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from tests.raftctl.conftest import Cli
@@ -155,3 +158,52 @@ def test_put_locked_needs_a_lock(cluster: FakeCluster, cli: Cli, monkeypatch: py
     assert result.code == 2
     assert "--locked needs a lock" in result.err
     assert cluster.log == []
+
+
+@pytest.mark.parametrize(
+    ("line", "code"),
+    [
+        ("lock --wait 0 -- nice true", 125),
+        ("elect --wait 0 -- nice true", 125),
+        ("lock -- nice", 2),
+        ("lock nice --", 2),
+    ],
+)
+def test_an_empty_variable_does_not_shift_the_words(cluster: FakeCluster, cli: Cli, line: str, code: int) -> None:
+    """In `lock $KEY -- $JOB`, the program's name must not become the lock, and a job that did not run is no success."""
+    take(cluster, b"h2", b"nice")
+    result = cli(line)
+    assert (result.code, result.error, result.out) == (code, "E_USAGE", "")
+
+
+def test_the_advice_works_for_a_key_that_begins_with_a_dash(cluster: FakeCluster, cli: Cli) -> None:
+    assert "raftctl lock -- -k -- COMMAND" in cli("lock -- -k").err
+    take(cluster, b"h2", b"-k")
+    assert cli("lock --wait 0 -- -k -- true").code == 124
+
+
+def test_a_lock_whose_slots_are_held_is_not_just_called_free(cluster: FakeCluster, cli: Cli) -> None:
+    cli("kv put cron/report/7 'not a lock'")
+    take(cluster, b"h2", KEY + b"/2")
+    result = cli("lock cron/report")
+    assert (result.code, result.advice) == (3, ["lock cron/report --slots 2"])
+
+
+def test_a_key_that_never_expires_is_named(cluster: FakeCluster, cli: Cli) -> None:
+    """Waiting longer would not help."""
+    cli("kv put cron/report oops")
+    taken = cli("lock cron/report --wait 0 -- true")
+    assert (taken.code, taken.advice) == (124, ["kv delete cron/report"])
+    assert "never expires" in cli("lock cron/report").err
+    take(cluster, b"h2")
+    assert cli("lock cron/report").err == ""
+
+
+def test_a_script_with_line_ends_of_windows_is_named(tmp_path: Path) -> None:
+    """Its first line looks right in an editor."""
+    script = tmp_path / "job"
+    script.write_bytes(b"#!/bin/sh\r\ntrue\r\n")
+    script.chmod(0o755)
+    with pytest.raises(NoProgramError) as caught, explained(str(script), exists=True):
+        raise FileNotFoundError
+    assert "Windows" in caught.value.why

@@ -3,12 +3,12 @@
 from raftctl.cli.context import CommandContext
 from raftctl.commands.kv.store import write_key
 from raftctl.commands.kv.values import current_text, get_command
+from raftctl.commands.lock.advice import about_key
 from raftctl.commands.lock.environment import outer_lock
 from raftctl.output.text import escape_bytes, escape_key
 from raftnode.client.errors import Conflict, LockLost
 from raftnode.client.locking import put_as_holder, result_as_holder
 from raftnode.config.errors import ConflictError, UsageError
-from raftnode.config.text import quote
 from raftnode.wire import kv
 
 
@@ -23,7 +23,7 @@ def write_locked(ctx: CommandContext, change: kv.Put | kv.PutExpiring, *, dry_ru
         raise ConflictError(
             f"nothing was written: {key} was lost",
             "it is free" if error.holder is None else f"held by {escape_bytes(error.holder.value)}",
-            f"see who has it: raftctl lock {quote(key)}",
+            f"see who has it: {about_key('lock', lock)}",
             code="E_LOCK_LOST",
         ) from None
     except Conflict as error:

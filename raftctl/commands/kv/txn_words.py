@@ -7,6 +7,7 @@ Each condition and operation has a fixed number of words. So a key or a value ma
 
 import os
 import re
+from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from collections import deque
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
@@ -41,7 +42,10 @@ class Word(NamedTuple):
 
 
 def words_of(data: bytes) -> Iterator[Word]:
-    """Give the words of these lines, without comment lines. Raises UsageError if a quote is not closed."""
+    """Give the words of these lines, without comment lines. Raises UsageError."""
+    if data.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
+        why = "an editor or PowerShell has written it so"
+        raise UsageError("standard input is in UTF-16", why, "convert it: iconv -f UTF-16 -t UTF-8")
     for number, line in enumerate(os.fsdecode(data).removeprefix("\ufeff").split("\n"), start=1):
         if line.lstrip().startswith("#"):
             continue

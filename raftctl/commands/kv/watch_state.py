@@ -1,6 +1,7 @@
 """The file of `raftctl kv watch --state`: up to which revision all changes were handled."""
 
 import os
+from codecs import BOM_UTF8
 from typing import Annotated, Final
 
 import msgspec
@@ -43,7 +44,7 @@ class StateFile:
         if not os.path.exists(self._path):
             return None
         try:
-            saved = msgspec.json.decode(read_file(self._path, BYTES_MAX), type=_Saved)
+            saved = msgspec.json.decode(read_file(self._path, BYTES_MAX).removeprefix(BOM_UTF8), type=_Saved)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
             raise UsageError(f"{self._path} is not the state of a watch", str(error), START_ANEW) from error
         if saved.schema != SCHEMA:

@@ -90,7 +90,7 @@ def lock(
     """
     if not words:
         if (ttl, grace, wait, hold, value, busy_exit) != (TTL_S, None, None, None, None, None):
-            # In `-- $JOB`, the variable may be empty. Exit code 0 would say that the job has run.
+            # Exit code 0 would say that a job has run.
             why = "without it, raftctl lock only shows the holder, and these options have no effect"
             raise UsageError("COMMAND is missing", why, f"give it: raftctl lock {quote(key)} ... -- COMMAND")
         _show(ctx, decode_key(key, hex_=False), slots)
@@ -138,6 +138,9 @@ def _run(
 ) -> None:
     from raftctl.commands.lock.running import Runner, Terms
 
+    if words[0] == "--":
+        # This is the second one: the first stands before a key that begins with a dash.
+        words = words[1:]
     if ttl > TTL_S_MAX:
         raise UsageError(
             f"--ttl cannot be {format_duration(ttl)}",
@@ -170,15 +173,21 @@ def _run(
 
 def _show(ctx: CommandContext, key: bytes, slots: int) -> None:
     """Print who has a lock, or its slots. Raises NotFound if it is free."""
+    from raftctl.commands.lock.advice import about_key, highest_slot, permanence
     from raftnode.client.locking import slot_keys
 
     with ctx.cluster() as cluster:
         found = [read(cluster, kv.Get(one), kv.GetResult, "linearizable")[0] for one in slot_keys(key, slots)]
-    held = [result.item for result in found if result.item is not None]
-    if not held:
-        shown = escape_key(key)
-        take = f"run a command under it: raftctl lock {quote(shown)}{f' --slots {slots}' * (slots > 1)} -- COMMAND"
-        raise NotFound(f"{shown} is free", f"at revision {found[-1].revision}", take)
+        held = [result.item for result in found if result.item is not None]
+        if not held:
+            why = f"at revision {found[-1].revision}"
+            next_step = f"run a command under it: {about_key('lock', key, f'--slots {slots}' * (slots > 1))} -- COMMAND"
+            if slots == 1 and (highest := highest_slot(cluster, key, SLOTS_MAX)):
+                why += "; but its slots are separate locks, and at least one is held"
+                next_step = f"see who has them: {about_key('lock', key, f'--slots {max(highest, 2)}')}"
+            raise NotFound(f"{escape_key(key)} is free", why, next_step)
+        if slots == 1 and (lasting := permanence(cluster, key)):
+            ctx.note(*lasting)
     records = [{**key_record(i.key), **bytes_field("holder", i.value), "token": i.create_revision} for i in held]
     lines = [f"{escape_key(i.key)} is held by {escape_bytes(i.value)}, with token {i.create_revision}" for i in held]
     names = [escape_bytes(item.value) for item in held]

@@ -4,6 +4,7 @@ import os
 from typing import Final
 
 from raftctl.cli.context import CommandContext
+from raftctl.local.contexts import endpoint_places
 
 KEY: Final = "RAFT_LOCK_KEY"
 TOKEN: Final = "RAFT_LOCK_TOKEN"
@@ -23,6 +24,9 @@ def environment_for(ctx: CommandContext, key: bytes, token: int) -> dict[str, st
     elif ctx.common["context"]:
         found.pop("RAFTCTL_ENDPOINTS", None)
         found["RAFTCTL_CONTEXT"] = ctx.common["context"]
+    elif current := next(endpoint_places(ctx.common["endpoint"], ctx.common["context"])).context:
+        # Somebody may run `context use` while the program runs.
+        found["RAFTCTL_CONTEXT"] = current
     if ctx.common["endpoint"] or ctx.common["context"] or ctx.common["credentials"]:
         paths = {"RAFTCTL_CREDENTIALS": ctx.source.credentials, "RAFTCTL_TOKEN_FILE": ctx.source.token_file}
         # The program may change its directory.

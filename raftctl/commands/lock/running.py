@@ -9,6 +9,7 @@ from typing import Final, NamedTuple, NoReturn
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster, command_error
+from raftctl.commands.lock.advice import about_key, permanence
 from raftctl.commands.lock.environment import environment_for, outer_lock
 from raftctl.commands.programs import explained, tell_systemd
 from raftctl.local.process_tree import PASSED_ON, ProcessTree, can_see_processes, check_program
@@ -26,7 +27,6 @@ from raftnode.config.errors import (
     RefusedError,
     UsageError,
 )
-from raftnode.config.text import quote
 from raftnode.wire import kv
 
 NOTE_S: Final = 2.0
@@ -135,7 +135,7 @@ class Runner:
                 reason = "its key was deleted before the program had ended"
         if code is None or reason:
             what = f"{key} was lost" + (f", and {program} was stopped" if code is None and is_over else "")
-            raise LockLostError(what, reason, f"see who has it: raftctl lock {quote(key)}")
+            raise LockLostError(what, reason, f"see who has it: {about_key('lock', held.key)}")
         return code
 
     def _watch(self, tree: ProcessTree, held: HeldKey) -> int | None:
@@ -188,7 +188,10 @@ class Runner:
             raise command_error(contender.failure)
         if terms.busy_exit is not None:
             raise ExitWith(terms.busy_exit)
-        raise LockTakenError(f"{key} is taken", f"held by {holders()}", "to wait longer, give --wait")
+        why, next_step = f"held by {holders()}", "to wait longer, give --wait"
+        if terms.slots == 1 and (lasting := permanence(self._cluster, terms.key)):
+            why, next_step = f"{why}; {lasting[0]}", lasting[1]
+        raise LockTakenError(f"{key} is taken", why, next_step)
 
     def _release(self, held: HeldKey, hold_s: float) -> bool:
         """Release the lock, or keep it for some more seconds without renewing it. Return False if it was lost."""

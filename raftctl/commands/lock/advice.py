@@ -1,0 +1,46 @@
+"""What the messages about a lock add to the name of its holder."""
+
+from contextlib import suppress
+from typing import Final
+
+from raftctl.cluster import Cluster
+from raftctl.commands.kv.store import read_expiring
+from raftctl.output.text import escape_key
+from raftnode.client.locking import slot_keys
+from raftnode.client.transport import Deadline
+from raftnode.config.errors import CommandError
+from raftnode.config.text import quote
+from raftnode.wire import kv
+
+LOOK_S: Final = 1.0
+"""How long to look for an explanation. If that fails, the message does without it."""
+
+
+def about_key(command: str, key: bytes, options: str = "") -> str:
+    """Return a command about a key, for pasting."""
+    word = quote(escape_key(key))
+    parts = [options, "--", word] if key.startswith(b"-") else [word, options]
+    return " ".join(filter(None, ["raftctl", command, *parts]))
+
+
+def permanence(cluster: Cluster, key: bytes) -> tuple[str, str] | None:
+    """Return a reason and a next step if this key has no time to live, so that the lock never becomes free."""
+    if not _keys(cluster, kv.List(key, limit=1, keys_only=True)).get(key, True):
+        why = f"{escape_key(key)} has no time to live, so it never expires"
+        return why, f"use another KEY; or, if nothing needs this one: {about_key('kv delete', key)}"
+    return None
+
+
+def highest_slot(cluster: Cluster, key: bytes, slots_max: int) -> int:
+    """Return the number of the highest slot of this lock that is held; 0: none was found."""
+    found = _keys(cluster, kv.List(key + b"/", key + b"/1", slots_max, keys_only=True))
+    return max((n for n, slot in enumerate(slot_keys(key, slots_max), 1) if found.get(slot)), default=0)
+
+
+def _keys(cluster: Cluster, query: kv.List) -> dict[bytes, bool]:
+    """Return the keys that a query finds, each with whether it expires."""
+    cluster.deadline = Deadline(LOOK_S)
+    with suppress(CommandError):
+        part, expiring = read_expiring(cluster, query)
+        return {item.key: item.key in expiring for item in part.items}
+    return {}
