@@ -127,7 +127,7 @@ def find_activities(events: Iterable[EventRecord]) -> list[Activity]:
             if node in run or (doing is Doing.FOLLOWS and not is_news):
                 continue
             is_unheard = event.type == "member.impaired" and heard_ago(event) is None
-            if is_unheard and activity(node).latest is Doing.UNKNOWN and own.spans:
+            if is_unheard and own.spans:
                 # The node has not been heard from since this leader was elected.
                 since = min(since, max(own.spans[-1].begun, added.get(node, -INF)))
             last = activity(node).spans[-1:]

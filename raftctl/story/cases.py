@@ -4,7 +4,7 @@ Several faults of one node may overlap. Each is a separate case with a beginning
 if the node's process ends.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -249,13 +249,14 @@ class Case:
 class Cases:
     """Sorts events into cases. Takes them in one order."""
 
-    def __init__(self, runs: Runs) -> None:
+    def __init__(self, runs: Runs, added: Mapping[str, float]) -> None:
+        """`added`: when each member was added."""
         self.found: list[Case] = []
         self._latest: dict[tuple[str, str, str], Case] = {}
         """The latest case by the node, the kind, and the fault, or the subject of a warning."""
         self._apart: dict[str, list[Case]] = {}
         """Each node's cases of the fault "apart"."""
-        self._runs = runs
+        self._runs, self._added = runs, added
         self._removed: set[str] = set()
         self._removals: dict[str, list[float]] = {}
         """When members were removed, even if they were added again."""
@@ -267,6 +268,8 @@ class Cases:
         """When each node was first known to run."""
         self._term = 0
         """The term of the newest leader."""
+        self._elected = INF
+        """When it was elected."""
 
     def take(self, event: EventRecord, at: float) -> None:
         """Add an event that is not part of an election. Routine events belong to no case."""
@@ -296,6 +299,10 @@ class Cases:
     def add(self, node: str, event: EventRecord, at: float, kind: str = "") -> None:
         """Add an event to the latest case of a node, or begin a new one. Each kind and fault has separate cases."""
         begun = _begun(event, at)
+        if event.type == "member.impaired" and event.data.get("state") == "down" and heard_ago(event) is None:
+            # The leader has not heard from the member since it began to lead it.
+            since = self._elected if event.term == self._term else INF
+            begun = min(begun, max(since, self._added.get(node, -INF)))
         is_first = event.data.get("after") == "first"
         # By their own clocks, the others may have been connected to the node just before.
         ran_before = self._seen.get(node, at) < at - CLOCKS_BEAR_S
@@ -384,11 +391,6 @@ class Cases:
                     case.open.clear()
                     case.last, case.is_removed = at, True
 
-    def date_back(self, node: str, since: float) -> None:
-        """Note that the others have missed a node since before they reported it."""
-        if (case := self._latest.get((node, "", "contact"))) is not None:
-            case.begun = min(case.begun, since)
-
     def finish(self, missing: Iterable[str], at: float) -> None:
         """Note that the events end. A leader that was just elected has not reported yet which nodes are still down."""
         for node in missing:
@@ -425,7 +427,8 @@ class Cases:
 
     def leader_elected(self, at: float, term: int) -> None:
         """Note that there is a new leader, which will report again which members are impaired."""
-        self._term = max(self._term, term)
+        if term > self._term:
+            self._term, self._elected = term, at
         for case in self._latest.values():
             if "impaired" in case.open:
                 case.closes("impaired", at)

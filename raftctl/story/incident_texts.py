@@ -262,16 +262,15 @@ def _about_trouble(case: Case) -> Story | None:
     node = case.node
     if cut_off := case.having("leader.unreachable"):
         return Story("leader.unreachable", f"a majority could not connect to {node}, which led: {_reason(cut_off[0])}")
-    leaders = [event.data.get(name) for event in case.having("leader.changed") for name in ("from", "to")]
-    if led := " or ".join(dict.fromkeys(str(leader) for leader in leaders if leader not in (None, node))):
+    changes = case.having("leader.changed")
+    if any(event.data.get(name) not in (None, node) for event in changes for name in ("from", "to")):
+        led = next((event.data["from"] for event in changes if event.data.get("from") not in (None, node)), "")
         when = f"since {rfc3339(case.parts[-1][0] if case.parts else case.begun)}"
         when = when if case.open else f"for {lasting(case.lasting)}"
         if len(case.parts) > 1:
             when = f"{len(case.parts)} times, {f'the last time {when}' if case.open else f'{when} in all'}"
-        text = f"{node} had no leader {when}"
-        if any(event.data.get("from") for event in case.having("leader.changed")):
-            # The first leader that a node follows after its start may have been elected only then.
-            text = f"while {led} led, {text}"
+        # Its events show which leader it lost, but not for how long that went on leading.
+        text = f"{node} {f'lost contact with {led}, which led, and ' if led else ''}had no leader {when}"
         if case.outlasts_leader:
             text += "; it still had none when the others lost theirs"
         return Story("node.unreachable", f"{text}; {_who_answered(case)}", f"{node} had no leader")
@@ -298,9 +297,9 @@ def _who_answered(case: Case) -> str:
     reasons = [_reason(event) for event in case.having("quorum.lost")]
     if any(" refused: " in reason for reason in reasons):
         return "other voters answered it"
-    # It may have had answers again before it had a leader.
+    # It may have had answers before and after it recorded this.
     is_alone = any("no answer from" in reason for reason in reasons)
-    return "at first, no other voter answered it" if is_alone else UNEXPLAINED
+    return "for a time, too few voters answered it" if is_alone else UNEXPLAINED
 
 
 def about_members(case: Case, *, with_times: bool) -> Story:

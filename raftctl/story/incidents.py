@@ -21,6 +21,7 @@ from raftctl.story.outages import INF, LOOK_S, Outage, Outages, number_of
 from raftctl.story.runs import Runs
 from raftctl.story.timeline import (
     CLOCKS_BEAR_S,
+    added_times,
     missing_nodes,
     node_id_of,
     seconds_of,
@@ -142,7 +143,7 @@ def _sort(events: Sequence[EventRecord]) -> list[Case]:
     """Return the cases, each with the elections that it caused. An election without a cause becomes a case."""
     removed, left, paused = set[str](), set[str](), dict[str, float]()
     elections, runs, outages, departures = Elections(), Runs(), Outages(), Departures()
-    cases = Cases(runs)
+    cases = Cases(runs, added_times(events))
     for event in events:
         at = seconds_of(event)
         runs.take(event, at)

@@ -9,13 +9,13 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from raftctl.story.activity import Activity, Doing, Span, find_activities, times_outside
+from raftctl.story.activity import MOMENT_S, Activity, Doing, Span, find_activities, times_outside
 from raftctl.story.cases import CHANGE, Case, Cases
 from raftctl.story.elections import LEADERSHIP
 from raftctl.story.incident_texts import Story, about_members, about_stepping_down, lasting, tell
 from raftctl.story.incidents import Incident, incident_of
 from raftctl.story.outages import INF, LOOK_S, Outage, Outages, number_of
-from raftctl.story.runs import Runs, heard_ago
+from raftctl.story.runs import Runs
 from raftctl.story.timeline import CLOCKS_BEAR_S, added_times, seconds_of, with_names
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import EventRecord
@@ -143,8 +143,8 @@ def unproved_times(events: Iterable[EventRecord]) -> list[tuple[float, float]]:
 def _incidents_of(events: Sequence[EventRecord]) -> list[Incident]:
     """Return the incidents in one node's events."""
     runs, searches, outages = Runs(), _Searches(), list[Outage]()
-    cases, connected, paused, is_removed = Cases(runs), dict[str, list[float]](), -INF, False
-    elected, added = INF, added_times(events)
+    cases = Cases(runs, added_times(events))
+    connected, paused, is_removed = dict[str, list[float]](), -INF, False
     for event in events:
         at = seconds_of(event)
         runs.take(event, at)
@@ -158,7 +158,6 @@ def _incidents_of(events: Sequence[EventRecord]) -> list[Incident]:
                 searches.take(event, at)
             if event.type == "leader.changed" and event.data.get("to") is not None:
                 cases.leader_elected(at, event.term)
-                elected = at
             continue
         match event.type:
             case "node.removed":
@@ -175,10 +174,6 @@ def _incidents_of(events: Sequence[EventRecord]) -> list[Incident]:
             case "node.stopped" | "node.failed":
                 searches.end(at)
         cases.take(event, at)
-        if event.type == "member.impaired" and event.data.get("state") == "down" and heard_ago(event) is None:
-            # It has not heard from the member since it began to lead it.
-            member = str(event.data.get("member"))
-            cases.date_back(member, max(elected, added.get(member, -INF)))
     searches.finish()
     found = _with_outages(cases.found + searches.troubles, outages)
     return _told(events, found, searches.found, connected)
@@ -209,13 +204,14 @@ def _may_explain(case: Case, outage: Outage) -> bool:
 
 def _told(
     events: Sequence[EventRecord],
-    cases: Iterable[Case],
+    cases: Sequence[Case],
     searches: Iterable[_Search],
     connected: Mapping[str, Sequence[float]],
 ) -> list[Incident]:
     """Return the incidents. A search belongs to the fault of the node that explains it."""
     positions = {event.cursor: position for position, event in enumerate(events)}
-    blind = unproved_times(events)
+    known = [(outage.begun - MOMENT_S, outage.ended + MOMENT_S) for case in cases for outage in case.outages]
+    blind = times_outside([*times_outside(unproved_times(events)), *known])
     nodes = {event.node for event in events}
     faults = [case for case in cases if case.node in nodes and case.fault in ("run", "pause", "slow", "full")]
     explained: dict[Case, list[_Search]] = {}

@@ -10,8 +10,10 @@
 A column shows the shortest of the things that happened in it, so that short events stay visible on a long timeline.
 """
 
+from bisect import bisect_right
 from collections.abc import Callable, Iterable, Sequence
 from itertools import pairwise
+from math import ceil
 from textwrap import wrap
 from typing import Final
 
@@ -75,7 +77,7 @@ def draw(
     width_text = f"{step:.2f}s" if 0.1 <= step < 1.0 else lasting(step)
     lines = [
         f"{clock(rfc3339(begin))} to {clock(rfc3339(times[-1]))}, a column is {width_text}",
-        " " * margin + _ticks(times, clock),
+        (" " * margin + _ticks(times, clock)).rstrip(),
     ]
     for name, row in zip([*names, NO_WRITES], rows, strict=True):
         if is_beside:
@@ -131,13 +133,18 @@ def _overlaps(cut: Iterable[tuple[float, float]], begin: float, end: float) -> b
 
 
 def _ticks(times: Sequence[float], clock: Callable[[str], str]) -> str:
-    """Return a label for every few columns: the time of day, with the date if there is more than one day."""
-    shown = slice(5, 16) if times[-1] - times[0] > 86400 else slice(11, 19)
-    ticks = times[:-1:TICKS_APART]
-    texts = ["|" + clock(rfc3339(at))[shown].replace("T", " ") for at in ticks]
-    texts = [("" if i and text == texts[i - 1] else text).ljust(TICKS_APART) for i, text in enumerate(texts)]
-    room = len(times) - 1 - TICKS_APART * (len(ticks) - 1)
-    return "".join(texts if len(texts[-1].rstrip()) <= room else texts[:-1]).rstrip()
+    """Return a time of day every few columns, with the date if there is more than one day.
+
+    Each mark stands in the column that contains its time.
+    """
+    unit, shown = (60, slice(5, 16)) if times[-1] - times[0] > 86400 else (1, slice(11, 19))
+    apart = ceil((times[TICKS_APART] - times[0]) / unit) * unit
+    line = ""
+    for at in range(ceil(times[0] / unit) * unit, ceil(times[-1]), apart):
+        longer = line.ljust(bisect_right(times, at) - 1) + "|" + clock(rfc3339(at))[shown].replace("T", " ")
+        if len(longer) < len(times):
+            line = longer
+    return line
 
 
 def _listed(outages: Sequence[Outage], clock: Callable[[str], str]) -> list[str]:

@@ -208,7 +208,7 @@ def all_killed(cluster: Cluster, leader: int) -> None:
         (
             follower_cut_off,
             "node.unreachable",
-            ("while n2 led, n1 had no leader for 15.1s; at first, no other voter answered it"),
+            ("n1 lost contact with n2, which led, and had no leader for 15.1s; for a time, too few voters answered it"),
         ),
         (
             disk_full,
@@ -332,7 +332,9 @@ def test_a_flapping_cable_is_told_without_the_times_in_which_it_worked() -> None
         cluster.heal()
         cluster.run_for(4.0)
     *_, found = find_incidents(timeline(cluster))
-    assert found.text == ("while n2 led, n1 had no leader 3 times, for 12.3s in all; no event says why")
+    assert found.text == (
+        "n1 lost contact with n2, which led, and had no leader 3 times, for 12.3s in all; no event says why"
+    )
     assert found.away_seconds == pytest.approx(12.0, abs=0.5)
 
 

@@ -640,7 +640,7 @@ def test_each_time_without_a_leader_counts_however_soon_the_next_one_comes() -> 
         14.5 n3 1 leader.changed from=n1 to=null silent_seconds=1.0
         16.5 n3 1 leader.changed from=null to=n1
     """)
-    assert "n3 had no leader 2 times, for 6.0s in all" in find_incidents(events)[-1].text
+    assert "and had no leader 2 times, for 6.0s in all" in find_incidents(events)[-1].text
 
 
 def test_a_node_that_was_down_long_before_is_not_the_cause_of_an_outage() -> None:
@@ -838,3 +838,35 @@ def test_a_search_for_a_leader_is_told_before_it_has_an_event() -> None:
         20 n1 1 node.started   after=crash alive_until=10.0
     """)
     assert own_texts(events)[-1].startswith("n1 had no leader since ")
+
+
+def test_a_member_that_a_new_leader_never_heard_is_missed_since_the_election() -> None:
+    """It followed the same node in the term before, and its connections never broke."""
+    events = story("""
+         1 n1 1 leader.changed  from=null to=n1
+         1 n2 1 leader.changed  from=null to=n1
+         1 n1 1 peer.connected  peer=n3
+        10 n1 1 leader.changed  from=n1 to=null
+        10 n2 1 leader.changed  from=n1 to=null
+        20 n1 2 leader.changed  from=null to=n1
+        20 n2 2 leader.changed  from=null to=n1
+        22 n1 2 member.impaired member=n3 state=down
+    """)
+    assert picture(events, 40.0)["n3"] == " " + "-" * 9 + " " * 10 + "." * 20
+    assert [found.start for found in find_incidents(events) if found.node == "n3"] == [rfc3339(20.0)]
+
+
+def test_a_leader_that_measured_an_outage_knows_whether_anybody_could_write() -> None:
+    """That holds for each incident of that time, and not only for the one that tells the outage."""
+    events = story("""
+         1 n2 1 leader.changed   from=null to=n2
+         1 n2 1 leader.ready
+        11 n2 1 member.impaired  member=n1 state=full
+        11 n2 1 member.impaired  member=n3 state=full
+        12 n2 1 quorum.lost
+        18 n2 1 writes.resumed   after_seconds=8.0 cause=voters
+        18 n2 1 quorum.recovered
+        18 n2 1 member.recovered member=n3 was=full
+        21 n2 1 member.recovered member=n1 was=full
+    """)
+    assert [found.is_blind for found in find_own_incidents(events)] == [False] * 3

@@ -277,7 +277,8 @@ def one_link_cut_then_restarted(cluster: Cluster, leader: int) -> None:
         (
             one_link_cut_then_restarted,
             [
-                "while n2 led, n1 had no leader for 10.0s; it still had none when the others lost theirs; "
+                "n1 lost contact with n2, which led, and had no leader for 10.0s; "
+                "it still had none when the others lost theirs; "
                 "other voters answered it",
                 "n2 was restarted; n3 took over; nobody could write for about 2ms; n2 was away for 0.5s",
             ],

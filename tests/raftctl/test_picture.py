@@ -1,6 +1,7 @@
 """The picture of `events explain --timeline`: readable in 80 columns, however many nodes, long names or quiet hours."""
 
 import functools
+import re
 
 import pytest
 from msgspec.structs import replace
@@ -45,7 +46,7 @@ def test_each_node_has_a_row_and_one_marks_when_writes_were_impossible() -> None
     """The others know when a killed leader was gone. The length of an outage is below, because no column shows it."""
     assert picture(*night()) == [
         "1970-01-01T00:16:40.000Z to 1970-01-01T00:17:06.154Z, a column is 0.38s",
-        "           |00:16:40       |00:16:46       |00:16:52       |00:16:58",
+        "           |00:16:40         |00:16:47         |00:16:54          |00:17:01",
         "n1         ???-------------------LLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLL",
         "n2         ???LLLLLLLLLLLLLLLLLL......................--------------------------",
         "n3         ???------------------------------------------------------------------",
@@ -53,6 +54,16 @@ def test_each_node_has_a_row_and_one_marks_when_writes_were_impossible() -> None
         "L leads, - follows, . absent, ? without a leader, X no writes",
         "no writes from 1970-01-01T00:16:48.148Z for 0.2s",
     ]
+
+
+@pytest.mark.parametrize(("begin", "seconds"), [(13.0, 4.0), (13.9, 1.5), (13.9, 20.0)])
+def test_a_mark_stands_in_the_column_of_its_time(begin: float, seconds: float) -> None:
+    """A second may be many columns wide."""
+    axis = picture(night()[0], begin + seconds, begin=begin)[1][11:]
+    marks = list(re.finditer(r"\|00:00:(\d\d)", axis))
+    assert marks
+    for mark in marks:
+        assert mark.start() == int((int(mark[1]) - begin) / seconds * 69)
 
 
 def test_a_short_outage_is_seen_in_a_day() -> None:
