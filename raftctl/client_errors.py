@@ -152,7 +152,10 @@ def _refused(error: client.Refused) -> CommandError:
             )
         case ErrorCode.NO_SPACE:
             return RefusedError(
-                message, "the node's disk is full; reads still work", "free some space on it", code="E_NO_SPACE"
+                message,
+                "the node's disk is full",
+                "free some space on it; see which disks are full: raftctl doctor",
+                code="E_NO_SPACE",
             )
         case _:
             what, _, why = message.partition(": ")

@@ -180,6 +180,9 @@ def test_another_member_gives_the_backup_if_a_disk_is_full(
     full |= {2, 3}
     got = cli(f"snapshot save {tmp_path}/b")
     assert (got.code, "E_NO_SPACE" in got.err) == (6, True)
+    # With all disks full there may be no leader, and then nobody can read.
+    assert "reads" not in got.err
+    assert got.advice == ["doctor"]
 
 
 def test_a_backup_fails_if_nobody_can_give_it(
