@@ -8,7 +8,14 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Final
 
-from raftctl.diagnosis.findings import AT_AUTHORITY, Finding, Severity, by_urgency, find_large_files
+from raftctl.diagnosis.findings import (
+    AT_AUTHORITY,
+    Finding,
+    Severity,
+    by_urgency,
+    find_large_files,
+    renew_before_joining,
+)
 from raftctl.diagnosis.nodes import is_small_disk
 from raftctl.diagnosis.running import RunningNode, address_taken, diagnose_running
 from raftctl.inspect.node_directory import NodeDirectory, NodeProcess
@@ -162,8 +169,10 @@ def _removed(directory: NodeDirectory, process: NodeProcess) -> Finding:
     others = [address for address in members if address and not same_address(address, process.address)]
     join = join_command(others or ["HOST:PORT"], name, process.listen or process.address, Path(path))
     stop = f"kill {process.process}" if process.process is not None else ""
-    evidence = (f"to let it join again as a new member, move its data away: {move_away(Path(path))}; then: {join}",)
-    return Finding(Severity.WARNING, "node.removed", name, directory.removed, stop, evidence=evidence)
+    evidence = [f"to let it join again as a new member, move its data away: {move_away(Path(path))}; then: {join}"]
+    if directory.certificate is not None:
+        evidence.append(renew_before_joining(name))
+    return Finding(Severity.WARNING, "node.removed", name, directory.removed, stop, evidence=tuple(evidence))
 
 
 def _run(directory: NodeDirectory) -> Iterator[Finding]:

@@ -26,6 +26,14 @@ AT_AUTHORITY: Final = (
 """The place where certificates are made, which is seldom a node's machine."""
 
 
+def renew_before_joining(name: str) -> str:
+    """Return the advice for a removed node with a certificate, which `member remove` advises to revoke."""
+    return (
+        "if its certificate was revoked, it cannot join without a new one; on the machine that has the authority: "
+        f"raftctl tls renew {quote(name)}"
+    )
+
+
 def find_large_files(directory: str) -> str:
     """Return the command that shows what fills the disk of a directory."""
     return f'du -axh "$(df --output=target {quote(directory)} | tail -n 1)" | sort -h | tail'

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from pathlib import Path
 
-from raftctl.diagnosis.findings import MANUAL, Facts, Finding, Severity
+from raftctl.diagnosis.findings import MANUAL, Facts, Finding, Severity, renew_before_joining
 from raftctl.view.problems import COPIED, COPY_ADVICE
 from raftnode.config.cluster_file import join_command, move_away
 from raftnode.config.text import quote
@@ -109,5 +109,7 @@ def find_removed_nodes(facts: Facts) -> Iterator[Finding]:
         join = join_command([m.address for m in facts.view.members if m.up], name, status.address, directory)
         text = f"{name} still runs at {address}, although it was removed from the cluster"
         moved = "move its data away" if directory is None else f"move its data away: {move_away(directory)}"
-        evidence = (f"to let it join again as a new member, stop it, and on its machine {moved}; then: {join}",)
-        yield Finding(Severity.WARNING, "node.removed", name, text, command, on, evidence)
+        evidence = [f"to let it join again as a new member, stop it, and on its machine {moved}; then: {join}"]
+        if status.tls is not None and status.tls.until:
+            evidence.append(renew_before_joining(name))
+        yield Finding(Severity.WARNING, "node.removed", name, text, command, on, tuple(evidence))

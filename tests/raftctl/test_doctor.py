@@ -1131,3 +1131,12 @@ def test_a_path_beside_the_cluster_file_is_not_that_of_another_machine(tmp_path:
     )
     facts = Facts(NOW, make_view(), cluster_file=ClusterFile(tmp_path / "cluster.toml", "demo", "", "", nodes))
     assert (facts.data_dir("n2"), facts.data_dir("n3")) == ("DATA_DIR", "/srv/n3")
+
+
+@pytest.mark.parametrize("until", ["", "2099-01-01T00:00:00.000Z"])
+def test_a_removed_node_may_need_a_certificate_to_join_again(until: str) -> None:
+    """`member remove` advises to revoke the certificate, and `raftnode join` is refused with a revoked one."""
+    status = make_status(7, [], tls=wire.TlsStatus("required" if until else "off", until))
+    facts = replace(healthy(), removed={"10.0.0.7:1": (status, Described(describe("n7")))})
+    (finding,) = (found for found in diagnose(facts) if found.code == "node.removed")
+    assert any(line.endswith("raftctl tls renew n7") for line in finding.evidence) == bool(until)
