@@ -27,7 +27,9 @@ def _seconds(text: str, parse: Callable[[str], float]) -> float:
     try:
         return parse(text)
     except ValueError as error:
-        raise UsageError(f"{text[:40]!r} is not a duration", f"it {error}", "write 500ms, 1.5s or 4m2s") from error
+        raise UsageError(
+            f"{text[:40]!r} is not a duration", f"it {error}", "write 500ms, 1.5s, 4m2s, 12h or 365d"
+        ) from error
 
 
 def human_duration(seconds: float) -> str:

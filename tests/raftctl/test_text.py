@@ -136,3 +136,10 @@ def test_times_and_sizes_for_people() -> None:
     """Rule 13: relative durations, binary sizes."""
     assert [human_duration(s) for s in (0.12, 59.9, 242, 11100, 187200)] == ["0.1s", "59.9s", "4m2s", "3h5m", "2d4h"]
     assert [format_bytes(n) for n in (275, 4096, 8 * 2**20)] == ["275 B", "4.0 KiB", "8.0 MiB"]
+
+
+def test_the_advice_for_a_year_names_the_largest_unit() -> None:
+    """A time to live may be years, but there is no unit for them."""
+    with pytest.raises(UsageError) as caught:
+        duration("1y")
+    assert "365d" in caught.value.next_step
