@@ -189,7 +189,8 @@ def test_every_value_in_a_printed_command_is_quoted() -> None:
     assert [
         (f, line, v)
         for f, line, v in found
-        if not v.startswith(("quote(", "quote_path(", "' '.join(map(quote, ", "' '.join((quote(")) and v not in PLAIN
+        if not v.startswith(("quote(", "quote_path(", "' '.join(map(quote, ", "' '.join((quote(", "foreign_options("))
+        and v not in PLAIN
     ] == []
 
 
