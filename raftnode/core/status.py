@@ -166,7 +166,7 @@ def _no_leader_reason(state: RaftState, now: float) -> str:
         return "this node's priority is 0, so it waits for another one to lead"
     if state.role is NodeRole.FOLLOWER:
         wait = max(0.0, state.election_deadline - now)
-        reason = f"no leader has contacted this node; it campaigns in {wait:.1f} s"
+        reason = f"this node knows no leader now, and campaigns in {wait:.1f} s"
     else:
         granted = sum(1 for voter in voters if state.ballot.get(voter))
         silent = [voter for voter in voters if voter not in state.ballot]

@@ -466,6 +466,16 @@ def test_a_transfer_in_a_cluster_moves_the_leadership_without_a_timeout() -> Non
 # Status.
 
 
+def test_a_node_that_has_lost_its_leader_does_not_say_that_there_never_was_one() -> None:
+    """Here it was the leader itself."""
+    bench = Bench([1], term=1, peers=(2, 3))
+    bench.campaign()
+    bench.vote(2)
+    assert bench.node.leader_id == 1
+    bench.node.handle_request_vote_response(3, RequestVoteResponse(9, False))
+    assert bench.node.status().no_leader_reason.startswith("this node knows no leader now, and campaigns in ")
+
+
 def test_status_says_why_there_is_no_leader() -> None:
     """`status()`: votes refused, by whom and why; who is silent."""
     bench = Bench([1], term=1, peers=(2, 3, 4, 5))
