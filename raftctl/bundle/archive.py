@@ -49,7 +49,7 @@ class BundleWriter:
     def __init__(self, write: Write, now: float) -> None:
         self.files: list[BundledFile] = []
         self.room = CONTENT_BYTES_MAX - RESERVED_BYTES
-        self._target = _Target(write)
+        self._target = _Unseekable(write)
         self._zip = ZipFile(self._target, "w")
         year, month, day, hour, minute, second = time.gmtime(now)[:6]
         self._time = (min(max(year, FIRST_YEAR), LAST_YEAR), month, day, hour, minute, second)
@@ -83,7 +83,7 @@ class BundleWriter:
         self._zip.writestr(info, data)
 
 
-class _Target:
+class _Unseekable:
     """The methods that a ZipFile needs of a file that cannot seek."""
 
     def __init__(self, write: Write) -> None:

@@ -25,7 +25,7 @@ from raftctl.local.contexts import (
     missing_config,
 )
 from raftctl.output.output import Output, note
-from raftctl.output.progress import Progress, progress_reporter, wipe_progress
+from raftctl.output.progress import ProgressReporter, progress_reporter, wipe_progress
 from raftnode.config.errors import CommandError, UsageError
 from raftnode.config.text import quote
 
@@ -356,7 +356,7 @@ class CommandContext:
 
         return with_options(text, choose, at_end=True)
 
-    def progress(self) -> Progress:
+    def progress(self) -> ProgressReporter:
         """Return the progress reporter: it updates one line on a terminal, else it prints a line every five seconds."""
         return progress_reporter()
 

@@ -7,8 +7,8 @@ from typing import Annotated, Any, Final
 from raftctl.cli.command import CREDENTIALS, Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.local.contexts import (
+    EndpointOrigin,
     EndpointSource,
-    Place,
     Proof,
     changing_contexts,
     config_path,
@@ -262,7 +262,7 @@ def _files(proof: Proof) -> str:
     return "\n".join(f"{what}: {path}, from {place}" for what, path, place in found if path)
 
 
-def _look(place: Place) -> tuple[tuple[str, ...], str | None]:
+def _look(place: EndpointOrigin) -> tuple[tuple[str, ...], str | None]:
     """Return the endpoints that a place names, and what is wrong with it."""
     try:
         return place.read().endpoints, None

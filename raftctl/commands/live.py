@@ -11,7 +11,7 @@ from typing import Final
 
 from raftctl.cli.context import CommandContext
 from raftctl.commands.events.records import event_row
-from raftctl.commands.events.stream import EventStream, Shown
+from raftctl.commands.events.stream import EventStream, StreamedEvent
 from raftctl.commands.events.when import Range
 from raftctl.output.local_time import with_local_times
 from raftctl.output.report import Report
@@ -28,7 +28,7 @@ TICK_S: Final = 0.25
 EVENTS_MAX: Final = 100
 
 
-class Watcher(threading.Thread):
+class SamplingThread(threading.Thread):
     """Keeps the newest sample and the last events, until the process ends."""
 
     def __init__(self, sampler: Sampler, every: float) -> None:
@@ -39,7 +39,7 @@ class Watcher(threading.Thread):
         """When the nodes stopped answering, and why; None if one answers."""
         self.failure: Exception | None = None
         """What ended the thread."""
-        self.events: tuple[Shown | str, ...] = ()
+        self.events: tuple[StreamedEvent | str, ...] = ()
         """The last events, newest first. A text is a remark about them."""
         self.events_missing = ""
         """Why events are missing."""
@@ -88,7 +88,7 @@ class Watcher(threading.Thread):
         else:
             found, _ = self._stream.wait(0.0)
         for item in found:
-            if isinstance(item, Shown):
+            if isinstance(item, StreamedEvent):
                 self._add(item)
             else:
                 self._remark(item.text)
@@ -96,14 +96,14 @@ class Watcher(threading.Thread):
     def _remark(self, text: str) -> None:
         self._add(f"{with_local_times(rfc3339(time.time()))[11:19]}  {text}")
 
-    def _add(self, item: Shown | str) -> None:
+    def _add(self, item: StreamedEvent | str) -> None:
         self.events = (item, *self.events)[:EVENTS_MAX]
 
 
 def draw_live(ctx: CommandContext, on: AbstractContextManager[Screen], every: float) -> None:
     """Show the cluster until the user quits. Raises CommandError, KeyboardInterrupt."""
     # Not closed: the thread may still wait for an answer when the command ends.
-    watcher = Watcher(Sampler(ctx.cluster(), ctx.timeout), every)
+    watcher = SamplingThread(Sampler(ctx.cluster(), ctx.timeout), every)
     orders = list(ORDERS)
     with on as screen:
         watcher.start()
@@ -122,7 +122,7 @@ def draw_live(ctx: CommandContext, on: AbstractContextManager[Screen], every: fl
                     orders.append(orders.pop(0))
 
 
-def page(watcher: Watcher, order: str, now: float, clock: float) -> Page:
+def page(watcher: SamplingThread, order: str, now: float, clock: float) -> Page:
     """Return what the screen shows at this moment. `now` is that of `time.monotonic()`, `clock` the time of day."""
     notes, silent = [], ""
     if watcher.silence is not None:
@@ -144,7 +144,7 @@ def page(watcher: Watcher, order: str, now: float, clock: float) -> Page:
     return Page(report._replace(title=title), IMPORTANCE, keys, notes, events)
 
 
-def event_line(shown: Shown | str, today: str) -> str:
+def event_line(shown: StreamedEvent | str, today: str) -> str:
     """Return an event on one line, with its time if it is from `today`, else with its date."""
     if isinstance(shown, str):
         return shown

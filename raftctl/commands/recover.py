@@ -10,7 +10,7 @@ from typing import Annotated, Any, Final
 from raftctl.cli.command import Arg, command
 from raftctl.cli.context import CommandContext
 from raftctl.inspect.data_dir import of_later_version, storage_errors
-from raftctl.inspect.rescue import HOST, Places, Step, rescue_steps
+from raftctl.inspect.rescue import HOST, OldNodes, RescueStep, rescue_steps
 from raftctl.inspect.survivors import (
     Survivor,
     Voters,
@@ -127,7 +127,7 @@ def recover(
         ctx.output.emit_text("\n".join(_script(steps, runs=voters is None or not voters.quorum)))
 
 
-def _script(steps: list[Step], *, runs: bool) -> Iterator[str]:
+def _script(steps: list[RescueStep], *, runs: bool) -> Iterator[str]:
     """Give the lines of a shell script with these steps. Unless it `runs`, all lines are comments."""
     for number, step in enumerate(steps):
         if number:
@@ -137,7 +137,7 @@ def _script(steps: list[Step], *, runs: bool) -> Iterator[str]:
             yield line if runs else f"# {line}"
 
 
-def _steps(ordered: list[Survivor], voters: Voters, records: list[dict[str, Any]]) -> list[Step]:
+def _steps(ordered: list[Survivor], voters: Voters, records: list[dict[str, Any]]) -> list[RescueStep]:
     from uuid import uuid4
 
     best = ordered[0]
@@ -152,11 +152,11 @@ def _steps(ordered: list[Survivor], voters: Voters, records: list[dict[str, Any]
             "If they find no leader because their addresses have changed, stop them, tell each directory every new "
             "address, and start them again: raftctl member update NAME --address HOST:PORT --data-dir DIR"
         )
-        return [Step(start, ()), Step(moved, ()), *rescue_steps(best, folder, uuid4().hex, places, ordered)]
+        return [RescueStep(start, ()), RescueStep(moved, ()), *rescue_steps(best, folder, uuid4().hex, places, ordered)]
     return rescue_steps(best, folder, uuid4().hex, places, ordered)
 
 
-def _places(best: Survivor, records: list[dict[str, Any]], *, stop: bool) -> Places:
+def _places(best: Survivor, records: list[dict[str, Any]], *, stop: bool) -> OldNodes:
     """Return each voter's machine, and the processes that must stop before new nodes can use their addresses."""
     running = {r["id"]: r["process"] for r in records if r["process"]}
     left = {r["id"] for r in records if r["id"] is not None}
@@ -175,7 +175,7 @@ def _places(best: Survivor, records: list[dict[str, Any]], *, stop: bool) -> Pla
             and (host or _is_taken(voter.address))
         ):
             ports.setdefault(host, []).append(parse_address(voter.address)[1])
-    return Places(hosts, sorted(set(running.values())) if stop else (), ports)
+    return OldNodes(hosts, sorted(set(running.values())) if stop else (), ports)
 
 
 def _host(address: str) -> str:

@@ -23,7 +23,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 from msgspec.structs import astuple, replace
 
 from raftctl.cluster import Cluster, command_error
-from raftctl.output.progress import Progress
+from raftctl.output.progress import ProgressReporter
 from raftctl.output.text import bytes_field, escape_key
 from raftnode.client.errors import failed_error
 from raftnode.client.fanout import Answers
@@ -146,7 +146,7 @@ class KeysFound:
         return (self.agreed or self.digest.hexdigest()) if self.exact else None
 
 
-class Page(NamedTuple):
+class KeyPage(NamedTuple):
     """A page of a member's keys, from a state that includes every entry up to `applied` and none after it."""
 
     applied: int
@@ -160,7 +160,7 @@ class Page(NamedTuple):
 class Comparison:
     """Compares members. `timeout` is how long each may take for a page; `tick` is called with the progress."""
 
-    def __init__(self, cluster: Cluster, sides: Sequence[Side], timeout: float, tick: Progress) -> None:
+    def __init__(self, cluster: Cluster, sides: Sequence[Side], timeout: float, tick: ProgressReporter) -> None:
         self.sides = sides
         self.differences: list[Difference] = []
         self.log = LogFound(1, 0)
@@ -369,10 +369,10 @@ class Comparison:
         views = [view for a in answers if isinstance(a, LogResult) for view in a.entries]
         return any(not is_written_by(item, view) for view in views)
 
-    def _read(self, sides: Sequence[Side], start: bytes, at_least: int = 0) -> dict[str, Page]:
+    def _read(self, sides: Sequence[Side], start: bytes, at_least: int = 0) -> dict[str, KeyPage]:
         """Return a page of each member's own keys, once it has applied `at_least`."""
         request = Read(0, page_query(start), Consistency.LOCAL)
-        pages: dict[str, Page] = {}
+        pages: dict[str, KeyPage] = {}
         patience = Deadline(self._timeout)
         behind = list(sides)
         while behind:
@@ -419,7 +419,7 @@ class Comparison:
         return answers
 
 
-def first_surplus(older: Page, newer: Page, end: bytes | None) -> bytes | None:
+def first_surplus(older: KeyPage, newer: KeyPage, end: bytes | None) -> bytes | None:
     """Return the first key up to `end` that `newer` holds at a revision that `older` should hold, but does not.
 
     A revision after the state of `newer` is impossible, and is treated like an old one.
@@ -435,7 +435,7 @@ def first_surplus(older: Page, newer: Page, end: bytes | None) -> bytes | None:
     return None
 
 
-def _page(side: Side, answer: ReadResult | Failed, known: Iterable[Page]) -> Page | None:
+def _page(side: Side, answer: ReadResult | Failed, known: Iterable[KeyPage]) -> KeyPage | None:
     """Return the page in an answer; None if there is none, with the reason in `side`."""
     if isinstance(answer, Failed):
         side.unchecked = answer.message
@@ -452,7 +452,7 @@ def page_query(start: bytes) -> bytes:
     return kv.encode(kv.List(b"", start, KEYS_PAGE))
 
 
-def read_page(answer: ReadResult, known: Iterable[Page] = ()) -> Page:
+def read_page(answer: ReadResult, known: Iterable[KeyPage] = ()) -> KeyPage:
     """Return the page in the answer to `page_query()`. One that equals a `known` page shares its items.
 
     Raises FrameError.
@@ -464,7 +464,7 @@ def read_page(answer: ReadResult, known: Iterable[Page] = ()) -> Page:
     if not isinstance(result, kv.ListResult) or (result.more and not result.items):
         raise FrameError("it gave no list of its keys")
     items = {item.key: item for item in result.items}
-    return Page(answer.applied_index, items, result.items[-1].key if result.more else None, answer.result)
+    return KeyPage(answer.applied_index, items, result.items[-1].key if result.more else None, answer.result)
 
 
 def entry_text(view: LogEntryView) -> str:

@@ -104,14 +104,14 @@ HOST: Final = "HOST"
 """Stands in a command for a machine that is not known."""
 
 
-class Step(NamedTuple):
+class RescueStep(NamedTuple):
     """Commands to paste, and what they are for."""
 
     purpose: str
     commands: tuple[str, ...]
 
 
-class Places(NamedTuple):
+class OldNodes(NamedTuple):
     """Where the old cluster's nodes are, as seen from the machine on which the directories were compared."""
 
     hosts: Mapping[str, str]
@@ -123,8 +123,8 @@ class Places(NamedTuple):
 
 
 def rescue_steps(
-    best: Survivor, folder: str, cluster_id: str, places: Places, survivors: Sequence[Survivor]
-) -> list[Step]:
+    best: Survivor, folder: str, cluster_id: str, places: OldNodes, survivors: Sequence[Survivor]
+) -> list[RescueStep]:
     """Return the steps from `best` to a new cluster with the old names and addresses.
 
     `folder` is a new directory for the snapshot, the cluster file and the data. `cluster_id` is the new cluster's.
@@ -147,17 +147,17 @@ def rescue_steps(
     is_here = not any(places.hosts.values())
     skip = SKIP_TOKENS if any(survivor.level > 1 for survivor in survivors) else SKIP_INDEXES
     return [
-        Step(
+        RescueStep(
             "Save the best directory. Do not restart the survivors before this has succeeded.",
             (f"mkdir {quote(folder)}", save),
         ),
         *_stop(places, snapshot),
-        Step(
+        RescueStep(
             "Describe the new cluster. Change the addresses of nodes that get another machine"
             + ("." if is_here else ", here and in what follows."),
             (f"cat > {quote(cluster_file)} <<'END'\n{text}END",),
         ),
-        Step(
+        RescueStep(
             "Make its data directories." if is_here else "Make its data directories, all of them here.",
             tuple(
                 f"raftctl snapshot restore {quote(snapshot)} -f {quote(cluster_file)} --skip-indexes {skip} "
@@ -171,7 +171,7 @@ def rescue_steps(
     ]
 
 
-def _outwait_locks(survivors: Sequence[Survivor]) -> list[Step]:
+def _outwait_locks(survivors: Sequence[Survivor]) -> list[RescueStep]:
     """Return the step that waits for the holders of locks, which the saved data may lack."""
     seconds = math.ceil(max(survivor.longest_ttl_ms for survivor in survivors) / 1000)
     if not seconds:
@@ -180,10 +180,10 @@ def _outwait_locks(survivors: Sequence[Survivor]) -> list[Step]:
         f"The longest TTL that a lock can have had is {seconds} s, as far as these directories show. Start the new "
         "cluster no earlier than that after the old one's last node stopped: until then, a holder may be at work."
     )
-    return [Step(purpose, (f"sleep {seconds}",))]
+    return [RescueStep(purpose, (f"sleep {seconds}",))]
 
 
-def _stop(places: Places, snapshot: str) -> list[Step]:
+def _stop(places: OldNodes, snapshot: str) -> list[RescueStep]:
     """Return the step that stops the old nodes, which occupy the addresses until they have ended."""
     # Verify the snapshot before anything is stopped, because the old nodes may have the only other copy.
     commands = [f"raftctl snapshot verify {quote(snapshot)}"]
@@ -202,15 +202,15 @@ def _stop(places: Places, snapshot: str) -> list[Step]:
         purpose += (
             " This ends every program that listens at these ports. Disable the nodes' units too, if they have any."
         )
-    return [Step(purpose, (" && ".join(commands),))]
+    return [RescueStep(purpose, (" && ".join(commands),))]
 
 
-def _start(places: Places, folder: str, names: Sequence[str]) -> list[Step]:
+def _start(places: OldNodes, folder: str, names: Sequence[str]) -> list[RescueStep]:
     """Return the steps that copy the new directories to each machine, and start the nodes."""
     cluster_file = f"{folder}/cluster.toml"
     up = f"raftctl cluster up -f {quote(cluster_file)}"
     if not any(places.hosts.values()):
-        return [Step("Start it.", (up,))]
+        return [RescueStep("Start it.", (up,))]
     by_host: dict[str, list[str]] = {}
     for name in names:
         by_host.setdefault(places.hosts.get(name, ""), []).append(name)
@@ -229,8 +229,8 @@ def _start(places: Places, folder: str, names: Sequence[str]) -> list[Step]:
         purpose += f" Replace {HOST} with the machine."
     start = [_at(host, f"{up} --node {quote(name)} --no-wait") for host, name in first]
     return [
-        Step(purpose, tuple(bring)),
-        Step(
+        RescueStep(purpose, tuple(bring)),
+        RescueStep(
             "Start the nodes. The last command waits for a leader.",
             (*start, _at(last[0], f"{up} --node {quote(last[1])}")),
         ),
@@ -242,10 +242,10 @@ def _at(host: str, command: str) -> str:
     return f"ssh -n {quote(host)} {quote(command)}" if host else command
 
 
-def _protect(protection: Protection, folder: str, nodes: Sequence[ClusterNode]) -> list[Step]:
+def _protect(protection: Protection, folder: str, nodes: Sequence[ClusterNode]) -> list[RescueStep]:
     """Return the step that copies settings and TLS files to the new nodes, if they need any."""
     commands = [c for node in nodes for c in protection.commands(node.name, f"{folder}/{node.data_dir}")]
     purpose = "Give the nodes their settings and certificates."
     if any(f" {PKI}/" in command for command in commands):
         purpose += f" Replace {PKI} with the directory of the authority."
-    return [Step(purpose, tuple(commands))] if commands else []
+    return [RescueStep(purpose, tuple(commands))] if commands else []

@@ -60,7 +60,7 @@ class Contents:
     prefixes: dict[bytes, Weight] = field(default_factory=dict)
 
 
-class OtherFormat(FrameError):
+class UnknownPartFormat(FrameError):
     """A part of the snapshot has a format that this version does not know."""
 
 
@@ -154,7 +154,9 @@ def _parts(chunks: Iterable[bytes], progress: Callable[[int], None]) -> Iterator
 
 def _check_format(what: str, found: int, *known: int) -> None:
     if found not in known:
-        raise OtherFormat(f"its {what} have format {found}, and this program reads {' and '.join(map(str, known))}")
+        raise UnknownPartFormat(
+            f"its {what} have format {found}, and this program reads {' and '.join(map(str, known))}"
+        )
 
 
 def _count(contents: Contents, records: list[Record]) -> None:

@@ -55,7 +55,7 @@ class Proof(NamedTuple):
     """If they come from a context that does not name the endpoints: the only cluster that may get them."""
 
 
-class Place(NamedTuple):
+class EndpointOrigin(NamedTuple):
     """A place that can name endpoints. `read` returns them, or raises CommandError if the place is broken."""
 
     name: str
@@ -265,7 +265,7 @@ def _leads_nowhere(path: str) -> bool:
 
 def endpoint_places(
     flags: Sequence[str], context_flag: str | None, environment: Mapping[str, str] | None = None
-) -> Iterator[Place]:
+) -> Iterator[EndpointOrigin]:
     """Give every place that names endpoints, in order of precedence.
 
     A place is read only when it is needed, so that a broken place affects only commands that depend on it.
@@ -277,26 +277,31 @@ def endpoint_places(
         return find_context(load_contexts(path), name, path)
 
     if flags:
-        yield Place(_ENDPOINT_FLAG, lambda: EndpointSource(parse_endpoints(flags)))
+        yield EndpointOrigin(_ENDPOINT_FLAG, lambda: EndpointSource(parse_endpoints(flags)))
     if context_flag:
-        yield Place(f"flag --context {context_flag}", lambda: in_context(context_flag), context=context_flag)
+        yield EndpointOrigin(f"flag --context {context_flag}", lambda: in_context(context_flag), context=context_flag)
     if listed := env.get("RAFTCTL_ENDPOINTS"):
-        yield Place("environment RAFTCTL_ENDPOINTS", lambda: EndpointSource(parse_endpoints([listed])))
+        yield EndpointOrigin("environment RAFTCTL_ENDPOINTS", lambda: EndpointSource(parse_endpoints([listed])))
     if named := env.get("RAFTCTL_CONTEXT"):
-        yield Place(f"environment RAFTCTL_CONTEXT {named}", lambda: in_context(named), context=named)
+        yield EndpointOrigin(f"environment RAFTCTL_CONTEXT {named}", lambda: in_context(named), context=named)
     try:
         current = load_contexts(path).current
     except CommandError:
         # The file is broken, so reading this place raises the error.
-        yield Place(f"contexts file {path}", lambda: in_context(""))
+        yield EndpointOrigin(f"contexts file {path}", lambda: in_context(""))
     else:
         if current:
-            yield Place(f"context {current} of {path}", lambda: in_context(current), implicit=True, context=current)
-    yield Place(DEFAULT_PLACE, lambda: EndpointSource((DEFAULT_ENDPOINT,)), implicit=True)
+            yield EndpointOrigin(
+                f"context {current} of {path}", lambda: in_context(current), implicit=True, context=current
+            )
+    yield EndpointOrigin(DEFAULT_PLACE, lambda: EndpointSource((DEFAULT_ENDPOINT,)), implicit=True)
 
 
 def find_proof(
-    credentials: str | None, context_flag: str | None, winner: Place, environment: Mapping[str, str] | None = None
+    credentials: str | None,
+    context_flag: str | None,
+    winner: EndpointOrigin,
+    environment: Mapping[str, str] | None = None,
 ) -> Proof:
     """Return the credentials to use with the endpoints of `winner`. Raises CommandError.
 

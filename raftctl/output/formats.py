@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from json import dumps
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from raftctl.output.report import Json, Listing
+from raftctl.output.report import Json, StreamedList
 from raftnode.config.text import printable
 
 if TYPE_CHECKING:
@@ -21,7 +21,7 @@ def json_text(value: Any) -> str:
     return text if text.isprintable() else text.translate(_ESCAPES)
 
 
-class _Escapes(dict[int, str]):
+class _JsonEscapes(dict[int, str]):
     """The escapes of characters that `dumps` does not escape.
 
     Characters beyond 0xffff stay: they control no terminal, and YAML would read JSON's escape as two.
@@ -33,7 +33,7 @@ class _Escapes(dict[int, str]):
         return found
 
 
-_ESCAPES: Final = _Escapes()
+_ESCAPES: Final = _JsonEscapes()
 
 
 def with_schema(schema: str, data: Json) -> dict[str, Any]:
@@ -68,7 +68,7 @@ def _yaml_child(value: Any, indent: int) -> str:
 T = TypeVar("T")
 
 
-def json_pieces(listing: Listing[T], parts: Iterable[Iterable[T]], origin: Json) -> Iterator[str]:
+def json_pieces(listing: StreamedList[T], parts: Iterable[Iterable[T]], origin: Json) -> Iterator[str]:
     """Give the same JSON document as a report with the whole list, and a line end."""
     before, after = _around(listing, origin)
     opening = f"{json_text(before)[:-1]},{json_text(listing.around.items)}:["
@@ -80,7 +80,7 @@ def json_pieces(listing: Listing[T], parts: Iterable[Iterable[T]], origin: Json)
     yield (opening if separator is opening else "") + "]" + (f",{json_text(after)[1:]}" if after else "}") + "\n"
 
 
-def yaml_pieces(listing: Listing[T], parts: Iterable[Iterable[T]], origin: Json) -> Iterator[str]:
+def yaml_pieces(listing: StreamedList[T], parts: Iterable[Iterable[T]], origin: Json) -> Iterator[str]:
     """Give the same YAML document as a report with the whole list, and a line end."""
     before, after = _around(listing, origin)
     opening = f"{yaml_text(before)}\n{listing.around.items}:"
@@ -91,7 +91,7 @@ def yaml_pieces(listing: Listing[T], parts: Iterable[Iterable[T]], origin: Json)
     yield (f"{opening} []" if opening else "") + (f"\n{yaml_text(after)}" if after else "") + "\n"
 
 
-def json_lines(listing: Listing[T], parts: Iterable[Iterable[T]]) -> Iterator[str]:
+def json_lines(listing: StreamedList[T], parts: Iterable[Iterable[T]]) -> Iterator[str]:
     """Give a line of JSON for each item."""
     schema = listing.around.item_schema or listing.around.schema
     for part in parts:
@@ -99,14 +99,14 @@ def json_lines(listing: Listing[T], parts: Iterable[Iterable[T]]) -> Iterator[st
             yield json_text(with_schema(schema, listing.record(item))) + "\n"
 
 
-def name_lines(listing: Listing[T], parts: Iterable[Iterable[T]]) -> Iterator[str]:
+def name_lines(listing: StreamedList[T], parts: Iterable[Iterable[T]]) -> Iterator[str]:
     """Give a line for each item's name."""
     for part in parts:
         for item in part:
             yield printable(listing.name(item)) + "\n"
 
 
-def table_lines(listing: Listing[T], parts: Iterable[Iterable[T]], table: "TableWriter") -> Iterator[str]:
+def table_lines(listing: StreamedList[T], parts: Iterable[Iterable[T]], table: "TableWriter") -> Iterator[str]:
     """Give the lines of a table. An empty table still has its header."""
     is_empty = True
     for part in parts:
@@ -117,7 +117,7 @@ def table_lines(listing: Listing[T], parts: Iterable[Iterable[T]], table: "Table
         yield from (f"{line}\n" for line in table.lines([]))
 
 
-def _around(listing: Listing[T], origin: Json) -> tuple[Json, Json]:
+def _around(listing: StreamedList[T], origin: Json) -> tuple[Json, Json]:
     """Return the fields before the list, and those after it."""
     fields = list(with_schema(listing.around.schema, {**listing.around.data, **origin}).items())
     at = [name for name, _ in fields].index(listing.around.items)

@@ -15,7 +15,7 @@ from raftnode.config.streams import ReaderGone
 from raftnode.config.text import printable
 
 if TYPE_CHECKING:
-    from raftctl.output.report import Column, Json, Listing, Report
+    from raftctl.output.report import Column, Json, Report, StreamedList
     from raftctl.output.screen import Screen
     from raftctl.output.table import TableWriter
 
@@ -81,7 +81,7 @@ class Output:
                 self._table(report)
         sys.stdout.flush()
 
-    def emit_list(self, listing: "Listing[T]", parts: "Iterable[Sequence[T]]") -> bool:
+    def emit_list(self, listing: "StreamedList[T]", parts: "Iterable[Sequence[T]]") -> bool:
         """Print a long list part by part, each as soon as it arrives. Raises OutputFailed, and the errors of `parts`.
 
         Returns False if the reader closed the pipe before the end. No further parts are read then.
@@ -95,7 +95,7 @@ class Output:
             return False
         return True
 
-    def _pieces(self, listing: "Listing[T]", parts: "Iterable[Sequence[T]]") -> Iterator[str]:
+    def _pieces(self, listing: "StreamedList[T]", parts: "Iterable[Sequence[T]]") -> Iterator[str]:
         from raftctl.output.formats import json_lines, json_pieces, name_lines, table_lines, yaml_pieces
 
         match self.format:

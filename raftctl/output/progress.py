@@ -1,6 +1,6 @@
 """Progress of long work on standard error: in place on a terminal, otherwise a line every five seconds.
 
-A command gets its `Progress` from `ctx.progress()`. All other output first removes the progress line.
+A command gets its `ProgressReporter` from `ctx.progress()`. All other output first removes the progress line.
 """
 
 import os
@@ -19,7 +19,7 @@ IN_PLACE_EVERY_S: Final = 0.1
 LINE_EVERY_S: Final = 5.0
 
 
-class Progress(Protocol):
+class ProgressReporter(Protocol):
     """Reports how far the work is: in words, and as a share from 0 to 1 if that is known. Call it often."""
 
     def __call__(self, text: str, share: float | None = None) -> None: ...
@@ -29,7 +29,7 @@ _in_place = False
 """Whether the terminal shows a progress line. This is global because the process has only one terminal."""
 
 
-def progress_reporter(clock: Callable[[], float] = time.monotonic) -> Progress:
+def progress_reporter(clock: Callable[[], float] = time.monotonic) -> ProgressReporter:
     """Return the function with which a command reports its progress."""
     terminal = sys.stderr.isatty() and os.environ.get("TERM") != "dumb"
     every_s = IN_PLACE_EVERY_S if terminal else LINE_EVERY_S

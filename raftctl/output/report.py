@@ -61,7 +61,7 @@ def list_report(
     return Report(schema, data, title, columns, table_rows(columns, records), items, item_schema, names)
 
 
-class Listing(NamedTuple, Generic[T]):
+class StreamedList(NamedTuple, Generic[T]):
     """A list that is printed while it is read: the report around it, and an item's form in each format.
 
     `around` is a report without rows and names, with an empty list in its data in place of the items.

@@ -46,7 +46,7 @@ class Untold(NamedTuple):
 
 
 @dataclass(eq=False)
-class Activity:
+class NodeSpans:
     """The spans of one node in order.
 
     Attributes:
@@ -77,12 +77,12 @@ class Activity:
         return self.spans[-1].doing if self.spans else Doing.UNKNOWN
 
 
-def find_activities(events: Iterable[EventRecord]) -> list[Activity]:
+def find_activities(events: Iterable[EventRecord]) -> list[NodeSpans]:
     """Return what each node did, by name. `events` are those of all nodes in one order."""
     events = with_names(events)
     heard = {event.node for event in events}
     running = _running(events)
-    found: dict[str, Activity] = {}
+    found: dict[str, NodeSpans] = {}
     contacts, runs = _Contacts(), Runs()
     paused: dict[str, float] = {}
     """Until when a node's process last did not run. What it missed until then says nothing about others."""
@@ -92,8 +92,8 @@ def find_activities(events: Iterable[EventRecord]) -> list[Activity]:
     term = 0
     """The term of the newest leader."""
 
-    def activity(node: str) -> Activity:
-        return found.setdefault(node, Activity(node, [], -INF if node in heard else INF))
+    def activity(node: str) -> NodeSpans:
+        return found.setdefault(node, NodeSpans(node, [], -INF if node in heard else INF))
 
     for event, run in zip(events, running, strict=True):
         at = seconds_of(event)
@@ -150,12 +150,12 @@ def find_activities(events: Iterable[EventRecord]) -> list[Activity]:
     return sorted(_joined(seen), key=lambda found: _natural(found.node))
 
 
-def _joined(activities: Iterable[Activity]) -> list[Activity]:
+def _joined(activities: Iterable[NodeSpans]) -> list[NodeSpans]:
     """Return one activity for all members that had the same name one after another."""
-    found: dict[str, Activity] = {}
+    found: dict[str, NodeSpans] = {}
     for later in activities:
         node = without_id(later.node)
-        earlier = found.setdefault(node, Activity(node, [], later.missing_until))
+        earlier = found.setdefault(node, NodeSpans(node, [], later.missing_until))
         if earlier.is_missing and not later.is_missing and later.spans:
             earlier.missing_until = later.spans[0].begun
         for span in later.spans:
@@ -227,7 +227,7 @@ class _Contacts:
         return [*found, (since, INF)] if since < INF else found
 
 
-def _without_leader(activities: Iterable[Activity]) -> list[tuple[float, float]]:
+def _without_leader(activities: Iterable[NodeSpans]) -> list[tuple[float, float]]:
     """Return the times in which no node with known events led."""
     spans = (pair for a in activities if not a.is_missing for pair in pairwise([*a.spans, Span(INF, Doing.UNKNOWN)]))
     return times_outside((span.begun, later.begun) for span, later in spans if span.doing is Doing.LEADS)
@@ -243,9 +243,9 @@ def times_outside(times: Iterable[tuple[float, float]]) -> list[tuple[float, flo
     return [*found, (since, INF)] if since < INF else found
 
 
-def _without(activity: Activity, unseen: Mapping[Doing, Sequence[tuple[float, float]]]) -> Activity:
+def _without(activity: NodeSpans, unseen: Mapping[Doing, Sequence[tuple[float, float]]]) -> NodeSpans:
     """Return what others know about a node, without the times in which they could not see it do that."""
-    seen = Activity(activity.node, [], activity.missing_until)
+    seen = NodeSpans(activity.node, [], activity.missing_until)
     ends = [span.begun for span in activity.spans[1:]] + [INF]
     for span, until in zip(activity.spans, ends, strict=True):
         seen.note(span.begun, span.doing)
@@ -273,7 +273,7 @@ def _running(events: Sequence[EventRecord]) -> list[frozenset[str]]:
     return found[::-1]
 
 
-def _add_start(own: Activity, runs: Runs, event: EventRecord) -> None:
+def _add_start(own: NodeSpans, runs: Runs, event: EventRecord) -> None:
     """Add the start of a node, and that it was absent before."""
     (ended, started, _), last = runs.gaps(own.node)[-1], runs.ran_until(own.node)
     if ended < started:
@@ -285,7 +285,7 @@ def _add_start(own: Activity, runs: Runs, event: EventRecord) -> None:
     own.note(started, Doing.SEEKS)
 
 
-def _end_untold(own: Activity, runs: Runs) -> None:
+def _end_untold(own: NodeSpans, runs: Runs) -> None:
     """Draw a node as absent from when it must have noticed that another one was down, but recorded nothing."""
     untold, own.untold[:] = list(own.untold), []
     for time in untold:
@@ -296,7 +296,7 @@ def _end_untold(own: Activity, runs: Runs) -> None:
             own.untold.append(time)
 
 
-def _take_own(own: Activity, event: EventRecord, at: float) -> None:
+def _take_own(own: NodeSpans, event: EventRecord, at: float) -> None:
     """Add a node's event about itself, other than its start."""
     data = event.data
     match event.type:

@@ -11,7 +11,7 @@ from typing import Final
 from raftctl.story.elections import Election, Way
 from raftctl.story.others import Others
 from raftctl.story.outages import INF, Outage
-from raftctl.story.runs import Gap, Runs, ends_run, heard_ago, lasted_until
+from raftctl.story.runs import Downtime, Runs, ends_run, heard_ago, lasted_until
 from raftctl.story.timeline import CLOCKS_BEAR_S, without_id
 from raftnode.config.event_types import MEMBER_CHANGES
 from raftnode.wire.client import EventRecord
@@ -130,7 +130,7 @@ class Case:
     """Empty: it is about the whole cluster, or `kind` says what it is."""
     resumes_until: float = -INF
     """Until when a full disk counts as the same one, although the node's process or the leader has changed."""
-    gaps: Sequence[Gap] = ()
+    gaps: Sequence[Downtime] = ()
     """When the node's process did not run."""
     parts: list[tuple[float, float]] = field(default_factory=list)
     """The times in which the node knew no leader, although one led, oldest first."""

@@ -114,7 +114,7 @@ class _Sight(NamedTuple):
         return self.seconds - seconds_of(lost) if lost.data.get("to") is None else 0.0
 
 
-class Comparison(NamedTuple):
+class ClockComparison(NamedTuple):
     """What the events show about the clocks, by the cursor of an event at which a clock was off.
 
     Attributes:
@@ -131,7 +131,7 @@ def clock_offsets(streams: Iterable[Sequence[EventRecord]], now: Mapping[int, fl
     return compare_clocks(streams, now).offsets
 
 
-def compare_clocks(streams: Iterable[Sequence[EventRecord]], now: Mapping[int, float] | None = None) -> Comparison:
+def compare_clocks(streams: Iterable[Sequence[EventRecord]], now: Mapping[int, float] | None = None) -> ClockComparison:
     """Find where a clock was much off.
 
     Each of the `streams` has the events of one node in their order. `now`: how far each clock is ahead now of any one,
@@ -163,7 +163,7 @@ def compare_clocks(streams: Iterable[Sequence[EventRecord]], now: Mapping[int, f
         if is_last:
             _guess(elections.values())
     found = [(event.cursor, ahead, doubts) for run in runs for event, ahead, doubts in run.offsets()]
-    return Comparison(
+    return ClockComparison(
         {cursor: round(ahead, 3) for cursor, ahead, _ in found},
         {cursor: doubts for cursor, _, doubts in found if doubts},
     )
@@ -416,7 +416,7 @@ class WrongClock(NamedTuple):
         return f"the clock of {self.node} was {apart} {side} the others from {rfc3339(self.begun)} {until}"
 
 
-def wrong_clocks(events: Iterable[EventRecord], clocks: Comparison) -> list[WrongClock]:
+def wrong_clocks(events: Iterable[EventRecord], clocks: ClockComparison) -> list[WrongClock]:
     """Return the clocks that were off, and when. `events` has those of all nodes in one order."""
     found: list[WrongClock] = []
     latest: dict[int, int] = {}

@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from raftctl.story.activity import MOMENT_S, Activity, Doing, Span, find_activities, times_outside
+from raftctl.story.activity import MOMENT_S, Doing, NodeSpans, Span, find_activities, times_outside
 from raftctl.story.cases import CHANGE, Case, Cases
 from raftctl.story.elections import LEADERSHIP
 from raftctl.story.incident_texts import Story, about_members, about_stepping_down, lasting, tell
@@ -288,7 +288,7 @@ def _about_news(case: Case) -> Story | None:
     return story._replace(text=f"{case.events[0].node} learned that {story.text}")
 
 
-def find_own_activities(events: Iterable[EventRecord]) -> list[Activity]:
+def find_own_activities(events: Iterable[EventRecord]) -> list[NodeSpans]:
     """Return what one node did, and whom it followed. It does not know what else the others did."""
     found = find_activities(events)
     for other in found:

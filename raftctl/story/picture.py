@@ -19,7 +19,7 @@ from typing import Final
 
 from raftctl.output.table import cell_width
 from raftctl.output.text import escape_text
-from raftctl.story.activity import MOMENT_S, Activity, Doing
+from raftctl.story.activity import MOMENT_S, Doing, NodeSpans
 from raftctl.story.incident_texts import lasting
 from raftctl.story.outages import INF, Outage
 from raftnode.config.text import name_list
@@ -47,7 +47,7 @@ _NOTABLE: Final[Sequence[Doing]] = (Doing.ABSENT, Doing.LEADS)
 
 
 def draw(
-    activities: Sequence[Activity],
+    activities: Sequence[NodeSpans],
     outages: Sequence[Outage],
     begin: float,
     end: float,
@@ -108,7 +108,7 @@ def draw(
     return "\n".join([*lines, *(line for note in notes for line in wrap(note, width, break_on_hyphens=False))])
 
 
-def _row(activity: Activity, times: Sequence[float]) -> str:
+def _row(activity: NodeSpans, times: Sequence[float]) -> str:
     """Return a node's signs, one for each column."""
     spans = [*activity.spans, (INF, Doing.UNKNOWN)]
     row, at = "", -1

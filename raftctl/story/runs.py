@@ -25,7 +25,7 @@ _CONFIRMED_S: Final = 2.0
 _HEARD: Final = re.compile(r"last heard from ([0-9.]+) s ago")
 
 
-class Gap(NamedTuple):
+class Downtime(NamedTuple):
     """A time without a process.
 
     Attributes:
@@ -43,7 +43,7 @@ class Runs:
     """Takes all events in one order, with the time of each by a right clock."""
 
     def __init__(self) -> None:
-        self._gaps: dict[str, list[Gap]] = {}
+        self._gaps: dict[str, list[Downtime]] = {}
         self._before: dict[str, float] = {}
         """When a node recorded the last event of the process before its latest one."""
         self._own: dict[str, tuple[float, str]] = {}
@@ -138,7 +138,7 @@ class Runs:
         ended, started, _ = self._gaps[node][-1]
         return ended if ended < started else self._before.get(node, -INF)
 
-    def gaps(self, node: str) -> list[Gap]:
+    def gaps(self, node: str) -> list[Downtime]:
         """Return the times in which a node's process did not run, oldest first. The list grows with the events."""
         return self._gaps.setdefault(node, [])
 
@@ -152,12 +152,12 @@ class Runs:
             since, until = self._silences[node]
             self._silences[node] = since, min(until, at)
 
-    def _gap(self, start: EventRecord, at: float) -> Gap:
+    def _gap(self, start: EventRecord, at: float) -> Downtime:
         """Return the time without a process before this start."""
         node = start.node
         own_at, own_type = self._own.get(node, (-INF, ""))
         if own_type in ("node.stopped", "node.failed"):
-            return Gap(own_at, at)
+            return Downtime(own_at, at)
         found, late = list[float](), list[float]()
         for (other, about), times in self._broken.items():
             # A cut breaks the connections of both.
@@ -182,8 +182,8 @@ class Runs:
             if ended := [time for time in known if own_at - SILENT_S <= time < at]:
                 # The connections of a node that was cut off break when the network works again.
                 is_least = known is late or (known is found and node in self._apart)
-                return Gap(max(min(ended), own_at), at, is_least)
-        return Gap(own_at if node in self._unfinished and start.data.get("after") == "crash" else at, at)
+                return Downtime(max(min(ended), own_at), at, is_least)
+        return Downtime(own_at if node in self._unfinished and start.data.get("after") == "crash" else at, at)
 
 
 def heard_ago(event: EventRecord) -> float | None:
@@ -192,7 +192,7 @@ def heard_ago(event: EventRecord) -> float | None:
     return float(heard[1]) if heard else None
 
 
-def lasted_until(gaps: Sequence[Gap], begun: float, ended: float) -> float:
+def lasted_until(gaps: Sequence[Downtime], begun: float, ended: float) -> float:
     """Return when a node's state really ended, if events show its end at `ended`.
 
     If the node's process had just started then, the state ended with the previous process.
@@ -203,7 +203,7 @@ def lasted_until(gaps: Sequence[Gap], begun: float, ended: float) -> float:
     return ended
 
 
-def ends_run(gaps: Sequence[Gap], at: float) -> bool:
+def ends_run(gaps: Sequence[Downtime], at: float) -> bool:
     """Return whether a node's process ended at this time."""
     index = bisect_left(gaps, at, key=lambda gap: gap.ended)
     return index < len(gaps) and gaps[index].ended == at

@@ -16,7 +16,7 @@ from raftnode.wire.client import NodeStatus
 from raftnode.wire.details import Durations, NodeDetails
 
 
-class Figures(NamedTuple):
+class TopFigures(NamedTuple):
     """A node's figures. None: not known. Rates and times are measured between two answers."""
 
     commits_per_second: float | None = None
@@ -43,7 +43,7 @@ class Sample(NamedTuple):
     """The cluster at one moment. The members' figures, and the ages of their last answers in seconds, are by id."""
 
     view: View
-    figures: Mapping[int, Figures]
+    figures: Mapping[int, TopFigures]
     ages: Mapping[int, float]
     taken_at: str
     """RFC 3339, UTC."""
@@ -52,9 +52,9 @@ class Sample(NamedTuple):
         """Return the sample after this further time without an answer."""
         return self._replace(ages={member: age + seconds for member, age in self.ages.items()})
 
-    def of(self, member: Member) -> Figures:
+    def of(self, member: Member) -> TopFigures:
         """Return a member's figures. Those of a silent member are not known."""
-        return self.figures.get(member.id, Figures())
+        return self.figures.get(member.id, TopFigures())
 
     def total(self, name: str) -> float | None:
         """Return the sum of a figure over the members that have it; None if none has."""
@@ -70,7 +70,7 @@ class Sample(NamedTuple):
     def commits_per_second(self) -> float | None:
         """The leader's rate; without a leader, nothing is committed."""
         leader = self.view.leader
-        return None if leader is None else self.figures.get(leader.node_id, Figures()).commits_per_second
+        return None if leader is None else self.figures.get(leader.node_id, TopFigures()).commits_per_second
 
     def record(self) -> dict[str, Any]:
         """Return the sample as JSON: that of `raftctl status`, with more fields."""
@@ -102,10 +102,10 @@ class Answer(NamedTuple):
     details: NodeDetails | None = None
 
 
-def figures_of(before: Answer | None, now: Answer, round_trip_us: int | None = None) -> Figures:
+def figures_of(before: Answer | None, now: Answer, round_trip_us: int | None = None) -> TopFigures:
     """Return a node's figures now and since its answer `before`, if that came from the same process."""
     status, details = now
-    figures = Figures(
+    figures = TopFigures(
         round_trip_ms=None if round_trip_us is None else round_trip_us / 1000,
         clients=status.tls.clients + status.tls.plain_clients if status.tls else None,
         waiting=sum(details.waiting.values()) if details else None,
@@ -190,7 +190,7 @@ class Sampler:
         self.cluster.deadline = Deadline(min(self._timeout, MORE_S))
 
 
-FIGURES: Final[Mapping[str, Callable[[Figures], str | None]]] = {
+FIGURES: Final[Mapping[str, Callable[[TopFigures], str | None]]] = {
     "COMMITS/S": lambda f: rate(f.commits_per_second),
     "READS/S": lambda f: rate(f.reads_per_second),
     "FSYNC": lambda f: _ms(f.fsync_ms),
@@ -215,7 +215,7 @@ IMPORTANCE: Final = (
 ALWAYS: Final = IMPORTANCE[:11]
 """The columns of a table in a pipe. The others are added with `-o wide`."""
 
-ORDERS: Final[Mapping[str, Callable[[Member, Figures], float | None]]] = {
+ORDERS: Final[Mapping[str, Callable[[Member, TopFigures], float | None]]] = {
     "id": lambda member, _: -member.id,
     "state": lambda member, _: member.state != HEALTHY,
     "lag": lambda member, _: member.lag,

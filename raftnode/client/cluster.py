@@ -1,8 +1,8 @@
 """Sends requests to a cluster: finds the leader, stays with it, and repeats requests that are safe to repeat.
 
-Every kind of client uses these coroutines. They run over a `Network` and need no event loop: over `BlockingNetwork`
-they never suspend (see `blocking.run`), over the asyncio network they do. Threads may share a `Dispatcher`, and so may
-event loops: the network's `scope()` has the state of each loop.
+Every kind of client uses these coroutines. They run over a `ClientNetwork` and need no event loop: over
+`BlockingNetwork` they never suspend (see `blocking.run`), over the asyncio network they do. Threads may share a
+`Dispatcher`, and so may event loops: the network's `scope()` has the state of each loop.
 
 If a node refuses this client, or the client refuses the node, another node can still take the request. If none does,
 the request fails at once with that refusal, even if other nodes are down. It is not repeated until the deadline.
@@ -63,7 +63,7 @@ T = TypeVar("T")
 
 if TYPE_CHECKING:
     from raftnode.client.long_poll import LongPoll
-    from raftnode.client.network import Network
+    from raftnode.client.network import ClientNetwork
 
 
 class Dispatcher:
@@ -72,7 +72,7 @@ class Dispatcher:
     Every call ends by its deadline, but may then take `explain_s` to find the cause of its error.
     """
 
-    def __init__(self, endpoints: Sequence[str], network: Network, *, explain_s: float = EXPLAIN_S) -> None:
+    def __init__(self, endpoints: Sequence[str], network: ClientNetwork, *, explain_s: float = EXPLAIN_S) -> None:
         self.network = network
         self._activity = network.guard.activity
         self._nodes = KnownNodes(endpoints, network, explain_s)

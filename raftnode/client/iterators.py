@@ -13,7 +13,7 @@ from typing import Any, NamedTuple, Self, TypeVar
 from raftnode.client.arguments import check_seconds
 from raftnode.client.blocking import ThreadSignal, run
 from raftnode.client.errors import ClientClosed
-from raftnode.client.reading import ChangeReader, Gap, Part, PartReader
+from raftnode.client.reading import ChangeReader, Gap, ListPart, PartReader
 from raftnode.client.sharing import Joint
 from raftnode.client.transport import Deadline, forks
 from raftnode.wire.kv import Change, KeyValue
@@ -95,7 +95,7 @@ class Listing(Steps[KeyValue]):
             self._read(part)
         raise StopIteration
 
-    def _read(self, part: Part) -> None:
+    def _read(self, part: ListPart) -> None:
         """Read the part after `part`. If threads share the listing, one of them reads for all."""
         if self._forks != forks():
             # The thread that did this work exists only in the parent process.

@@ -20,7 +20,7 @@ KEPT_S: Final = 1.0
 """How long to keep the result of a search after all its callers gave up: they soon ask again."""
 
 _lock = RLock()
-_searches: dict[str, _Search] = {}
+_searches: dict[str, _Resolution] = {}
 
 
 def _begin_anew() -> None:
@@ -40,7 +40,7 @@ class Lookup:
         """Raises OSError if there is no thread or descriptor left."""
         self.descriptor = -1
         """Becomes readable when the addresses are known; -1: they were known at once."""
-        self._search = _Search(host)
+        self._search = _Resolution(host)
         if self._search.found is not None:
             return
         with _lock:
@@ -74,7 +74,7 @@ class Lookup:
                 self._search.waiting -= 1
 
 
-class _Search:
+class _Resolution:
     """A call of the system's resolver, and how many lookups wait for it."""
 
     def __init__(self, host: str) -> None:

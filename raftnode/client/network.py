@@ -13,7 +13,7 @@ from raftnode.wire.client import Failed, Request
 T = TypeVar("T")
 
 
-class Network(Protocol):
+class ClientNetwork(Protocol):
     """How a `Dispatcher` reaches nodes: blocking or in an event loop. It reuses its connections."""
 
     guard: ClusterGuard

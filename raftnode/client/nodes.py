@@ -27,7 +27,7 @@ from raftnode.wire.address import same_address
 from raftnode.wire.client import STATUS_PROBE_S, GetStatus, NodeStatus, StatusResult
 
 if TYPE_CHECKING:
-    from raftnode.client.network import Network
+    from raftnode.client.network import ClientNetwork
 
 StatusAnswers = Answers[StatusResult]
 
@@ -56,7 +56,7 @@ class KnownNodes:
     After a deadline, it may ask the nodes for another `explain_s` seconds to explain an error.
     """
 
-    def __init__(self, endpoints: Sequence[str], network: Network, explain_s: float) -> None:
+    def __init__(self, endpoints: Sequence[str], network: ClientNetwork, explain_s: float) -> None:
         self.endpoints = list(endpoints)
         self._network = network
         self._explain_s = explain_s

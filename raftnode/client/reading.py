@@ -36,7 +36,7 @@ class Gap(NamedTuple):
     through: int
 
 
-class Part(NamedTuple):
+class ListPart(NamedTuple):
     """Keys of one revision, and what follows them."""
 
     found: kv.ListResult | None
@@ -58,7 +58,7 @@ class PartReader:
     """The keys that begin with a prefix, in byte order. Each part is of one revision, the next of a later one."""
 
     def __init__(self, read: Callable[[kv.List], Awaitable[kv.ListResult]], query: kv.List, limit: int | None) -> None:
-        self.part = Part(None, iter(()), limit, None)
+        self.part = ListPart(None, iter(()), limit, None)
         """The part that was read last. It is replaced in one step: an exception from a signal handler must not come
         between the keys and what follows them."""
         self._read = read
@@ -84,10 +84,10 @@ class PartReader:
         first = found.revision if part.first_revision is None else part.first_revision
         # A signal handler may have read this part while the call was interrupted.
         if self.part is part:
-            self.part = Part(found, iter(found.items), left, first)
+            self.part = ListPart(found, iter(found.items), left, first)
         return found.items
 
-    async def follow(self, part: Part) -> bool:
+    async def follow(self, part: ListPart) -> bool:
         """Read the part after `part`, unless another caller has done so, and return True."""
         if self.part is part:
             await self.next()

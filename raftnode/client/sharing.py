@@ -4,7 +4,7 @@ Both serve threads and asyncio, which differ only in how a caller waits: see `Si
 
 A signal handler can interrupt a thread at any point, including here. The handler can make a call itself, so the locks
 are reentrant, and a call never waits for the call that it interrupted. It can also raise an exception, for example at a
-time limit. So a call takes a `Token`, which is replaced if the call never returns it.
+time limit. So a call takes a `CallPermit`, which is replaced if the call never returns it.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class Signal(Protocol):
         ...
 
 
-class Token:
+class CallPermit:
     """The permission to run one call. A lost token is replaced."""
 
     __slots__ = ("__weakref__", "_turns")
@@ -55,7 +55,7 @@ class Token:
 
     def __del__(self) -> None:
         if (turns := self._turns()) is not None:
-            # Do not use the name `Token`: when Python exits, the module may already be gone.
+            # Do not use the name `CallPermit`: when Python exits, the module may already be gone.
             turns.give_back(type(self)(turns))
 
 
@@ -67,14 +67,14 @@ class Turns:
     """
 
     def __init__(self, count: int, signal: Callable[[], Signal]) -> None:
-        self._free = [Token(self) for _ in range(count)]
+        self._free = [CallPermit(self) for _ in range(count)]
         self._signal = signal
         self._waiting: OrderedDict[Signal, Deadline] = OrderedDict()
-        self._given: dict[Signal, Token] = {}
+        self._given: dict[Signal, CallPermit] = {}
         """The tokens for callers that were woken."""
         self._lock = RLock()
 
-    def take_free(self) -> Token | None:
+    def take_free(self) -> CallPermit | None:
         """Return a token if one is free."""
         # A counter would need a lock, because another thread could run between reading and writing it.
         try:
@@ -82,7 +82,7 @@ class Turns:
         except IndexError:
             return None
 
-    async def take(self, deadline: Deadline) -> Token | None:
+    async def take(self, deadline: Deadline) -> CallPermit | None:
         """Wait for a token; None: none was free by the deadline. The caller gives it back."""
         if (token := self.take_free()) is not None:
             return token
@@ -103,7 +103,7 @@ class Turns:
             if late is not None:
                 self.give_back(late)
 
-    def give_back(self, token: Token) -> None:
+    def give_back(self, token: CallPermit) -> None:
         """End a turn."""
         self._free.append(token)
         if self._waiting:
@@ -163,7 +163,7 @@ class Joint(Generic[T]):
         token = self._turns.take_free()
         if token is None and self._inside == {caller}:
             # No other call is here, so the token is lost: a signal handler's exception still refers to it.
-            token = Token(self._turns)
+            token = CallPermit(self._turns)
         if token is None:
             token = await self._turns.take(deadline)
             if token is None:

@@ -17,8 +17,8 @@ from raftnode.wire import kv
 from raftnode.wire.client import Consistency, Read, Request
 
 if TYPE_CHECKING:
-    from raftnode.client.network import Network
-    from raftnode.client.sharing import Signal, Token, Turns
+    from raftnode.client.network import ClientNetwork
+    from raftnode.client.sharing import CallPermit, Signal, Turns
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -27,7 +27,7 @@ R = TypeVar("R")
 class Store:
     """The store of one client, over any network. `timeout` is the default for its calls."""
 
-    def __init__(self, endpoints: Sequence[str], network: Network, timeout: float) -> None:
+    def __init__(self, endpoints: Sequence[str], network: ClientNetwork, timeout: float) -> None:
         self.timeout = check_seconds("timeout", timeout)
         self.dispatcher = Dispatcher(endpoints, network, explain_s=0.0)
         self.activity = network.guard.activity
@@ -110,7 +110,7 @@ class Store:
         return ChangeReader(self.dispatcher, as_bytes("prefix", prefix), self.timeout, silence)
 
 
-async def _wait_for_turn(turns: Turns, deadline: Deadline) -> Token:
+async def _wait_for_turn(turns: Turns, deadline: Deadline) -> CallPermit:
     if (token := await turns.take(deadline)) is None:
         raise NotDone(f"not sent within {deadline.seconds:g} s, because other calls of this client were under way")
     return token

@@ -15,7 +15,7 @@ from typing import Final, Protocol
 STEPS_A_TURN: Final = 4
 
 
-class Waiting(Protocol):
+class PendingHandshake(Protocol):
     """A connection whose handshake waits for its turn."""
 
     def shake_hands(self) -> None:
@@ -29,14 +29,14 @@ class _Queue:
     """
 
     def __init__(self) -> None:
-        self.new: dict[Waiting, None] = {}
-        self.begun: dict[Waiting, None] = {}
+        self.new: dict[PendingHandshake, None] = {}
+        self.begun: dict[PendingHandshake, None] = {}
         self._was_new = False
 
     def __len__(self) -> int:
         return len(self.new) + len(self.begun)
 
-    def pop(self) -> Waiting:
+    def pop(self) -> PendingHandshake:
         """Remove the next one."""
         self._was_new = bool(self.new) and not (self.begun and self._was_new)
         if self._was_new:
@@ -58,13 +58,13 @@ class Handshakes:
     def __len__(self) -> int:
         return len(self._members) + len(self._others)
 
-    def add(self, waiting: Waiting, *, is_member: bool, has_begun: bool = False) -> None:
+    def add(self, waiting: PendingHandshake, *, is_member: bool, has_begun: bool = False) -> None:
         """Let a connection wait for one step. `is_member`: it comes from a member's machine, so it is served first."""
         queue = self._members if is_member else self._others
         (queue.begun if has_begun else queue.new)[waiting] = None
         self._schedule()
 
-    def forget(self, waiting: Waiting) -> None:
+    def forget(self, waiting: PendingHandshake) -> None:
         """Forget a connection that is closed."""
         for queue in (self._members, self._others):
             queue.new.pop(waiting, None)

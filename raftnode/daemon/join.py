@@ -28,7 +28,7 @@ from raftnode.config.errors import CommandError, ConflictError, Unreachable
 from raftnode.config.interrupts import tell_if_interrupted
 from raftnode.config.text import quote
 from raftnode.core.membership import Configuration, make_configuration
-from raftnode.storage.data_dir import Identity, format_data_dir
+from raftnode.storage.data_dir import NodeIdentity, format_data_dir
 from raftnode.storage.format import existing_identity, formatting, leave_template
 from raftnode.wire.client import ChangeMembers, GetStatus, MemberAction, MemberOperation, MemberStatus, NodeStatus
 from raftnode.wire.peer import encode_member_context
@@ -129,7 +129,7 @@ def _which_credentials(request: JoinRequest) -> str:
     return f"without --credentials, the files in {request.data_dir / data_files.TLS} are used"
 
 
-def _check_same(request: JoinRequest, trust: "Trust | None", identity: Identity) -> NodeStatus | None:
+def _check_same(request: JoinRequest, trust: "Trust | None", identity: NodeIdentity) -> NodeStatus | None:
     """Refuse a directory of another node. If the cluster answers, also one of another cluster or a removed member.
 
     Returns the status of a leader that lists the node as a member; None: no leader answered.

@@ -15,7 +15,7 @@ from raftnode.config.settings import NodeSettings
 from raftnode.daemon.listener import check_free, check_ports, listen_addresses, listen_problem
 from raftnode.daemon.security import OFF, Security
 from raftnode.daemon.tls_files import TlsFiles, is_inherited
-from raftnode.storage.data_dir import DataDirError, Identity, read_identity
+from raftnode.storage.data_dir import DataDirError, NodeIdentity, read_identity
 from raftnode.storage.format import data_dir_problem
 from raftnode.storage.moves import Moves, read_moves
 from raftnode.storage.presence import DataDirLost
@@ -58,7 +58,7 @@ async def _check_security(data_path: Path, settings: NodeSettings) -> str:
     return listen
 
 
-def own_address(identity: Identity, moves: Moves) -> str:
+def own_address(identity: NodeIdentity, moves: Moves) -> str:
     """Return where a node listens if its settings do not say it: at the address that the members know."""
     move = moves.get(identity.node_id)
     return identity.address if move is None else move.new
@@ -95,7 +95,7 @@ def check_first_start(cluster: ClusterFile, node: ClusterNode, path: Path) -> No
     check_never_ran(find_lost_data(cluster, node, path), "formatting")
 
 
-def lost_while_running(lost: DataDirLost, identity: Identity) -> CommandError:
+def lost_while_running(lost: DataDirLost, identity: NodeIdentity) -> CommandError:
     """Return the error with which a node ends whose data directory was emptied or replaced under it."""
     path = Path(lost.path)
     what = f"the data directory {path} was {{}} while {identity.node_name} ran"

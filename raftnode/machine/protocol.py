@@ -29,7 +29,7 @@ class LevelNeeded(CommandRefused):
         super().__init__(f"this command needs feature level {level}, which this cluster does not have yet")
 
 
-class Watch(Protocol):
+class MachineWatch(Protocol):
     """A query that waits until something that it asks for has changed."""
 
     def look(self) -> bytes | None:
@@ -89,7 +89,7 @@ class StateMachine(Protocol):
     def query(self, query: bytes) -> bytes:
         """Answer a read from the present state. Raises CommandRefused."""
 
-    def watch(self, query: bytes, wake: Callable[[], None]) -> Watch:
+    def watch(self, query: bytes, wake: Callable[[], None]) -> MachineWatch:
         """Return a Watch that answers `query` once something that it asks for has changed. Raises CommandRefused."""
 
     def describe(self, command: bytes) -> str:

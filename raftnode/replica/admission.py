@@ -8,7 +8,7 @@ from raftnode import __version__
 from raftnode.core.membership import Configuration
 from raftnode.core.types import FEATURE_LEVEL, NodeId
 from raftnode.replica.members import member_context
-from raftnode.storage.data_dir import Identity, origin_of
+from raftnode.storage.data_dir import NodeIdentity, origin_of
 from raftnode.storage.filesystem import NoSpaceError
 from raftnode.wire.hello import (
     PROTOCOL_VERSION,
@@ -35,7 +35,7 @@ class Admission:
     """
 
     def __init__(
-        self, identity: Identity, known_instances: dict[int, str], remember_instance: Callable[[int, str], None]
+        self, identity: NodeIdentity, known_instances: dict[int, str], remember_instance: Callable[[int, str], None]
     ) -> None:
         self._identity = identity
         self.level = identity.level

@@ -48,7 +48,7 @@ class MemberUnknown(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class MemberPlan:
     """The effect of a change. If `changes` is empty, the change was already made."""
 
     changes: list[ConfChange]
@@ -101,7 +101,7 @@ def plan_change(
     force: bool,
     accept_quorum_loss: bool = False,
     caught_up: bool = False,
-) -> Plan:
+) -> MemberPlan:
     """Return the effect of `operations` on a leader with `status`, where the nodes in `up` answer.
 
     Raises MemberUnknown; NotCaughtUp; ChangeRefused if the cluster would or could lose its quorum, or a name or address
@@ -121,7 +121,7 @@ def plan_change(
     ):
         raise ChangeRefused(Refusal.QUORUM, reason)
     joining = set(target.voters) - set(configuration.voters) if caught_up else set()
-    plan = Plan(changes, target, _tolerance(configuration, up), _tolerance(target, up | joining))
+    plan = MemberPlan(changes, target, _tolerance(configuration, up), _tolerance(target, up | joining))
     if not accept_quorum_loss and plan.after.tolerates < 0 and set(target.voters) != set(configuration.voters):
         arithmetic = f"now {plan.before}; after: {plan.after}"
         raise ChangeRefused(Refusal.QUORUM, f"the cluster would lose its quorum: {arithmetic}")

@@ -12,7 +12,7 @@ from raftnode.core.errors import SerializationError
 from raftnode.core.membership import Configuration
 from raftnode.core.node import RaftNode
 from raftnode.core.types import NodeId
-from raftnode.storage.data_dir import Identity
+from raftnode.storage.data_dir import NodeIdentity
 from raftnode.storage.moves import Move, Moves, current_address
 from raftnode.wire.peer import MemberContext, decode_member_context
 
@@ -86,7 +86,7 @@ class Directory:
 
     def __init__(
         self,
-        identity: Identity,
+        identity: NodeIdentity,
         node: RaftNode,
         moves: Moves = MappingProxyType({}),
         keep_moves: Callable[[Moves], None] = lambda moves: None,

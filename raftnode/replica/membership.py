@@ -12,14 +12,14 @@ from raftnode.replica.events import EventLog
 from raftnode.replica.member_plan import describe_changes
 from raftnode.replica.members import member_context
 from raftnode.replica.part import Home, Part
-from raftnode.storage.data_dir import Identity
+from raftnode.storage.data_dir import NodeIdentity
 from raftnode.wire.peer import encode_member_context
 
 
 class AppliedMembers:
     """The newest applied configuration. Unlike the core's, it is committed and never rolled back."""
 
-    def __init__(self, identity: Identity, events: EventLog, on_removed: Callable[[Set[NodeId]], None]) -> None:
+    def __init__(self, identity: NodeIdentity, events: EventLog, on_removed: Callable[[Set[NodeId]], None]) -> None:
         """`on_removed` is called with the nodes that a committed change removed."""
         self.configuration: Configuration = identity.configuration
         self._identity = identity

@@ -35,7 +35,7 @@ from raftnode.replica.status import StatusReport
 from raftnode.replica.succession import Handover, Successors, Transfers
 from raftnode.replica.timers import Timers
 from raftnode.replica.transitions import Transitions
-from raftnode.storage.data_dir import Identity
+from raftnode.storage.data_dir import NodeIdentity
 from raftnode.storage.moves import Moves
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.storage.wal import Wal
@@ -72,7 +72,7 @@ class Replica:
     def __init__(
         self,
         *,
-        identity: Identity,
+        identity: NodeIdentity,
         settings: NodeSettings,
         storage: Wal,
         snapshot_store: SnapshotStore,
@@ -460,7 +460,7 @@ class Replica:
                 answer(entry, outcome)
 
 
-def core_config(identity: Identity, settings: NodeSettings) -> RaftConfig:
+def core_config(identity: NodeIdentity, settings: NodeSettings) -> RaftConfig:
     """Return the core's settings. The members are those of the identity, until a log or a snapshot replaces them."""
     first, me = identity.configuration, identity.node_id
 

@@ -30,8 +30,8 @@ from raftnode.core.membership import Configuration, check_configuration
 from raftnode.core.types import FEATURE_LEVEL
 from raftnode.storage.filesystem import (
     PART_SUFFIX,
+    FileLock,
     Filesystem,
-    Lock,
     LockHeldError,
     NoSpaceError,
     RealFilesystem,
@@ -80,7 +80,7 @@ class DataDirDamaged(DataDirError):
         super().__init__(path, reason, _NEW_MEMBER)
 
 
-class Identity(msgspec.Struct, frozen=True, omit_defaults=True):
+class NodeIdentity(msgspec.Struct, frozen=True, omit_defaults=True):
     """A node's identity. Only its feature level changes in its data directory.
 
     `address` is the "host:port" at which others reach it. `configuration` is the cluster's first one; later ones are in
@@ -126,7 +126,7 @@ def format_data_dir(
     origin: str = "",
     level: int = 1,
     wall_clock: Callable[[], float] = time.time,
-) -> Identity:
+) -> NodeIdentity:
     """Make a node's data directory. Raises DataDirError if it already holds data.
 
     `origin` names the snapshot that a restored log begins with. It is the same for all first members of a cluster.
@@ -136,7 +136,7 @@ def format_data_dir(
         raise ValueError(f"capacity is {capacity!r}: it is one of {', '.join(CAPACITIES)}")
     fs, path = fs or RealFilesystem(), fspath(path)
     _check_unused(fs, path)
-    identity = Identity(
+    identity = NodeIdentity(
         FORMAT_VERSION if level == 1 else FORMAT_LATER,
         cluster_id,
         cluster_name,
@@ -158,7 +158,7 @@ def format_data_dir(
     return identity
 
 
-def read_identity(path: StrPath, fs: Filesystem | None = None) -> Identity:
+def read_identity(path: StrPath, fs: Filesystem | None = None) -> NodeIdentity:
     """Return a data directory's identity. Raises DataDirError; the directory need not be locked."""
     fs, path = fs or RealFilesystem(), fspath(path)
     if not fs.is_directory(path):
@@ -175,7 +175,7 @@ def read_identity(path: StrPath, fs: Filesystem | None = None) -> Identity:
     version = _decode(path, data_files.IDENTITY, content, _Version).format_version
     if version not in (FORMAT_VERSION, FORMAT_LATER):
         raise _too_new(path, f"has format {version}, and this program reads {FORMAT_VERSION} and {FORMAT_LATER}")
-    identity = _decode(path, data_files.IDENTITY, content, Identity)
+    identity = _decode(path, data_files.IDENTITY, content, NodeIdentity)
     if identity.level > FEATURE_LEVEL:
         raise _too_new(path, f"has feature level {identity.level}, and this program knows {FEATURE_LEVEL}")
     if reason := _impossible(identity):
@@ -218,7 +218,7 @@ def older_version_ran(path: StrPath, fs: Filesystem | None = None) -> bool:
 class DataDir:
     """A data directory that this process has locked. Open it with `DataDir.open`."""
 
-    def __init__(self, path: str, fs: Filesystem, lock: Lock, identity: Identity) -> None:
+    def __init__(self, path: str, fs: Filesystem, lock: FileLock, identity: NodeIdentity) -> None:
         self._fs = fs
         self._lock = lock
         self._instances = read_instances(path, fs)
@@ -324,7 +324,7 @@ class _Version(msgspec.Struct):
     format_version: int
 
 
-def _impossible(identity: Identity) -> str | None:
+def _impossible(identity: NodeIdentity) -> str | None:
     """Return why this identity is impossible although its checksum is right; None if it is possible."""
     if not 1 <= identity.node_id <= ID_MAX or identity.capacity not in CAPACITIES:
         return f"it is of a {identity.capacity!r} with the node id {identity.node_id}"

@@ -9,7 +9,7 @@ from bisect import bisect_left, bisect_right
 from typing import NamedTuple
 
 
-class Place(NamedTuple):
+class BatchPosition(NamedTuple):
     """A batch's place, and the index of its first entry."""
 
     first: int
@@ -39,13 +39,13 @@ class EntryIndex:
         self._offsets.append(offset)
         self._sizes.append(size)
 
-    def find(self, index: int) -> tuple[Place, int | None]:
+    def find(self, index: int) -> tuple[BatchPosition, int | None]:
         """Return the place of the batch that holds `index`, and the first index of the next batch or None."""
         row = bisect_right(self._firsts, index) - 1
         if row < 0:
             raise IndexError(index)
         following = self._firsts[row + 1] if row + 1 < len(self._firsts) else None
-        return Place(self._firsts[row], self._segments[row], self._offsets[row], self._sizes[row]), following
+        return BatchPosition(self._firsts[row], self._segments[row], self._offsets[row], self._sizes[row]), following
 
     def truncate(self, index: int) -> None:
         """Forget the entries from `index` on."""

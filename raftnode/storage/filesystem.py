@@ -77,7 +77,7 @@ class File(Protocol):
         """Close the file. Harmless when repeated."""
 
 
-class Lock(Protocol):
+class FileLock(Protocol):
     """An exclusive lock that this process holds until `release()` or its end."""
 
     def release(self) -> None:
@@ -123,7 +123,7 @@ class Filesystem(Protocol):
         0 does not prove that the disk is full: root may write more, and some file systems always say 0.
         """
 
-    def lock(self, path: str, holder: str) -> Lock:
+    def lock(self, path: str, holder: str) -> FileLock:
         """Lock a file exclusively, and write `holder` in it. The file is made if it is missing.
 
         Raises LockHeldError at once if another process has it.

@@ -11,7 +11,14 @@ from raftnode.config.locks import locked_directory
 from raftnode.config.settings import template
 from raftnode.config.text import did_you_mean, nearest
 from raftnode.core.errors import StorageError
-from raftnode.storage.data_dir import DataDirDamaged, DataDirError, Identity, NoDataDir, format_data_dir, read_identity
+from raftnode.storage.data_dir import (
+    DataDirDamaged,
+    DataDirError,
+    NoDataDir,
+    NodeIdentity,
+    format_data_dir,
+    read_identity,
+)
 from raftnode.storage.filesystem import NoSpaceError, RealFilesystem, write_atomically
 from raftnode.storage.ownership import denials_explained
 
@@ -21,7 +28,7 @@ def format_node(
     name: str,
     data_dir: Path | None,
     check: Callable[[ClusterFile, ClusterNode, Path], None] | None = None,
-) -> tuple[Path, Identity, bool]:
+) -> tuple[Path, NodeIdentity, bool]:
     """Format the data directory of the node `name`; return (directory, identity, whether it was written now).
 
     A directory that has this identity already is left alone. `check` may refuse a new one. Raises CommandError.
@@ -86,7 +93,7 @@ def format_node(
 
 
 @denials_explained()
-def existing_identity(path: Path) -> Identity | None:
+def existing_identity(path: Path) -> NodeIdentity | None:
     """Return the identity in a data directory; None if it has none yet. Raises CommandError."""
     try:
         return read_identity(path) if (path / data_files.IDENTITY).exists() else None

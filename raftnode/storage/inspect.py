@@ -20,7 +20,7 @@ from raftnode.core.membership import Configuration, decode_configuration
 from raftnode.core.types import EntryKind, HardState, LogEntry
 from raftnode.storage.data_dir import (
     DataDirError,
-    Identity,
+    NodeIdentity,
     older_version_ran,
     read_boots,
     read_identity,
@@ -71,7 +71,7 @@ class TermRun(msgspec.Struct, frozen=True):
 class Verification(msgspec.Struct, frozen=True):
     """What reading all of a data directory found."""
 
-    identity: Identity | None
+    identity: NodeIdentity | None
     boots: int
     hard_state: HardState
     first_index: int

@@ -28,7 +28,7 @@ from raftnode.config import data_files
 from raftnode.core.errors import StorageError
 from raftnode.core.membership import make_configuration
 from raftnode.core.types import HardState
-from raftnode.storage.data_dir import DataDirError, Identity, format_data_dir
+from raftnode.storage.data_dir import DataDirError, NodeIdentity, format_data_dir
 from raftnode.storage.filesystem import PART_SUFFIX, RealFilesystem, StrPath
 from raftnode.storage.snapshot_file import StoredSnapshot, read_chunks
 from raftnode.storage.snapshots import SnapshotStore
@@ -54,7 +54,7 @@ def restore_data_dir(
     skip_indexes: int = 0,
     level: int = 1,
     progress: Callable[[int], None] = lambda size: None,
-) -> tuple[Identity, StoredSnapshot]:
+) -> tuple[NodeIdentity, StoredSnapshot]:
     """Make a new data directory from `source`; return its identity and its snapshot.
 
     `voters` are the new cluster's members, each with its context. The log continues `skip_indexes` after the snapshot's

@@ -10,7 +10,7 @@ from raftnode.config.lost_data import Witness
 from raftnode.core.errors import StorageError
 from raftnode.storage.data_dir import (
     DataDirError,
-    Identity,
+    NodeIdentity,
     public_instance,
     read_identity,
     read_instances,
@@ -46,7 +46,7 @@ def cluster_beside(path: Path) -> tuple[ClusterFile, ClusterNode] | None:
     return None
 
 
-def cluster_of(identity: Identity, path: Path) -> tuple[ClusterFile, ClusterNode] | None:
+def cluster_of(identity: NodeIdentity, path: Path) -> tuple[ClusterFile, ClusterNode] | None:
     """Return the cluster that a node with the directory `path` has formed, and the node; None if it joined later."""
     nodes = founders(identity.configuration, path.parent)
     # The others have their directories on machines of their own.
@@ -56,11 +56,11 @@ def cluster_of(identity: Identity, path: Path) -> tuple[ClusterFile, ClusterNode
     return None if node is None else (cluster, node)
 
 
-def _cluster(identity: Identity, nodes: tuple[ClusterNode, ...]) -> ClusterFile:
+def _cluster(identity: NodeIdentity, nodes: tuple[ClusterNode, ...]) -> ClusterFile:
     return ClusterFile(Path(), identity.cluster_name, identity.cluster_id, "", nodes)
 
 
-def _identities_beside(path: Path) -> Iterator[Identity]:
+def _identities_beside(path: Path) -> Iterator[NodeIdentity]:
     try:
         names = sorted(entry.name for entry in path.parent.iterdir())
     except OSError:
@@ -72,7 +72,7 @@ def _identities_beside(path: Path) -> Iterator[Identity]:
             yield identity
 
 
-def _identity_in(path: Path) -> Identity | None:
+def _identity_in(path: Path) -> NodeIdentity | None:
     try:
         return read_identity(path) if (path / data_files.IDENTITY).exists() else None
     except (DataDirError, StorageError, OSError):
@@ -80,7 +80,7 @@ def _identity_in(path: Path) -> Identity | None:
         return None
 
 
-def _witness(path: Path, identity: Identity) -> Witness:
+def _witness(path: Path, identity: NodeIdentity) -> Witness:
     known = dict.fromkeys(identity.configuration.contexts, "")
     try:
         known |= {node: public_instance(instance) for node, instance in read_instances(path).items()}

@@ -10,12 +10,12 @@ import pytest
 from raftnode.client.async_network import LoopSignal
 from raftnode.client.blocking import ThreadSignal, run
 from raftnode.client.errors import NotDone
-from raftnode.client.sharing import Joint, Token, Turns
+from raftnode.client.sharing import CallPermit, Joint, Turns
 from raftnode.client.transport import Deadline
 from tests.support.programs import in_threads
 
 
-def take(turns: Turns, seconds: float = 0.0) -> Token | None:
+def take(turns: Turns, seconds: float = 0.0) -> CallPermit | None:
     return run(turns.take(Deadline(seconds)))
 
 

@@ -11,7 +11,7 @@ import pytest
 from raftnode.core.errors import StorageError
 from raftnode.core.messages import AppendEntriesRequest, AppendEntriesResponse
 from raftnode.daemon import accepted, links
-from raftnode.daemon.handshakes import STEPS_A_TURN, Waiting
+from raftnode.daemon.handshakes import STEPS_A_TURN, PendingHandshake
 from raftnode.daemon.security import OFF, OPTIONAL, REQUIRED, Security
 from raftnode.wire import hello
 from raftnode.wire.client import GetStatus, ReadResult, decode_answer
@@ -650,7 +650,7 @@ def test_a_long_handshake_waits_for_its_turn_like_any_other(
             steps: list[bool] = []
             add = node.runtime.handshakes.add
 
-            def noted(waiting: Waiting, *, is_member: bool, has_begun: bool) -> None:
+            def noted(waiting: PendingHandshake, *, is_member: bool, has_begun: bool) -> None:
                 steps.append(has_begun)
                 add(waiting, is_member=is_member, has_begun=has_begun)
 

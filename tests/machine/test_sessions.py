@@ -7,7 +7,7 @@ import pytest
 
 from raftnode.core.errors import SerializationError
 from raftnode.machine.kv.machine import KvMachine
-from raftnode.machine.protocol import CommandRefused, Watch
+from raftnode.machine.protocol import CommandRefused, MachineWatch
 from raftnode.machine.sessions.machine import (
     Applied,
     Expired,
@@ -54,7 +54,7 @@ class Recorder:
     def query(self, query: bytes) -> bytes:
         return b"answer to " + query
 
-    def watch(self, query: bytes, wake: Callable[[], None]) -> Watch:
+    def watch(self, query: bytes, wake: Callable[[], None]) -> MachineWatch:
         return KvMachine().watch(encode(Changes(query, 0)), wake)
 
     def describe(self, command: bytes) -> str:

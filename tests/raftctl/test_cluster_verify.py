@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from raftctl.inspect import comparison
-from raftctl.inspect.comparison import Page, first_surplus, is_written_by
+from raftctl.inspect.comparison import KeyPage, first_surplus, is_written_by
 from raftnode.client.transport import Deadline
 from raftnode.config.errors import NoLeaderError
 from raftnode.core.types import EntryKind, LogEntry
@@ -303,11 +303,11 @@ def test_a_difference_is_found_while_writes_go_on(written: FakeCluster, cli: Cli
     assert [(d["members"], d["key"]) for d in got.json["differences"]] == [(["n3"], "k01")]
 
 
-def page_of(machine: KvMachine, applied: int) -> Page:
+def page_of(machine: KvMachine, applied: int) -> KeyPage:
     """Return all keys of a machine."""
     result = kv.decode_result(machine.query(kv.encode(kv.List(b""))))
     assert isinstance(result, kv.ListResult)
-    return Page(applied, {item.key: item for item in result.items}, None)
+    return KeyPage(applied, {item.key: item for item in result.items}, None)
 
 
 @pytest.mark.parametrize("seed", range(40))
@@ -315,7 +315,7 @@ def test_a_sandwiched_reading_differs_exactly_where_something_was_planted(seed: 
     """Equal machines at three moments never differ; a changed, lost or surplus key that is not overwritten always."""
     chance = random.Random(seed)
     leader, member = KvMachine(), KvMachine()
-    pages: list[Page] = []
+    pages: list[KeyPage] = []
     for index in range(1, 100):
         key = b"k%d" % chance.randrange(12)
         command = kv.encode(kv.Delete(key) if chance.random() < 0.3 else kv.Put(key, b"%d" % chance.randrange(3)))
@@ -329,10 +329,10 @@ def test_a_sandwiched_reading_differs_exactly_where_something_was_planted(seed: 
     still = [i for k, i in after.items.items() if i.mod_revision <= 50]
     items = dict(between.items)
     for item in still:
-        assert first_surplus(Page(60, without(items, item.key), None), after, None) == item.key
-        assert first_surplus(before, Page(60, replaced(items, item.key, value=b"?"), None), None) == item.key
+        assert first_surplus(KeyPage(60, without(items, item.key), None), after, None) == item.key
+        assert first_surplus(before, KeyPage(60, replaced(items, item.key, value=b"?"), None), None) == item.key
     for revision in (7, 99):
-        surplus = Page(60, items | {b"zz": kv.KeyValue(b"zz", b"", revision, revision, 1)}, None)
+        surplus = KeyPage(60, items | {b"zz": kv.KeyValue(b"zz", b"", revision, revision, 1)}, None)
         assert first_surplus(before, surplus, None) == b"zz"
     assert first_surplus(before, surplus, b"k9") is None
 

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from raftctl.output.output import Output
-from raftctl.output.report import Column, Listing, Report
+from raftctl.output.report import Column, Report, StreamedList
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from tests.raftctl.conftest import Cli
@@ -34,7 +34,7 @@ def test_a_list_in_parts_is_the_text_of_the_whole_report(
     records = [{"number": int(number)} for number in numbers]
     output.emit(around(**{**fields, "items": records})._replace(rows=[[n] for n in numbers], names=numbers))
     whole = capsys.readouterr().out
-    listing = Listing[str](around(**fields), lambda n: {"number": int(n)}, lambda n: [n], str)
+    listing = StreamedList[str](around(**fields), lambda n: {"number": int(n)}, lambda n: [n], str)
     output.emit_list(listing, [numbers[:2], [], numbers[2:]])
     assert capsys.readouterr().out == whole
 

@@ -10,7 +10,7 @@ import pytest
 
 from raftctl.commands.snapshot import rehearse
 from raftctl.commands.snapshot.rehearse import Rehearsal
-from raftctl.inspect.comparison import Page
+from raftctl.inspect.comparison import KeyPage
 from raftctl.local.processes import Child
 from raftnode.wire.kv import KeyValue
 from tests.raftctl.conftest import Cli
@@ -19,10 +19,10 @@ from tests.support.fake_node import FakeCluster
 from tests.support.processes import running_cluster
 
 
-def page(applied: int, revisions: Mapping[str, int]) -> Page:
+def page(applied: int, revisions: Mapping[str, int]) -> KeyPage:
     """Return keys whose values tell their revisions."""
     items = [KeyValue(key.encode(), b"%d" % revision, revision, revision, 1) for key, revision in revisions.items()]
-    return Page(applied, {item.key: item for item in items}, None)
+    return KeyPage(applied, {item.key: item for item in items}, None)
 
 
 @pytest.mark.parametrize(
@@ -36,7 +36,7 @@ def page(applied: int, revisions: Mapping[str, int]) -> Page:
     ],
     ids=["equal", "written since", "another value", "missing in the backup", "lost by the live cluster"],
 )
-def test_only_what_was_written_since_may_differ(live: Page, changed: int, difference: str) -> None:
+def test_only_what_was_written_since_may_differ(live: KeyPage, changed: int, difference: str) -> None:
     """The backup ends at entry 10, with a at revision 3 and b at revision 7."""
     found = Rehearsal(10)
     found.compare(page(11, {"a": 3, "b": 7}), live, None)

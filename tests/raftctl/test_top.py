@@ -19,9 +19,9 @@ from raftctl.view.top import (
     IMPORTANCE,
     ORDERS,
     Answer,
-    Figures,
     Sample,
     Sampler,
+    TopFigures,
     figures_of,
     headline,
     top_report,
@@ -59,7 +59,7 @@ NOW = Answer(
 
 def test_rates_are_those_between_two_answers_by_the_nodes_own_clock() -> None:
     """The fsync of 900 ms was before. 3 ms are rounded up to a power of two."""
-    assert figures_of(BEFORE, NOW, 250) == Figures(
+    assert figures_of(BEFORE, NOW, 250) == TopFigures(
         commits_per_second=100.0,
         reads_per_second=0.5,
         fsync_ms=2.0,
@@ -77,14 +77,14 @@ def test_a_rate_that_is_not_known_is_not_0() -> None:
     restarted = NOW.status.started_at.replace("2026", "2027")
     new = figures_of(BEFORE, NOW._replace(status=msgspec.structs.replace(NOW.status, started_at=restarted)))
     for figures in (new, figures_of(None, NOW), figures_of(NOW, NOW)):
-        assert figures == Figures(clients=1, waiting=3, memory_bytes=5)
+        assert figures == TopFigures(clients=1, waiting=3, memory_bytes=5)
     old = msgspec.structs.replace(NOW.status, counters={}, tls=None)
-    assert figures_of(BEFORE, Answer(old)) == Figures(commits_per_second=100.0)
+    assert figures_of(BEFORE, Answer(old)) == TopFigures(commits_per_second=100.0)
     idle = figures_of(BEFORE, NOW._replace(details=BEFORE.details))
     assert (idle.fsync_ms, idle.fsync_p99_ms, idle.cpu_percent) == (None, None, 0.0)
 
 
-SAMPLE = Sample(build_view([LEADER, FOLLOWER]), {1: figures_of(BEFORE, NOW), 2: Figures()}, {1: 0.5, 2: 0.5}, "now")
+SAMPLE = Sample(build_view([LEADER, FOLLOWER]), {1: figures_of(BEFORE, NOW), 2: TopFigures()}, {1: 0.5, 2: 0.5}, "now")
 
 
 def test_a_silent_members_figures_are_not_known() -> None:

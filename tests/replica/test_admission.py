@@ -5,7 +5,7 @@ import pytest
 
 from raftnode.core.membership import Configuration
 from raftnode.replica.admission import Admission
-from raftnode.storage.data_dir import Identity, public_instance
+from raftnode.storage.data_dir import NodeIdentity, public_instance
 from raftnode.storage.filesystem import NoSpaceError
 from raftnode.wire import client as wire
 from raftnode.wire.hello import (
@@ -22,11 +22,11 @@ from raftnode.wire.hello import (
     Welcome,
 )
 from raftnode.wire.identity import CLIENT, NODE, Caller
-from raftnode.wire.identity import Identity as CallerIdentity
+from raftnode.wire.identity import NodeIdentity as CallerIdentity
 from tests.support.replicas import Cluster, add_learner, change, first_configuration, promote, put, remove
 
 MEMBERS = first_configuration([1, 2, 3])
-ME = Identity(1, "ours", "demo", 1, "n1", "instance-1", "10.0.0.1:7000", "voter", MEMBERS, "")
+ME = NodeIdentity(1, "ours", "demo", 1, "n1", "instance-1", "10.0.0.1:7000", "voter", MEMBERS, "")
 PEER = Hello(PROTOCOL_VERSION, "ours", 2, "instance-2", 1)
 WITHOUT_2: Configuration = msgspec.structs.replace(MEMBERS, voters=(1, 3))
 

@@ -13,8 +13,8 @@ from raftnode.core.status import PeerStatus, RaftStatus
 from raftnode.core.storage import MemStorage
 from raftnode.replica.member_plan import (
     ChangeRefused,
+    MemberPlan,
     MemberUnknown,
-    Plan,
     describe_changes,
     kind_of,
     plan_change,
@@ -38,7 +38,7 @@ def status(configuration: Configuration, up: set[int], promotable: set[int] = fr
     return dataclasses.replace(node.status(), configuration=configuration, peers=peers, last_log_index=9)
 
 
-def planned(operations: list[MemberOperation], now: RaftStatus, *, force: bool, accept: bool = False) -> Plan:
+def planned(operations: list[MemberOperation], now: RaftStatus, *, force: bool, accept: bool = False) -> MemberPlan:
     """Return the plan where the nodes answer that `now` shows as heard from."""
     answering = {peer.peer for peer in now.peers if (peer.last_contact or 0.0) < 2.0} | {now.node_id}
     return plan_change(operations, now, answering, force=force, accept_quorum_loss=accept)

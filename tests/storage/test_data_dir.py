@@ -10,7 +10,7 @@ import pytest
 
 from raftnode.core.errors import StorageError
 from raftnode.core.membership import make_configuration
-from raftnode.storage.data_dir import DataDir, DataDirError, Identity, format_data_dir, read_identity
+from raftnode.storage.data_dir import DataDir, DataDirError, NodeIdentity, format_data_dir, read_identity
 from raftnode.storage.filesystem import Filesystem
 from raftnode.storage.wal import Wal
 from tests.support.filesystem import Fault, SimulatedCrash, SimulatedFilesystem, crash_masks
@@ -18,7 +18,7 @@ from tests.support.filesystem import Fault, SimulatedCrash, SimulatedFilesystem,
 DIRECTORY = "/disk/n1"
 
 
-def make(path: str, fs: Filesystem | None = None) -> Identity:
+def make(path: str, fs: Filesystem | None = None) -> NodeIdentity:
     """Format a directory as node 1 of the cluster demo."""
     return format_data_dir(
         path,

@@ -24,7 +24,7 @@ from raftnode.core.types import EntryKind, HardState, LogEntry
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine, encode_open_session, encode_write
 from raftnode.storage import data_dir, segment, segment_end, snapshot_file, wal, watermark
-from raftnode.storage.data_dir import DataDir, Identity, format_data_dir
+from raftnode.storage.data_dir import DataDir, NodeIdentity, format_data_dir
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.storage.wal import Wal
 from raftnode.wire import entries, kv
@@ -300,7 +300,7 @@ def test_the_numbers_on_the_page_are_those_of_the_code() -> None:
         f"zeros, to offset {watermark.FILE_BYTES}",
     ):
         assert sentence in text, sentence
-    for field in Identity.__struct_fields__:
+    for field in NodeIdentity.__struct_fields__:
         assert re.search(rf"^\.BR? .*\b{field}\b", page(), re.MULTILINE), field
     for capacity in data_dir.CAPACITIES:
         assert f'"{capacity}"' in text

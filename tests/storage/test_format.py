@@ -9,7 +9,7 @@ import pytest
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.data_files import WATERMARK_BOOT
 from raftnode.storage import format as formats
-from raftnode.storage.data_dir import Identity, format_data_dir
+from raftnode.storage.data_dir import NodeIdentity, format_data_dir
 
 
 def test_commands_that_format_one_directory_at_the_same_time_agree(
@@ -18,9 +18,9 @@ def test_commands_that_format_one_directory_at_the_same_time_agree(
     """Else a node's instance id could change under it, and its peers would refuse it."""
     cluster = ClusterFile(Path("cluster.toml"), "demo", "id", "id", (ClusterNode(1, "n1", "h:1", tmp_path / "n1"),))
     others = ThreadPoolExecutor()
-    second: list[Future[tuple[Path, Identity, bool]]] = []
+    second: list[Future[tuple[Path, NodeIdentity, bool]]] = []
 
-    def overtaken(path: Path, **identity: object) -> Identity:
+    def overtaken(path: Path, **identity: object) -> NodeIdentity:
         if not second:
             second.append(others.submit(formats.format_node, cluster, "n1", None))
             # Without a lock, it would finish now.

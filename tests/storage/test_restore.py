@@ -9,7 +9,7 @@ from raftnode.config.data_files import WATERMARK_BOOT
 from raftnode.core.errors import StorageError
 from raftnode.core.membership import make_configuration
 from raftnode.core.types import HardState
-from raftnode.storage.data_dir import DataDir, DataDirError, Identity, origin_of, read_identity
+from raftnode.storage.data_dir import DataDir, DataDirError, NodeIdentity, origin_of, read_identity
 from raftnode.storage.restore import restore_data_dir
 from raftnode.storage.snapshot_file import StoredSnapshot
 from raftnode.storage.snapshots import SnapshotStore
@@ -24,7 +24,7 @@ def a_snapshot(directory: Path, state: bytes = b"state") -> StoredSnapshot:
     return writer.finish()
 
 
-def restore(path: Path, source: StoredSnapshot, **more: object) -> tuple[Identity, StoredSnapshot]:
+def restore(path: Path, source: StoredSnapshot, **more: object) -> tuple[NodeIdentity, StoredSnapshot]:
     """Make node 1 of a new cluster of two."""
     return restore_data_dir(
         path,
@@ -94,7 +94,7 @@ def test_nothing_is_restored_over(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     with pytest.raises(DataDirError, match="not a directory"):
         restore(tmp_path / "file", source)
-    first: list[Identity] = []
+    first: list[NodeIdentity] = []
 
     def overtake(_size: int) -> None:
         if not first:

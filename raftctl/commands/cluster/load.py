@@ -15,7 +15,7 @@ from typing import Any, Final, NamedTuple
 
 from raftctl.cluster import command_error
 from raftctl.commands.cluster.figures import Figures, merge
-from raftctl.output.progress import Progress
+from raftctl.output.progress import ProgressReporter
 from raftnode.client.connection import Connection
 from raftnode.client.errors import ClientError, NotAllowed, failed_error
 from raftnode.client.guard import ClusterGuard
@@ -304,7 +304,7 @@ class Driver:
             self._descriptors[lane] = descriptor
 
 
-def run_load(load: Load, nodes: Nodes, report: Progress) -> Figures:
+def run_load(load: Load, nodes: Nodes, report: ProgressReporter) -> Figures:
     """Put the load on the nodes and return what was measured. Raises CommandError if they cannot be reached."""
     shares = [range(first, load.connections, load.processes) for first in range(load.processes)]
     with _explained(), _other_processes(load, shares[1:], nodes) as pipes:
@@ -312,7 +312,7 @@ def run_load(load: Load, nodes: Nodes, report: Progress) -> Figures:
         return merge([own, *(pipe.recv() for pipe in pipes)])
 
 
-def _run_share(load: Load, connections: range, nodes: Nodes, report: Progress) -> Figures:
+def _run_share(load: Load, connections: range, nodes: Nodes, report: ProgressReporter) -> Figures:
     """Do the work of one process. Raises ClientError."""
     figures = Figures()
     lanes = [

@@ -8,7 +8,7 @@ from typing import Annotated, Any, Final
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.commands.events.records import NODE, event_record, gap_record
-from raftctl.commands.events.stream import Shown, read_range
+from raftctl.commands.events.stream import StreamedEvent, read_range
 from raftctl.commands.events.when import SINCE, UNTIL, Range, chosen_range
 from raftctl.inspect.data_dir import DATA_DIR
 from raftctl.output.local_time import with_local_times
@@ -150,5 +150,5 @@ def _record(incident: Incident) -> dict[str, Any]:
         "away_seconds": round(incident.away_seconds, 3) or None,
         "outages": [_outage_record(outage) for outage in incident.outages],
         "outages_known": not incident.is_blind,
-        "events": [event_record(Shown(event, event.cursor)) for event in incident.events],
+        "events": [event_record(StreamedEvent(event, event.cursor)) for event in incident.events],
     }

@@ -8,11 +8,11 @@ from raftctl.cli.context import CommandContext
 from raftctl.cli.options import FOLLOW
 from raftctl.cluster import Cluster
 from raftctl.commands.events.records import COLUMNS, NODE, TYPE, check_type, event_record, event_row, gap_record
-from raftctl.commands.events.stream import EventStream, Gap, Shown, or_offline, read_range
+from raftctl.commands.events.stream import EventStream, LostEvents, StreamedEvent, or_offline, read_range
 from raftctl.commands.events.when import SINCE, UNTIL, chosen_range
 from raftctl.inspect.data_dir import DATA_DIR
 from raftctl.output.output import note
-from raftctl.output.report import Listing, Report
+from raftctl.output.report import Report, StreamedList
 from raftnode.client.transport import Deadline
 from raftnode.config.errors import NotFound, Unreachable
 from raftnode.config.values import rfc3339
@@ -51,7 +51,9 @@ def list_events(
     around = Report("events.list", data, columns=COLUMNS, items="events", item_schema="event")
     # Convert a part at a time, because the texts need far more memory than the events.
     parts = (events[at : at + PART_EVENTS] for at in range(0, len(events), PART_EVENTS))
-    ctx.output.emit_list(Listing[Shown](around, event_record, event_row, lambda event: event.cursor), parts)
+    ctx.output.emit_list(
+        StreamedList[StreamedEvent](around, event_record, event_row, lambda event: event.cursor), parts
+    )
     for gap in gaps:
         note(gap.text)
 
@@ -89,11 +91,11 @@ def tail(
         with or_offline("raftctl events list --data-dir DIR"):
             stream.find_members()
         found = stream.read_all()
-        if not any(isinstance(item, Shown) for item in found):
+        if not any(isinstance(item, StreamedEvent) for item in found):
             check_type(type_)
         if since is None:
             found = found[max(0, len(found) - lines) :]
-            shown = [item.event.ts for item in found if isinstance(item, Shown)]
+            shown = [item.event.ts for item in found if isinstance(item, StreamedEvent)]
             stream.new_nodes_since = max(shown, default=rfc3339(time.time()))
         _emit(ctx, found)
         cluster.end_with(ctx.output.pipe)
@@ -128,9 +130,9 @@ def _look_again(cluster: Cluster, stream: EventStream, timeout: float) -> None:
             return
 
 
-def _emit(ctx: CommandContext, found: list[Gap | Shown]) -> None:
+def _emit(ctx: CommandContext, found: list[LostEvents | StreamedEvent]) -> None:
     for item in found:
-        if isinstance(item, Gap):
+        if isinstance(item, LostEvents):
             ctx.output.emit_record("gap", gap_record(item), f"-- {item.text} --")
         else:
             ctx.output.emit_row("event", event_record(item), COLUMNS[:-1], event_row(item)[:-1], item.cursor)

@@ -4,7 +4,7 @@ from fnmatch import fnmatchcase
 from typing import Any, Final
 
 from raftctl.cli.command import Opt
-from raftctl.commands.events.stream import Gap, Shown
+from raftctl.commands.events.stream import LostEvents, StreamedEvent
 from raftctl.output.formats import json_text
 from raftctl.output.report import Column
 from raftctl.output.text import escape_text
@@ -39,7 +39,7 @@ COLUMNS: Final = (
 )
 
 
-def event_record(shown: Shown) -> dict[str, Any]:
+def event_record(shown: StreamedEvent) -> dict[str, Any]:
     """Return an event as JSON."""
     event = shown.event
     return {
@@ -52,7 +52,7 @@ def event_record(shown: Shown) -> dict[str, Any]:
     }
 
 
-def event_row(shown: Shown) -> list[str]:
+def event_row(shown: StreamedEvent) -> list[str]:
     """Return an event's cells in `COLUMNS`."""
     event = shown.event
     data = " ".join(f"{k}={v if isinstance(v, str) else json_text(v)}" for k, v in event.data.items())
@@ -66,6 +66,6 @@ def event_row(shown: Shown) -> list[str]:
     ]
 
 
-def gap_record(gap: Gap) -> dict[str, Any]:
+def gap_record(gap: LostEvents) -> dict[str, Any]:
     """Return a gap as JSON."""
     return {"node": gap.node, "lost": gap.lost} | ({"before": gap.before} if gap.before else {})

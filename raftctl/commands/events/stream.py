@@ -17,7 +17,7 @@ from raftctl.cluster import Cluster, command_error
 from raftctl.commands.events.when import Range, format_cursor, parse_cursor
 from raftctl.inspect.data_dir import storage_errors
 from raftctl.output.output import note
-from raftctl.story.clocks import LATE_S, Comparison, compare_clocks, wrong_clocks
+from raftctl.story.clocks import LATE_S, ClockComparison, compare_clocks, wrong_clocks
 from raftctl.story.timeline import in_order, node_id_of, seconds_of, sequence_of
 from raftctl.view.cluster_view import View, find_one_member
 from raftctl.view.take import ROUND_S, clocks_ahead, take_view
@@ -32,7 +32,7 @@ from raftnode.wire.counted import counted
 
 
 @dataclass(frozen=True)
-class Gap:
+class LostEvents:
     """Events that a node no longer has: `lost` of them (-1: unknown), from before the time `before` if it is known."""
 
     node: str
@@ -46,7 +46,7 @@ class Gap:
 
 
 @dataclass(frozen=True)
-class Shown:
+class StreamedEvent:
     """An event, and the cursor of the whole stream after it."""
 
     event: EventRecord
@@ -57,8 +57,8 @@ class Shown:
 class Found:
     """The events in one order, the gaps, and the clocks' errors, as `clock_offsets()` returns them."""
 
-    events: list[Shown]
-    gaps: list[Gap]
+    events: list[StreamedEvent]
+    gaps: list[LostEvents]
     clock_offsets: Mapping[str, float] = field(default_factory=dict)
 
 
@@ -93,8 +93,8 @@ def read_range(
             "a data directory has the events of one node",
             "leave one of them out",
         )
-    shown = [item for item in found if isinstance(item, Shown)]
-    return Found(shown, [item for item in found if isinstance(item, Gap)], offsets)
+    shown = [item for item in found if isinstance(item, StreamedEvent)]
+    return Found(shown, [item for item in found if isinstance(item, LostEvents)], offsets)
 
 
 @contextmanager
@@ -108,7 +108,7 @@ def or_offline(command: str) -> Iterator[None]:
         raise
 
 
-def read_events(data_dir: str, types: str, range: Range) -> list[Gap | Shown]:
+def read_events(data_dir: str, types: str, range: Range) -> list[LostEvents | StreamedEvent]:
     """Return the events in `range`, oldest first. Raises CommandError if there is no data directory."""
     from raftnode.storage.data_dir import read_identity
     from raftnode.storage.event_files import EventFiles
@@ -124,7 +124,7 @@ def read_events(data_dir: str, types: str, range: Range) -> list[Gap | Shown]:
         note(f"some events cannot be read: {files.problem}")
     begin = "" if range.since is None else rfc3339(range.since)
     end = "~" if range.until is None else rfc3339(range.until)
-    found: list[Gap | Shown] = []
+    found: list[LostEvents | StreamedEvent] = []
     for kept in files.after(0):
         event = kept.event
         node = int(event.cursor.partition(":")[0])
@@ -134,7 +134,7 @@ def read_events(data_dir: str, types: str, range: Range) -> list[Gap | Shown]:
             and (not types or fnmatchcase(event.type, types))
         ):
             record = EventRecord(event.cursor, event.ts, event.node, event.type, event.term, event.data)
-            found.append(Shown(record, event.cursor))
+            found.append(StreamedEvent(record, event.cursor))
     return found
 
 
@@ -189,14 +189,14 @@ class EventStream:
         self._silent: set[int] = set()
         self._asked = set(range.cursor) if node is None else set()
         """The nodes of the cursor, until the members are known."""
-        self._gaps: list[Gap] = []
+        self._gaps: list[LostEvents] = []
         self._events: dict[int, list[EventRecord]] = {}
         self._evidence: dict[int, deque[EventRecord]] = {}
         """Earlier events, kept to compare them with events of a node that was silent."""
         self._clocks: dict[int, float] = {}
         self._told: set[tuple[str, int]] = set()
         """The wrong clocks that were already reported, with the seconds."""
-        self.clocks = Comparison({}, {})
+        self.clocks = ClockComparison({}, {})
         """The clocks' errors at the events that were returned last."""
 
     def find_members(self, view: View | None = None) -> None:
@@ -233,7 +233,7 @@ class EventStream:
             self._say(f"node {node} is no longer a member: what happened there after the cursor is missing")
             del self._read[node], self._passed[node]
 
-    def read_all(self) -> list[Gap | Shown]:
+    def read_all(self) -> list[LostEvents | StreamedEvent]:
         """Return all events that the members have now, even if some have stopped answering.
 
         Slow members are read last, so that the time is enough for the others. Raises Unreachable if no member has given
@@ -289,7 +289,7 @@ class EventStream:
         else:
             self._say(f"{source.name} has stopped answering: some of its events are missing until it does")
 
-    def wait(self, seconds: float) -> tuple[list[Gap | Shown], bool]:
+    def wait(self, seconds: float) -> tuple[list[LostEvents | StreamedEvent], bool]:
         """Return the new events within `seconds`, and whether every member has answered.
 
         Raises NotAllowedError. Another refusal may mean that another node has taken a member's place: see
@@ -328,17 +328,17 @@ class EventStream:
             self._since[node] = self.new_nodes_since
             self._passed[node] = sequence_of(answer.events[0]) - 1 if answer.events else position
             if self._must_have and answer.complete_since > self._must_have:
-                self._gaps.append(Gap(source.name, -1, answer.complete_since))
+                self._gaps.append(LostEvents(source.name, -1, answer.complete_since))
         elif answer.lost:
-            self._gaps.append(Gap(source.name, answer.lost))
+            self._gaps.append(LostEvents(source.name, answer.lost))
         self._events.setdefault(node, []).extend(answer.events)
         moved, self._read[node] = self._read.get(node) != position, position
         return moved
 
-    def _merged(self) -> list[Gap | Shown]:
+    def _merged(self) -> list[LostEvents | StreamedEvent]:
         """Return the stored events in one order. --since and --until refer to the time on most nodes' clocks."""
         self._compare_clocks()
-        merged: list[Gap | Shown] = [*self._gaps]
+        merged: list[LostEvents | StreamedEvent] = [*self._gaps]
         events = list(in_order(self._events.values(), self.clocks.offsets))
         self._tell_clocks(events)
         for event in events:
@@ -348,7 +348,7 @@ class EventStream:
             ts = rfc3339(seconds_of(event) - ahead) if ahead else event.ts
             is_wanted = not self._types or fnmatchcase(event.type, self._types)
             if is_wanted and ts >= self._since[node] and (not self._until or ts <= self._until):
-                merged.append(Shown(event, format_cursor(self._passed)))
+                merged.append(StreamedEvent(event, format_cursor(self._passed)))
         self._passed.update(self._read)
         self._gaps, self._events = [], {}
         return merged

@@ -55,7 +55,7 @@ class Item(NamedTuple):
     revision: int = 0
 
 
-class _Head(msgspec.Struct):
+class _FirstLine(msgspec.Struct):
     schema: str
     prefix: str = ""
     prefix_b64: bytes = b""
@@ -80,7 +80,7 @@ class _Line(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True, gc=F
 
 
 _encode: Final = msgspec.json.Encoder().encode
-_heads: Final = msgspec.json.Decoder(_Head)
+_heads: Final = msgspec.json.Decoder(_FirstLine)
 _ends: Final = msgspec.json.Decoder(_End)
 _lines: Final = msgspec.json.Decoder(_Line)
 
@@ -219,7 +219,7 @@ class ExportReader:
         except OSError as error:
             raise cannot_read(self.name, error) from error
 
-    def _head(self, line: bytes) -> _Head:
+    def _head(self, line: bytes) -> _FirstLine:
         for packing in PACKINGS:
             if line.startswith(packing.begin):
                 raise compressed(self._path, packing)
@@ -236,7 +236,7 @@ class ExportReader:
         try:
             head = _heads.decode(line)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
-            head = _Head("")
+            head = _FirstLine("")
         if head.schema.partition("/")[0] != SCHEMA.partition("/")[0]:
             raise ConditionFalse(
                 f"{self.name} is not an export, or its beginning is missing",

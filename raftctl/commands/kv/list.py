@@ -14,7 +14,7 @@ from raftctl.commands.kv.values import (
     key_record,
     pair_record,
 )
-from raftctl.output.report import Column, Listing, Report
+from raftctl.output.report import Column, Report, StreamedList
 from raftctl.output.text import bytes_field, escape_key
 from raftnode.wire import kv
 
@@ -53,7 +53,7 @@ def list_keys(
         Column("VERSION", True),
     ]
     values = ValueCells(ctx, hex_=hex_)
-    listing = Listing[kv.KeyValue](
+    listing = StreamedList[kv.KeyValue](
         Report("kv.list", {"items": []}, columns=columns, items="items", item_schema="kv.item"),
         record=lambda item: _record(item, keys_only=keys_only),
         row=lambda item: [

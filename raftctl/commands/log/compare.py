@@ -61,7 +61,7 @@ class LogEnd(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Finding:
+class LogComparison:
     """The result of a comparison: a sentence, its meaning, and what to do next (empty: nothing)."""
 
     verdict: Verdict
@@ -98,7 +98,7 @@ def search_difference(one: Read, other: Read, first: int, last: int) -> Pair | N
     return found
 
 
-def judge(one: LogEnd, other: LogEnd, first: int, pair: Pair | None) -> Finding:
+def judge(one: LogEnd, other: LogEnd, first: int, pair: Pair | None) -> LogComparison:
     """Interpret the first difference of two logs that both have the entries from `first` on."""
     if pair is None:
         return _judge_ends(one, other, first)
@@ -119,8 +119,10 @@ def judge(one: LogEnd, other: LogEnd, first: int, pair: Pair | None) -> Finding:
             f"this is normal after a change of the leader: different leaders wrote the two entries, and {replaced} is "
             "not committed and will be replaced"
         )
-        return Finding(Verdict.UNCOMMITTED, text, meaning, "start both nodes, wait for a leader, and compare again")
-    return Finding(Verdict.BROKEN, text, meaning, SAVE_BOTH)
+        return LogComparison(
+            Verdict.UNCOMMITTED, text, meaning, "start both nodes, wait for a leader, and compare again"
+        )
+    return LogComparison(Verdict.BROKEN, text, meaning, SAVE_BOTH)
 
 
 SAVE_BOTH: Final = (
@@ -129,19 +131,19 @@ SAVE_BOTH: Final = (
 )
 
 
-def _judge_ends(one: LogEnd, other: LogEnd, first: int) -> Finding:
+def _judge_ends(one: LogEnd, other: LogEnd, first: int) -> LogComparison:
     short, long = sorted((one, other), key=lambda log: log.last_index)
     last = short.last_index
     same = f"entries {first} to {last} are the same" if first <= last else "it has no entries"
     damaged = " and ".join(log.name for log in (one, other) if log.damaged)
     if damaged:
-        return Finding(Verdict.DAMAGED, f"{damaged}: damaged, and nothing behind the damage was compared; {same}")
+        return LogComparison(Verdict.DAMAGED, f"{damaged}: damaged, and nothing behind the damage was compared; {same}")
     if last == long.last_index:
         end = f"hold the same entries, {first} to {last}" if first <= last else "are both empty"
-        return Finding(Verdict.EQUAL, f"{one.name} and {other.name} {end}")
+        return LogComparison(Verdict.EQUAL, f"{one.name} and {other.name} {end}")
     missing = long.last_index - last
     text = f"{short.name} ends at entry {last}, {missing} {'entry' if missing == 1 else 'entries'} behind {long.name}"
-    return Finding(Verdict.BEHIND, f"{text}; {same}")
+    return LogComparison(Verdict.BEHIND, f"{text}; {same}")
 
 
 PLACE: Final = Arg(
@@ -202,7 +204,7 @@ def _report(
     first: int,
     last: int,
     pair: Pair | None,
-    finding: Finding,
+    finding: LogComparison,
     proof: str,
 ) -> Report:
     views = pair or (None, None)

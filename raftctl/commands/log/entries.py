@@ -17,7 +17,7 @@ from raftctl.commands.log.filter import (
     TERM,
     WHERE,
     EntryFilter,
-    Terms,
+    TermRange,
     entry_filter,
     no_value,
 )
@@ -37,7 +37,7 @@ from raftctl.inspect.data_dir import DATA_DIR
 from raftctl.inspect.log_entries import data_of
 from raftctl.local.whole_file import FORCE, MODE, STANDARD_OUTPUT, Write, check_target, destination
 from raftctl.output.formats import json_text, with_schema
-from raftctl.output.report import Column, Listing, Report
+from raftctl.output.report import Column, Report, StreamedList
 from raftctl.output.text import escape_text
 from raftnode.config.errors import NotFound, UsageError
 from raftnode.config.values import WHOLE_MAX
@@ -52,7 +52,7 @@ def range_(
     hi: Annotated[int, Arg("HI", "The last index; beyond the commit index, it ends there.", bounds=(1, WHOLE_MAX))],
     *,
     where: Annotated[str | None, WHERE] = None,
-    term: Annotated[Terms | None, TERM] = None,
+    term: Annotated[TermRange | None, TERM] = None,
     key: Annotated[str | None, KEY] = None,
     session: Annotated[int | None, SESSION] = None,
     raw: Annotated[bool, RAW] = False,
@@ -100,7 +100,7 @@ def range_(
         raise no_value()
 
 
-def _listing(source: LogSource, lo: int, hi: int) -> Listing[LogEntryView]:
+def _listing(source: LogSource, lo: int, hi: int) -> StreamedList[LogEntryView]:
     """Return how the entries of a log are shown."""
     is_online = source.data_dir is None
     data: dict[str, Any] = {
@@ -111,7 +111,7 @@ def _listing(source: LogSource, lo: int, hi: int) -> Listing[LogEntryView]:
         "first_log_index": source.first_index,
         "entries": [],
     }
-    return Listing(
+    return StreamedList(
         Report("log.range", data, columns=source.columns, items="entries", item_schema="log.entry"),
         record=source.record,
         row=source.row,
@@ -127,7 +127,7 @@ def tail(
     lines: Annotated[int, Opt("-n/--lines", "Begin with the last N entries.", "N")] = 10,
     from_: Annotated[int | None, Opt("--from", "Begin at this index instead.", "INDEX", bounds=(1, WHOLE_MAX))] = None,
     where: Annotated[str | None, WHERE] = None,
-    term: Annotated[Terms | None, TERM] = None,
+    term: Annotated[TermRange | None, TERM] = None,
     key: Annotated[str | None, KEY] = None,
     session: Annotated[int | None, SESSION] = None,
     raw: Annotated[bool, RAW] = False,
@@ -246,7 +246,7 @@ def export(
     force: Annotated[bool, FORCE] = False,
     mode: Annotated[str | None, MODE] = None,
     where: Annotated[str | None, WHERE] = None,
-    term: Annotated[Terms | None, TERM] = None,
+    term: Annotated[TermRange | None, TERM] = None,
     key: Annotated[str | None, KEY] = None,
     session: Annotated[int | None, SESSION] = None,
     raw: Annotated[bool, RAW] = False,

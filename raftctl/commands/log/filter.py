@@ -22,7 +22,7 @@ PAGE: Final = 1000
 KIND: Final = "kind="
 
 
-class Terms(NamedTuple):
+class TermRange(NamedTuple):
     """The terms from `first` to `last`, as `--term` takes them."""
 
     first: int
@@ -32,11 +32,11 @@ class Terms(NamedTuple):
         return str(self.first) if self.first == self.last else f"{self.first}-{self.last}"
 
 
-def parse_terms(text: str) -> Terms:
+def parse_terms(text: str) -> TermRange:
     """Return the terms that "5" or "5-7" stands for. Raises UsageError."""
     first, dash, last = text.partition("-")
     try:
-        terms = Terms(parse_whole(first, 1, WHOLE_MAX), parse_whole(last if dash else first, 1, WHOLE_MAX))
+        terms = TermRange(parse_whole(first, 1, WHOLE_MAX), parse_whole(last if dash else first, 1, WHOLE_MAX))
     except ValueError:
         terms = None
     if terms is None or terms.first > terms.last:
@@ -61,7 +61,7 @@ class EntryFilter(NamedTuple):
     """Chooses the entries that meet every condition. One that is None is met by all."""
 
     kind: str | None = None
-    terms: Terms | None = None
+    terms: TermRange | None = None
     key: bytes | None = None
     session: int | None = None
     raw: bool = False
@@ -158,7 +158,7 @@ class EntryFilter(NamedTuple):
 def entry_filter(
     ctx: CommandContext,
     where: str | None,
-    terms: Terms | None,
+    terms: TermRange | None,
     key: str | None,
     session: int | None,
     *,

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
-from raftctl.commands.member.membership import Change
+from raftctl.commands.member.membership import MemberChange
 from raftctl.output.text import format_bytes
 from raftctl.view.cluster_view import Member, View
 from raftctl.view.take import POLL_S, as_leader_sees
@@ -67,7 +67,7 @@ def add_newcomer(
     def is_there(now: View) -> bool:
         return existing(now, name, address) is not None
 
-    change = Change(ctx, cluster, "member.add", name, f"the addition of {name}", [operation], is_there)
+    change = MemberChange(ctx, cluster, "member.add", name, f"the addition of {name}", [operation], is_there)
     view, added = change.make(view)
     return view, added_member(view, name, address), added
 
@@ -132,7 +132,7 @@ def check_stranger(view: View, address: str, trust: "Trust | None", member: int 
 
 
 def change_when_caught_up(
-    change: Change, view: View, member: Member, again: str, *, added: bool, data_dir: "Path | None" = None
+    change: MemberChange, view: View, member: Member, again: str, *, added: bool, data_dir: "Path | None" = None
 ) -> bool:
     """Make a change that gives a learner a vote, once it has caught up. Return whether this changed anything.
 

@@ -8,7 +8,7 @@ from raftctl.cli.context import CommandContext
 from raftctl.cli.options import require_yes
 from raftctl.cluster import Cluster
 from raftctl.commands.member.catch_up import check_stranger, is_kind
-from raftctl.commands.member.membership import ALL_CHECKS, Change, Checks, emit_change, wait_everywhere
+from raftctl.commands.member.membership import ALL_CHECKS, Checks, MemberChange, emit_change, wait_everywhere
 from raftctl.output.text import with_article
 from raftctl.view.cluster_view import Member, View, build_view, find_one_member
 from raftctl.view.take import LEADER_S, POLL_S, as_leader_sees
@@ -34,7 +34,7 @@ KIND_AFTER: Final = {MemberAction.PROMOTE: "voter", MemberAction.DEMOTE: "learne
 
 def turning(
     ctx: CommandContext, cluster: Cluster, member: Member, action: MemberAction, checks: Checks = ALL_CHECKS
-) -> Change:
+) -> MemberChange:
     """Return the change that promotes a learner or demotes a voter."""
     what = f"the {'promotion' if action is MemberAction.PROMOTE else 'demotion'} of {member.name}"
 
@@ -42,10 +42,10 @@ def turning(
         return is_kind(now, member.id, KIND_AFTER[action])
 
     operation = MemberOperation(action, node_id=member.id)
-    return Change(ctx, cluster, f"member.{action.value}", member.name, what, [operation], is_turned, checks)
+    return MemberChange(ctx, cluster, f"member.{action.value}", member.name, what, [operation], is_turned, checks)
 
 
-def removal(ctx: CommandContext, cluster: Cluster, member: Member, checks: Checks = ALL_CHECKS) -> Change:
+def removal(ctx: CommandContext, cluster: Cluster, member: Member, checks: Checks = ALL_CHECKS) -> MemberChange:
     """Return the change that removes a member."""
 
     def is_gone(now: View) -> bool:
@@ -53,7 +53,7 @@ def removal(ctx: CommandContext, cluster: Cluster, member: Member, checks: Check
 
     operation = MemberOperation(MemberAction.REMOVE, node_id=member.id)
     what = f"the removal of {member.name}"
-    return Change(ctx, cluster, "member.remove", member.name, what, [operation], is_gone, checks)
+    return MemberChange(ctx, cluster, "member.remove", member.name, what, [operation], is_gone, checks)
 
 
 def removal_question(view: View, member: Member) -> str:
@@ -157,7 +157,7 @@ ANSWER_S: Final = 1.0
 
 def moving(
     ctx: CommandContext, cluster: Cluster, view: View, member: Member, address: str, *, check: bool = True
-) -> Change:
+) -> MemberChange:
     """Return the change that gives a member another address.
 
     Raises RefusedError if another member has the address or, with `check`, if another node answers there.
@@ -176,12 +176,12 @@ def moving(
         return any(m.id == member.id and m.address == address for m in now.members)
 
     operation = MemberOperation(MemberAction.UPDATE, node_id=member.id, address=address)
-    return Change(
+    return MemberChange(
         ctx, cluster, "member.update", member.name, f"the new address of {member.name}", [operation], is_there
     )
 
 
-def make_move(change: Change, view: View, member: Member) -> bool:
+def make_move(change: MemberChange, view: View, member: Member) -> bool:
     """Make the change that `moving()` returned. Return whether it changed anything."""
     try:
         return change.make(view)[1]
@@ -194,7 +194,7 @@ def make_move(change: Change, view: View, member: Member) -> bool:
         raise RefusedError(error.what, error.why, way_out, code=error.code) from error
 
 
-def wait_for_move(change: Change, member: Member, address: str) -> bool:
+def wait_for_move(change: MemberChange, member: Member, address: str) -> bool:
     """Wait until the others know the new address. Return whether the member answers there."""
 
     def knows(status: NodeStatus) -> bool:

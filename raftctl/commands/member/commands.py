@@ -20,8 +20,8 @@ from raftctl.commands.member.membership import (
     DRY_RUN,
     FORCE,
     WAIT,
-    Change,
     Checks,
+    MemberChange,
     emit_change,
     say_how_to_revoke,
     wait_everywhere,
@@ -281,7 +281,9 @@ def drain(
             return "" if stop.allowed else stop.arithmetic
 
         operation = MemberOperation(MemberAction.DRAIN, node_id=found.id)
-        change = Change(ctx, cluster, "member.drain", found.name, f"the drain of {found.name}", [operation], is_drained)
+        change = MemberChange(
+            ctx, cluster, "member.drain", found.name, f"the drain of {found.name}", [operation], is_drained
+        )
         try:
             if not change.is_wanted("", yes=True, dry_run=dry_run):
                 return
@@ -323,7 +325,7 @@ def undrain(
 
         operation = MemberOperation(MemberAction.UNDRAIN, node_id=found.id)
         what = f"the end of the drain of {found.name}"
-        change = Change(ctx, cluster, "member.undrain", found.name, what, [operation], is_back)
+        change = MemberChange(ctx, cluster, "member.undrain", found.name, what, [operation], is_back)
         if not change.is_wanted("", yes=True, dry_run=dry_run):
             return
         _, changed = change.make(view)

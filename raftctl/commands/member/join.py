@@ -15,7 +15,13 @@ from raftctl.commands.member.catch_up import (
     progress_text,
     start_hint,
 )
-from raftctl.commands.member.membership import DRY_RUN, Change, emit_change, say_how_to_revoke, say_if_access_differs
+from raftctl.commands.member.membership import (
+    DRY_RUN,
+    MemberChange,
+    emit_change,
+    say_how_to_revoke,
+    say_if_access_differs,
+)
 from raftctl.local.contexts import check_member_address
 from raftctl.output.text import with_article
 from raftctl.view.cluster_view import Member, View, find_member, find_one_member
@@ -71,12 +77,12 @@ def add(
         asked = "observer" if observer else "voter" if votes else "learner"
         kind = asked if member is None or votes else member.kind
 
-        def change(operation: MemberOperation) -> Change:
+        def change(operation: MemberOperation) -> MemberChange:
             def is_made(now: View) -> bool:
                 return not now.joint and any(m.name == name and m.kind == kind for m in now.members)
 
             what = f"the addition of {name} as {with_article(kind)}"
-            return Change(ctx, cluster, "member.add", name, what, [operation], is_made, waits=votes)
+            return MemberChange(ctx, cluster, "member.add", name, what, [operation], is_made, waits=votes)
 
         if dry_run:
             if member is not None and member.kind == "learner" and votes:
@@ -162,7 +168,7 @@ def replace(
         yes = yes or leaver is None
         require_yes(yes or dry_run, "replacing a member removes one, so without a terminal it needs --yes", again)
 
-        def exchange(joins: MemberOperation) -> Change:
+        def exchange(joins: MemberOperation) -> MemberChange:
             """Return the change in which the new member gets its vote, and the old one goes."""
             leaves = [] if leaver is None else [MemberOperation(MemberAction.REMOVE, node_id=leaver.id)]
             what = f"the exchange of {old} for {new}"
@@ -170,7 +176,7 @@ def replace(
             def is_done(now: View) -> bool:
                 return _done(now, new, leaver)
 
-            return Change(ctx, cluster, "member.replace", new, what, [joins, *leaves], is_done, waits=True)
+            return MemberChange(ctx, cluster, "member.replace", new, what, [joins, *leaves], is_done, waits=True)
 
         asked = exchange(
             MemberOperation(MemberAction.ADD_VOTER, name=new, address=address)

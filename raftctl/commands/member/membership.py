@@ -50,7 +50,7 @@ class Checks(NamedTuple):
 ALL_CHECKS: Final = Checks()
 
 
-class Change(NamedTuple):
+class MemberChange(NamedTuple):
     """A change of the members that a command makes. `what` names it in messages: "the removal of n3".
 
     `holds` says of a view whether it was made. Repeating its operations is safe: if nothing is left to do, the leader

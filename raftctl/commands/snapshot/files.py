@@ -19,7 +19,7 @@ from raftctl.cli.command import Arg
 from raftctl.cli.context import CommandContext
 from raftctl.inspect.altered import Passage, explained, name_alteration
 from raftctl.inspect.data_dir import damaged, storage_errors
-from raftctl.inspect.snapshot_contents import Contents, OtherFormat, read_contents
+from raftctl.inspect.snapshot_contents import Contents, UnknownPartFormat, read_contents
 from raftctl.local.whole_file import cannot_read
 from raftctl.output.progress import ProgressDisplay
 from raftctl.view.cluster_view import View
@@ -155,7 +155,7 @@ def _contents(
     except FrameError as error:
         # Its checksums may be right if another state machine or a faulty program wrote it.
         reason, advice = f"it is not a snapshot of the key-value store: {error}", "use another copy of the snapshot"
-        raise damaged(name, 0, reason, advice, is_whole=isinstance(error, OtherFormat)) from error
+        raise damaged(name, 0, reason, advice, is_whole=isinstance(error, UnknownPartFormat)) from error
 
 
 def head_record(stored: Any) -> dict[str, Any]:

@@ -24,7 +24,7 @@ from raftctl.cluster import Cluster
 from raftctl.commands.cluster.securing import issue_all, new_pki
 from raftctl.commands.snapshot.files import head_record, opened, sha256_of
 from raftctl.commands.snapshot.restoring import level_of, restore_node
-from raftctl.inspect.comparison import KeysFound, Page, first_surplus, item_text, page_query, read_page
+from raftctl.inspect.comparison import KeyPage, KeysFound, first_surplus, item_text, page_query, read_page
 from raftctl.inspect.snapshot_contents import read_ttls
 from raftctl.local.cluster_files import local_credentials
 from raftctl.local.credentials import load_credentials
@@ -77,13 +77,13 @@ class Rehearsal:
     difference: str = ""
     """A difference that later writes cannot explain; "" for none."""
 
-    def compare(self, backup: Page, live: Page, end: bytes | None) -> None:
+    def compare(self, backup: KeyPage, live: KeyPage, end: bytes | None) -> None:
         """Compare the keys of both sides up to `end`; None: to the last one."""
         self.live_index = live.applied
         if self.expiring:
             left = {key: item for key, item in live.items.items() if key in backup.items or key not in self.expiring}
             live = live._replace(items=left)
-        wrong = first_surplus(Page(self.index, backup.items, None), live, end)
+        wrong = first_surplus(KeyPage(self.index, backup.items, None), live, end)
         if wrong is not None and not self.difference:
             self.difference = (
                 f"key {escape_key(wrong)}: {item_text(backup.items.get(wrong))} in the backup, "
@@ -122,11 +122,11 @@ def read_both(
         found.finish()
 
 
-def _add(keys: KeysFound, page: Page, end: bytes | None) -> None:
+def _add(keys: KeysFound, page: KeyPage, end: bytes | None) -> None:
     keys.add([item for key, item in page.items.items() if end is None or key <= end], page.applied)
 
 
-def read_keys(cluster: Cluster, start: bytes, timeout: float) -> Page:
+def read_keys(cluster: Cluster, start: bytes, timeout: float) -> KeyPage:
     """Return the page of a cluster's keys that begins at `start`, as they are now. Raises CommandError."""
     cluster.deadline = Deadline(timeout)
     answer = cluster.call(Read(0, page_query(start), Consistency.LINEARIZABLE))

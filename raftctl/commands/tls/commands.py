@@ -22,7 +22,7 @@ from raftctl.commands.tls.issued import (
     issue,
     say_if_literal,
 )
-from raftctl.commands.tls.places import Place, Places, find_places, own_caller, own_cluster_file
+from raftctl.commands.tls.places import NodeMachine, NodeMachines, find_places, own_caller, own_cluster_file
 from raftctl.local.cluster_files import CLUSTER_FILE
 from raftctl.local.whole_file import STANDARD_OUTPUT, destination
 from raftctl.output.report import Report
@@ -328,7 +328,7 @@ def _node_of(authority: "Pki", entries: Sequence[tuple[str, str]]) -> "Certifica
 
 
 def _warn_if_member(
-    ctx: CommandContext, revoked: "Certificate", places: Places, cluster_file: str, pki: str | None
+    ctx: CommandContext, revoked: "Certificate", places: NodeMachines, cluster_file: str, pki: str | None
 ) -> None:
     """Warn that the others will cut off a member whose present certificate is revoked."""
     name = revoked.identity.name
@@ -341,10 +341,10 @@ def _warn_if_member(
         )
 
 
-def _look(ctx: CommandContext, authority: "Pki", file: ClusterFile | None, digest: str) -> Places:
+def _look(ctx: CommandContext, authority: "Pki", file: ClusterFile | None, digest: str) -> NodeMachines:
     """Return where the nodes are. With `digest`, wait until all of them use the access.toml with this SHA-256."""
 
-    def is_late(place: Place) -> bool:
+    def is_late(place: NodeMachine) -> bool:
         # Without TLS, a node reads no access.toml.
         return place.mode != "off" and place.has(digest) is False
 
@@ -356,7 +356,14 @@ def _look(ctx: CommandContext, authority: "Pki", file: ClusterFile | None, diges
 
 
 def _say_where_it_holds(
-    ctx: CommandContext, authority: "Pki", places: Places, digest: str, which: str, check: str, *, is_repeated: bool
+    ctx: CommandContext,
+    authority: "Pki",
+    places: NodeMachines,
+    digest: str,
+    which: str,
+    check: str,
+    *,
+    is_repeated: bool,
 ) -> UnknownOutcomeError | None:
     """Say whether a revocation holds on every node, and if not, how to copy the new access.toml there.
 

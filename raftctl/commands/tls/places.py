@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True)
-class Place:
+class NodeMachine:
     """What is known of one node's machine."""
 
     name: str
@@ -64,10 +64,10 @@ class Place:
 
 
 @dataclass
-class Places:
+class NodeMachines:
     """The places of a cluster's nodes."""
 
-    found: Mapping[str, Place]
+    found: Mapping[str, NodeMachine]
     """By name: the members, if a node answered, else the nodes of the cluster file."""
     file: ClusterFile | None
     silent: str = ""
@@ -133,13 +133,15 @@ def own_caller(ctx: CommandContext, pki: "Pki") -> "Caller | None":
     return None
 
 
-def find_places(ctx: CommandContext, pki: "Pki", file: ClusterFile | None) -> Places:
+def find_places(ctx: CommandContext, pki: "Pki", file: ClusterFile | None) -> NodeMachines:
     """Return where the nodes are, from the nodes themselves, else from the cluster file.
 
     Nodes that do not answer are no error: certificates are also made before a cluster runs. If the credentials in use
     were revoked, those of another client of the authority are used, if it has one.
     """
-    places = Places({} if file is None else {node.name: _place_in_file(file, node.name) for node in file.nodes}, file)
+    places = NodeMachines(
+        {} if file is None else {node.name: _place_in_file(file, node.name) for node in file.nodes}, file
+    )
     if not ctx.names_endpoints:
         places.silent = "none was named: give -e HOST:PORT, or the cluster file with -f FILE"
         return places
@@ -158,7 +160,7 @@ def find_places(ctx: CommandContext, pki: "Pki", file: ClusterFile | None) -> Pl
     return places
 
 
-def _ask_who_refuses(ctx: CommandContext, cluster: "Cluster", file: ClusterFile | None) -> dict[str, Place]:
+def _ask_who_refuses(ctx: CommandContext, cluster: "Cluster", file: ClusterFile | None) -> dict[str, NodeMachine]:
     """Return the places of the asked nodes if some refuse this command because it was revoked; else none.
 
     The cluster file may have old addresses, and nodes that are not members.
@@ -186,7 +188,7 @@ def _refusing(asked: "Answers[Any]") -> set[str]:
     }
 
 
-def _ask(cluster: "Cluster", pki: "Pki", file: ClusterFile | None) -> dict[str, Place]:
+def _ask(cluster: "Cluster", pki: "Pki", file: ClusterFile | None) -> dict[str, NodeMachine]:
     """Return the places of the members, as far as they are known. Raises CommandError."""
     view = take_view(cluster, ROUND_S)
     if view.name != pki.cluster:
@@ -233,21 +235,21 @@ def _credentials(pki: "Pki", *, revoked: bool = False) -> str:
     return str(pki.directory / min(clients, key=lambda name: (name != "admin", name))) if clients else ""
 
 
-def _place_in_file(file: ClusterFile | None, name: str) -> Place:
+def _place_in_file(file: ClusterFile | None, name: str) -> NodeMachine:
     """Return a node's place as the cluster file shows it.
 
     If the path is the same on each machine, the directory on this machine may be another node's.
     """
     node = None if file is None else file.node(name)
     if file is None or node is None:
-        return Place(name)
+        return NodeMachine(name)
     host = node.address.rpartition(":")[0]
     if node.data_dir is None:
-        return Place(name, host)
+        return NodeMachine(name, host)
     holder = holder_of(node.data_path)
     is_local = is_loopback(parse_address(node.address)[0])
     if holder == (file.name, name) or (is_local and holder in (None, NOBODY)):
-        return Place(name, host, node.data_path, is_here=True)
+        return NodeMachine(name, host, node.data_path, is_here=True)
     if is_local or file.data_dir_there(node) is None:
-        return Place(name, host)
-    return Place(name, host, node.data_path)
+        return NodeMachine(name, host)
+    return NodeMachine(name, host, node.data_path)

@@ -155,7 +155,7 @@ class ChangeHistory:
 
 
 class KvWatch:
-    """A Changes query that waits for a change. See `raftnode.machine.protocol.Watch`."""
+    """A Changes query that waits for a change. See `raftnode.machine.protocol.MachineWatch`."""
 
     __slots__ = ("_after", "_history", "_limit", "_sleeps", "_wake", "prefix")
 

@@ -35,7 +35,7 @@ import msgspec
 
 from raftnode.core.errors import StorageError
 from raftnode.core.types import FEATURE_LEVEL, INDEX_MAX
-from raftnode.machine.protocol import SLOW_COMMAND, CommandRefused, LeveledMachine, StateMachine, Watch, load_all
+from raftnode.machine.protocol import SLOW_COMMAND, CommandRefused, LeveledMachine, MachineWatch, StateMachine, load_all
 from raftnode.machine.sessions.session import Session
 from raftnode.machine.sessions.snapshot import SessionLoader, SessionSnapshot, session_records
 from raftnode.wire.entries import LevelEntry, OpenEntry, WriteEntry, decode_level, describe_data, read_entry
@@ -242,7 +242,7 @@ class SessionMachine:
         """Answer a read from the inner machine. Raises CommandRefused."""
         return self.inner.query(query)
 
-    def watch(self, query: bytes, wake: Callable[[], None]) -> Watch:
+    def watch(self, query: bytes, wake: Callable[[], None]) -> MachineWatch:
         """Return the inner machine's watch. Raises CommandRefused."""
         return self.inner.watch(query, wake)
 

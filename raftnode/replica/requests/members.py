@@ -13,7 +13,14 @@ from raftnode.core.status import RaftStatus
 from raftnode.core.types import LogEntry
 from raftnode.replica.durability import Durability
 from raftnode.replica.evidence import Standings
-from raftnode.replica.member_plan import ChangeRefused, MemberUnknown, NotCaughtUp, Plan, member_statuses, plan_change
+from raftnode.replica.member_plan import (
+    ChangeRefused,
+    MemberPlan,
+    MemberUnknown,
+    NotCaughtUp,
+    member_statuses,
+    plan_change,
+)
 from raftnode.replica.part import Home
 from raftnode.replica.requests.held import Held, HeldRequests
 from raftnode.replica.requests.polls import WAIT_MS_MAX
@@ -37,7 +44,7 @@ class _Change(Ticket):
 
     index: int
     term: int
-    plan: Plan
+    plan: MemberPlan
     changed: bool
     joint: bool = False
 
@@ -91,7 +98,7 @@ class MemberRequests(Tickets[_Change]):
             else:
                 self._replies.refuse(client, request.id, Refusal.IMPOSSIBLE, str(error))
 
-    def _plan(self, request: wire.ChangeMembers, status: RaftStatus, standings: Standings) -> Plan:
+    def _plan(self, request: wire.ChangeMembers, status: RaftStatus, standings: Standings) -> MemberPlan:
         """Return the effect of the request. Raises MemberUnknown, ChangeRefused and ProposalRejected."""
         return plan_change(
             request.operations,
@@ -110,7 +117,7 @@ class MemberRequests(Tickets[_Change]):
             raise ChangeRefused(Refusal.OTHER_CLUSTER, text)
         return bool(given)
 
-    def _begin(self, client: Hashable, request_id: int, plan: Plan, status: RaftStatus) -> None:
+    def _begin(self, client: Hashable, request_id: int, plan: MemberPlan, status: RaftStatus) -> None:
         """Propose the change, or wait for the same change if it is already under way. Raises ProposalRejected."""
         index = self._node.propose_conf_change(plan.changes) if plan.changes else status.configuration_index
         committed_joint = not plan.changes and status.configuration_committed
@@ -150,7 +157,14 @@ class MemberRequests(Tickets[_Change]):
                     )
 
     def _answer_change(
-        self, client: Hashable, request_id: int, plan: Plan, configuration: Configuration, index: int, *, changed: bool
+        self,
+        client: Hashable,
+        request_id: int,
+        plan: MemberPlan,
+        configuration: Configuration,
+        index: int,
+        *,
+        changed: bool,
     ) -> None:
         members = member_statuses(self._node.status(), configuration)
         self._replies.answer(

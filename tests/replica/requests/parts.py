@@ -23,7 +23,7 @@ from raftnode.replica.requests.held import HeldRequests
 from raftnode.replica.requests.replies import Replies
 from raftnode.replica.succession import Successors, Transfers
 from raftnode.replica.timers import Timers
-from raftnode.storage.data_dir import Identity
+from raftnode.storage.data_dir import NodeIdentity
 from raftnode.wire.client import Answer
 from raftnode.wire.details import COUNTERS
 from raftnode.wire.peer import PeerRequest, PeerResponse, encode_member_context
@@ -83,7 +83,9 @@ def home_of(
     contexts = {voter: encode_member_context(f"n{voter}", f"h{voter}:1") for voter in voters}
     configuration = make_configuration(list(voters), contexts=contexts)
     own = node.node_id
-    identity = Identity(1, "cluster", cluster_name, own, f"n{own}", "instance", f"h{own}:1", "voter", configuration, "")
+    identity = NodeIdentity(
+        1, "cluster", cluster_name, own, f"n{own}", "instance", f"h{own}:1", "voter", configuration, ""
+    )
     events = EventLog("n1", 1, 1, lambda: 0.0)
     directory = Directory(identity, node)
     return Home(node, SETTINGS, clock, directory, events, Timers(), transport or Desk(), dict.fromkeys(COUNTERS, 0))
