@@ -15,7 +15,7 @@ import pytest
 
 from raftctl import main as raftctl_main
 from raftnode.client.transport import Deadline
-from tests.faults.test_machines_processes import PATIENCE, PORT, Machines, ip
+from tests.faults.machines import PATIENCE, PORT, Machines, ip
 from tests.support.processes import neighboring_ports
 from tests.test_documents import ROOT
 

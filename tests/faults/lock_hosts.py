@@ -20,7 +20,7 @@ from typing import NamedTuple
 
 from raftnode.client.transport import Deadline
 from tests.faults.disk import small_disk
-from tests.faults.test_machines_processes import PATIENCE, PORT, Machines, ip
+from tests.faults.machines import PATIENCE, PORT, Machines, ip
 from tests.support.processes import python_module
 
 HOSTS = (1, 2, 3)
