@@ -22,7 +22,7 @@ from raftnode.wire.hello import (
     Welcome,
 )
 from raftnode.wire.identity import CLIENT, NODE, Caller
-from raftnode.wire.identity import NodeIdentity as CallerIdentity
+from raftnode.wire.identity import Identity as CallerIdentity
 from tests.support.replicas import Cluster, add_learner, change, first_configuration, promote, put, remove
 
 MEMBERS = first_configuration([1, 2, 3])
