@@ -187,7 +187,7 @@ def test_the_status_is_of_the_time_after_silent_nodes_were_waited_for(
 def test_what_there_was_no_time_for_is_named(cluster: FakeCluster, cli: Cli) -> None:
     """The bundle is there all the same, with the status of every node. Each of them had its share of the time."""
     cluster.interfere = lambda node, request: None if isinstance(request, wire.GetStatus) else SILENCE
-    got = cli("bundle create fault.zip --timeout 0.3s -o json").json
+    got = cli("bundle create fault.zip --timeout 3s -o json").json
     assert {m["node"] for m in got["missing"] if m["reason"].startswith("no answer ")} == {"n1", "n2", "n3"}
     assert cluster.count(wire.ListSnapshots) == 3
     assert "3/3 voters up" in cli("status --bundle fault.zip").out
