@@ -1,0 +1,1 @@
+"""The state of a cluster, put together from the answers of its nodes."""

@@ -14,6 +14,7 @@ TIMEOUT_S: Final = 5.0
 """How long a client's call may take, by default."""
 
 PAUSE_S: Final = 0.05
+"""How long a client waits before it asks again."""
 TRY_S_MIN: Final = 0.5
 """The least time for one try, unless the deadline comes first: an fsync can delay an answer."""
 

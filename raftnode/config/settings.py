@@ -1,7 +1,7 @@
 """node.toml: one node's settings, checked as a whole.
 
-`SETTINGS` is the only table of settings. It defines how the file is read, the commented file that `raftnode format`
-writes, and node.toml(5). A SettingsError names the file, the key, the value, and what is allowed.
+`SETTINGS` is the only table of settings. It defines how the file is read, and the commented file that
+`raftnode format` writes. A SettingsError names the file, the key, the value, and what is allowed.
 """
 
 import re

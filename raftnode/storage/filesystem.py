@@ -1,6 +1,6 @@
-"""All disk access of `raftnode.storage`.
+"""The disk, as the log, the snapshots and the other files of a node see it.
 
-The storage code uses only what `Filesystem` and `File` offer, so that tests can use a simulated disk. Every OSError
+Their code uses only what `Filesystem` and `File` offer, so that tests can use a simulated disk. Every OSError
 becomes a StorageError that names the action, the file and the system's reason.
 """
 
