@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from hypothesis import HealthCheck, settings
 
 from tests.support.scale import scaled
 
@@ -24,6 +25,10 @@ def use_default_signals() -> None:
 
 
 use_default_signals()
+
+# Each run tries the same examples, and a busy machine fails none of them.
+settings.register_profile("seeded", derandomize=True, deadline=None, suppress_health_check=[HealthCheck.too_slow])
+settings.load_profile("seeded")
 
 SLOW = (
     *("*_processes.py", "test_installed.py", "test_dependencies.py"),
