@@ -27,6 +27,8 @@ Night = Callable[[Cluster, int], None]
 QUIET_S = 7.0
 """Until then, what happens belongs to the start of the cluster."""
 
+KILLED = "was killed, its machine went down, or its data directory was gone"
+
 
 def timeline(cluster: Cluster, ahead: dict[str, float] | None = None) -> list[EventRecord]:
     """Return the events of all nodes that run, as `events list` has them. `ahead`: by how much clocks were wrong."""
@@ -168,12 +170,7 @@ def all_killed(cluster: Cluster, leader: int) -> None:
         (
             killed,
             "node.crashed",
-            (
-                "n2 was killed, its machine went down, or its data directory was gone; "
-                "n1 was elected; "
-                "nobody could write for about 0.2s; "
-                "n2 was away for 8.0s"
-            ),
+            (f"n2 {KILLED}; n1 was elected; nobody could write for about 0.2s; n2 was away for 8.0s"),
         ),
         (
             killed_for_good,

@@ -18,6 +18,7 @@ from raftctl.story.timeline import is_minority
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import EventRecord
 from tests.raftctl.conftest import Cli
+from tests.raftctl.test_incidents import KILLED
 from tests.support.fake_node import FakeCluster
 
 AT_9 = rfc3339(9.0)
@@ -305,9 +306,7 @@ def test_a_leader_that_nobody_followed_could_commit_nothing() -> None:
     events = story(LEADER_REMOVED)
     (first, *_) = [incident for incident in find_incidents(events) if incident.outages]
     assert first.text == (
-        "n3 was killed, its machine went down, or its data directory was gone; "
-        "n1 did not run either; nobody could write for about 9.9s; "
-        "n3 was away for 8.9s"
+        f"n3 {KILLED}; n1 did not run either; nobody could write for about 9.9s; n3 was away for 8.9s"
     )
 
 
@@ -341,7 +340,7 @@ def test_a_node_that_was_killed_just_after_its_start_was_away_since_then() -> No
          3.5 n1 1 node.started      after=crash
     """
     *_, found = find_incidents(story(killed))
-    assert found.text == "n1 was killed, its machine went down, or its data directory was gone; n1 was away for 2.0s"
+    assert found.text == f"n1 {KILLED}; n1 was away for 2.0s"
 
 
 def test_a_node_that_did_not_answer_was_missed_since_it_was_last_heard() -> None:
@@ -504,7 +503,7 @@ def test_a_node_that_did_not_run_itself_saw_the_end_of_another_one_late(known: s
         30 n2 1 node.started      after=crash {known}
     """
     *_, found = find_incidents(story(killed))
-    assert found.text.startswith("n2 was killed, its machine went down, or its data directory was gone; ")
+    assert found.text.startswith(f"n2 {KILLED}; ")
     assert found.text.endswith(f"; n2 was away for {away}")
 
 

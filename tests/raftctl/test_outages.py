@@ -17,7 +17,7 @@ from raftctl.story.outages import INF
 from raftctl.story.own import find_own_incidents
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import Answer, EventRecord, TransferLeadership, Written
-from tests.raftctl.test_incidents import quiet_cluster, timeline
+from tests.raftctl.test_incidents import KILLED, quiet_cluster, timeline
 from tests.support.replicas import change, put, remove
 
 TOLERANCE_S = 0.3
@@ -343,13 +343,11 @@ def one_cut_off_and_leader_killed(story: Story) -> None:
         ),
         (
             one_full_and_leader_killed,
-            "n2 was killed, its machine went down, or its data directory was gone; "
-            "the disk of n1 was full; n3 was elected",
+            f"n2 {KILLED}; the disk of n1 was full; n3 was elected",
         ),
         (
             one_cut_off_and_leader_killed,
-            "n2 was killed, its machine went down, or its data directory was gone; "
-            "n1 had no contact with n3; n1 was elected",
+            f"n2 {KILLED}; n1 had no contact with n3; n1 was elected",
         ),
     ],
 )

@@ -15,7 +15,7 @@ import pytest
 from raftctl.story.incidents import Incident, find_incidents
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import EventRecord
-from tests.raftctl.test_incidents import quiet_cluster, restarted, timeline
+from tests.raftctl.test_incidents import KILLED, quiet_cluster, restarted, timeline
 from tests.support.replicas import Cluster
 
 END = 1000.0
@@ -263,16 +263,12 @@ def one_link_cut_then_restarted(cluster: Cluster, leader: int) -> None:
             [
                 "n2 had no answer from a majority of the voters, and stopped leading; it was cut off, and in contact "
                 "again after 27.9s; n3 was elected; nobody could write for about 1.0s",
-                "n2 was killed, its machine went down, or its data directory was gone; n2 was away for at least 8.0s",
+                f"n2 {KILLED}; n2 was away for at least 8.0s",
             ],
         ),
         (
             stopped_then_killed,
-            [
-                "n2 was killed, its machine went down, or its data directory was gone; "
-                "n3 was elected; nobody could write for about 1.1s; "
-                "n2 was away for 9.0s"
-            ],
+            [f"n2 {KILLED}; n3 was elected; nobody could write for about 1.1s; n2 was away for 9.0s"],
         ),
         (
             one_link_cut_then_restarted,
