@@ -327,8 +327,11 @@ def _contacts(runs: Iterable[_Run]) -> tuple[list[_Contact], list[_Contact]]:
     starts: dict[tuple[int, str], list[_Sight]] = {}
     connected: dict[tuple[int, str], dict[str, list[_Sight]]] = {}
     broken: set[tuple[_Run, str]] = set()
+    begun_in: dict[tuple[int, str], set[_Run]] = {}
     for run in runs:
         begun = seconds_of(run.events[0])
+        if run.events[0].type == "node.started":
+            begun_in.setdefault((run.events[0].term, run.events[0].node), set()).add(run)
         # Before the first start of a node, no connection to it can have broken.
         has_followed = run.events[0].type != "node.started" or run.events[0].data.get("after") == "first"
         for position, event in enumerate(run.events):
@@ -344,6 +347,8 @@ def _contacts(runs: Iterable[_Run]) -> tuple[list[_Contact], list[_Contact]]:
                 connected.setdefault((event.term, peer), {}).setdefault(event.node, []).append(sight)
     same, different = list[_Contact](), list[_Contact]()
     for (term, node), started in starts.items():
+        # Else a connection may follow another start, after which the node followed no leader of this term.
+        are_all = begun_in.get((term, node), set()) <= {sight.run for sight in started}
         for _, sights in sorted(connected.get((term, node), {}).items()):
             pairs = [_Contact(s, c) for s in started for c in sights]
             near = [pair for pair in pairs if not pair.apart]
@@ -352,7 +357,7 @@ def _contacts(runs: Iterable[_Run]) -> tuple[list[_Contact], list[_Contact]]:
             # Who followed when the leader was elected had been connected before.
             apart = [s for s in started if (s.run, s.position) not in known and s.position not in s.run.known]
             others = [c for c in sights if (c.run, c.position) not in known]
-            if apart and len(apart) == len(others):
+            if are_all and apart and len(apart) == len(others):
                 # Each connection follows one of the starts, in their order.
                 different += map(_Contact, apart, others)
     return same, different

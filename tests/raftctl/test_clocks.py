@@ -108,6 +108,23 @@ KILLED_AGAIN = """
 """
 """Each start of n3 gives the others a majority again, so the connection belongs to the term before."""
 
+STARTED_TWICE = """
+ 10.0 n2 1 node.started after=crash
+ 10.1 n3 2 role.changed was=candidate now=leader code=elected voters=2,3
+ 10.1 n3 2 leader.changed to=n3
+ 10.1 n2 2 leader.changed to=n3
+ 12.0 n1 1 node.started after=crash
+ 12.0 n2 2 peer.connected peer=n1
+ 12.1 n1 2 leader.changed to=n3
+ 85.0 n2 2 peer.disconnected peer=n1
+ 86.0 n1 2 node.started after=crash
+ 86.0 n2 2 peer.connected peer=n1
+ 87.0 n1 3 role.changed was=candidate now=leader code=elected voters=1,2
+ 87.0 n1 3 leader.changed to=n1
+ 87.0 n2 3 leader.changed to=n1
+"""
+"""The only connection to n1 that n2 makes again in term 2 follows the second start, after which n1 follows nobody."""
+
 BEGUN = 1798009248.0
 
 Wrong = Mapping[tuple[str, float, float], float]
@@ -236,6 +253,10 @@ def test_a_node_that_was_cut_off_has_no_wrong_clock() -> None:
 def test_a_node_whose_starts_led_to_elections_has_no_wrong_clock() -> None:
     """It followed the leader as soon as there was one, in the term of its next connection."""
     assert clock_offsets(streams({}, recorded=KILLED_AGAIN)) == {}
+
+
+def test_a_connection_is_not_compared_with_an_earlier_start() -> None:
+    assert clock_offsets(streams({}, recorded=STARTED_TWICE)) == {}
 
 
 def test_events_of_one_type_are_in_the_true_order_too(cluster: FakeCluster, cli: Cli) -> None:
