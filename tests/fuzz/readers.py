@@ -152,6 +152,7 @@ NO_READERS = {
     "raftctl.local.processes:_has_locked": "reads what the kernel says of a process",
     "raftctl.local.process_tree:_read": "reads what the kernel says of processes",
     "raftctl.commands.lock.environment:environment_for": "reads what the kernel says of this process",
+    "raftctl.commands.programs:_first_line": "looks at a program that could not be run for the cause",
     "raftctl.local.process_tree:_start": "reads what its own child reports",
     "raftctl.local.whole_file:_check_written": "reads what it has written, for its SHA-256 only",
     "raftctl.cli.manual:page": "reads a template that comes with the program, when the page is made",
