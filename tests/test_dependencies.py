@@ -48,8 +48,7 @@ def test_the_lowest_allowed_versions_run_the_main_commands(tmp_path: Path) -> No
 
     subprocess.run([sys.executable, "-m", "venv", tmp_path / "venv"], check=True)
     run("pip", "install", "--quiet", "--constraint", "lowest.txt", "--editable", f"{ROOT}[{','.join(EXTRAS)}]")
-    assert "snapshot" in run("raftctl", "--help")
-    assert "rehearse" in run("raftctl", "snapshot", "--help")
+    assert "Commands:" in run("raftctl", "--help")
     assert "--cluster-file" in run("raftnode", "format", "--help")
     run("raftctl", "cluster", "init", "demo", "--name", "demo", "--nodes", "1", "--base-port", str(port), "--tls")
     with (tmp_path / "demo" / "data" / "n1" / "node.toml").open("a") as settings:

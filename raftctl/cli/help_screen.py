@@ -45,13 +45,13 @@ def group_help(group: str) -> str:
         for path in registry.COMMANDS
         if path.rpartition(" ")[0] == group
     ]
+    option = f"{INDENT}{_names(HELP)}  {_text(HELP)}"
     if group:
-        head = (f"{INDENT}{_names(HELP)}  {_text(HELP)}", "", "Commands:")
-        return "\n".join([f"Usage: raftctl {group} COMMAND", *head, *_table(rows), MANUAL]) + "\n"
+        return "\n".join([f"Usage: raftctl {group} COMMAND", option, "", "Commands:", *_table(rows), MANUAL]) + "\n"
     rows += [(name, text.rstrip(".")) for name, text in registry.GROUPS.items()]
     *table, _ = _table(rows)
-    start = f"Start with: raftctl cluster init demo; {MANUAL}"
-    return "\n".join([f"Usage: raftctl COMMAND [{_names(HELP)}]", *table, start]) + "\n"
+    usage = "Usage: raftctl COMMAND, for example: raftctl cluster init demo"
+    return "\n".join([usage, f"{option}. {MANUAL}", "Commands:", *table]) + "\n"
 
 
 def command_help(command: Command) -> str:

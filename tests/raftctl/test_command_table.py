@@ -179,7 +179,10 @@ def test_a_list_of_commands_fits_on_one_screen(group: str, capsys: pytest.Captur
     """What a command does is said to the end of its first sentence."""
     assert run([*group.split(), "--help"]) == 0
     shown = capsys.readouterr().out
-    assert len(shown.splitlines()) <= 23
+    assert len(shown.splitlines()) <= (23 if group else 24)
+    # Scripts find the options and the commands by these lines.
+    assert "\n  -h, --help  " in shown.partition("\nCommands:\n")[0]
+    assert "\nCommands:\n" in shown
     assert max(map(len, shown.splitlines())) <= 80
     listed = " ".join(shown.split())
     for path in ALL:
