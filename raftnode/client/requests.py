@@ -36,7 +36,6 @@ from raftnode.wire.client import (
     Write,
     unknown_request,
 )
-from raftnode.wire.codes import Refusal
 
 
 class Repeat(enum.Enum):
@@ -121,6 +120,8 @@ def of_older_leader(failed: Failed, node: str) -> Failed:
     """Return the failure at a node of feature level 1, in the words of a newer leader if it lacks the command."""
     if not _UNKNOWN_COMMAND.fullmatch(failed.message):
         return failed
+    from raftnode.wire.codes import Refusal
+
     message = f"{node} runs an older version without locks: upgrade it"
     return replace(failed, code=ErrorCode.REFUSED, message=message, reason_code=Refusal.OLD_MEMBER)
 
