@@ -18,6 +18,7 @@ def test_a_killed_and_a_stopped_leader_are_told_in_a_line_each(tmp_path: Path) -
     """kill -9 and a restart, then SIGSTOP for more than a second: causes, next leaders, how long writes failed."""
     with running_cluster(tmp_path, settings=SETTINGS) as cluster:
         killed = cluster.wait_leader()
+        cluster.wait_caught_up()
         cluster.kill(killed)
         paused = cluster.wait_leader(but=[killed])
         cluster.start(killed)
