@@ -13,14 +13,18 @@ from raftctl.cli.command import Command, RawValue, explain_bundle_option
 from raftctl.cli.context import run_command
 from raftctl.cli.light_imports import light_imports
 from raftctl.cli.parser import (
+    check_program_words,
     check_replaced,
+    explain_program_words,
     fill_bare,
     leading_options,
     may_be_mistyped,
+    names_program,
     parse,
     sort_words,
     with_values_last,
 )
+from raftctl.output.output import note
 from raftnode.config.encoding import use_utf8
 from raftnode.config.errors import (
     EXIT_INTERRUPTED,
@@ -42,10 +46,7 @@ def main() -> None:
     """Run raftctl with the process's arguments and exit."""
     use_utf8()
     open_standard_streams()
-    if sys.stdout is None:
-        code = report(_before_program(closed_output("raftctl"), sys.argv[1:]), as_json=_wants_json(sys.argv[1:]))
-    else:
-        code = run(sys.argv[1:])
+    code = run(sys.argv[1:])
     sys.stderr.flush()
     # Everything is written and closed. Shutting the interpreter down would take another 9 ms.
     os._exit(code)
@@ -53,19 +54,24 @@ def main() -> None:
 
 def run(arguments: Sequence[str]) -> int:
     """Run one command line and return its exit code. Data goes to stdout, errors to stderr."""
+    runs_program = False
     try:
+        found = registry.find(leading_options(arguments)[1])
+        runs_program = found is not None and names_program(registry.load(found[0]), found[1])
+        if sys.stdout is None:
+            raise closed_output("raftctl")
         dispatch(arguments)
         sys.stdout.flush()
+        return EXIT_OK
     except CommandError as error:
-        return _fail(error, arguments)
+        failure = error
     except ExitWith as end:
         return end.exit_code
     except UnicodeEncodeError as error:
         # Only keys, values and paths may have any bytes. Every other word is sent or saved as text.
         word = error.object[max(0, error.start - 20) : error.end]
         why = "only keys, values and paths may hold other bytes"
-        refused = UsageError(f"{word!r} is not UTF-8", why, "give the name as UTF-8")
-        return _fail(refused, arguments)
+        failure = UsageError(f"{word!r} is not UTF-8", why, "give the name as UTF-8")
     except KeyboardInterrupt:
         sys.stderr.write("interrupted\n")
         return EXIT_INTERRUPTED
@@ -80,8 +86,7 @@ def run(arguments: Sequence[str]) -> int:
             "this program has a bug",
             "RAFTCTL_DEBUG=1 shows where it comes from",
         )
-        return _fail(failure, arguments)
-    return EXIT_OK
+    return _fail(_not_run(failure) if runs_program else failure, arguments)
 
 
 def dispatch(arguments: Sequence[str]) -> None:
@@ -100,55 +105,14 @@ def dispatch(arguments: Sequence[str]) -> None:
     if raw is None and _print_help([*path.split(), *words]):
         return
     for dropped in sort_words(command.params, fill_bare(command, given)).replaced:
-        from raftctl.output.output import note
-
         check_replaced(command, dropped)
         note(f"{quote(dropped)} does not count: the same option is given again")
     if raw is None:
         _explain(command, words)
-    else:
-        if path == "kv watch":
-            _check_watched(command, words)
-        elif path in registry.RUNNERS:
-            _check_locked(command, words)
-        run_raw(command, raw)
-
-
-def _check_watched(command: Command, words: list[str]) -> None:
-    """Raise UsageError unless -- separates PREFIX and COMMAND. Without it, a second prefix would be run."""
-    given = sort_words(command.params, words).positional
-    before = sort_words(command.params, words[: words.index("--")]).positional if "--" in words else given
-    # A prefix that begins with a dash has its own -- before it.
-    if len(given) > 1 and len(before) != 1 and (before or given[1] != "--"):
-        raise UsageError(
-            "kv watch takes one PREFIX" if before else "kv watch needs PREFIX before --",
-            "a program to run follows PREFIX and --",
-            "write: raftctl kv watch PREFIX -- COMMAND; for all keys, PREFIX is ''",
-        )
-    if len(given) == 1 and not before:
-        from shutil import which
-
-        from raftctl.output.output import note
-
-        if which(given[0]) or ("/" in given[0] and os.path.isfile(given[0])):
-            note(f"watching the prefix {quote(given[0])}; to run that program, put PREFIX before --")
-
-
-def _check_locked(command: Command, words: list[str]) -> None:
-    """Raise UsageError if a side of -- is empty, as in `lock $KEY -- $JOB` with an unset variable.
-
-    Otherwise the program's name would be the lock, or exit code 0 would say that the job has run.
-    """
-    if "--" not in words:
         return
-    given = sort_words(command.params, words).positional
-    before = sort_words(command.params, words[: words.index("--")]).positional
-    form = f"write: raftctl {command.path} KEY -- COMMAND"
-    # A key that begins with a dash has its own -- before it.
-    if not before and not given[0].startswith("-"):
-        raise UsageError(f"{command.path} needs KEY before --", "a script's variable may be unset", form)
-    if given[1:] == ["--"] or (len(given) == 1 and before):
-        raise UsageError(f"{command.path} needs COMMAND after --", "a script's variable may be unset", form)
+    if command.runs_program:
+        check_program_words(command, words)
+    run_raw(command, raw)
 
 
 def _print_help(arguments: Sequence[str]) -> bool:
@@ -177,8 +141,8 @@ def _explain(command: Command, words: list[str]) -> None:
     try:
         _run_typer([*command.path.split(), *words])
     except UsageError as error:
-        if command.path in registry.RUNNERS:
-            _explain_program(command, words, error)
+        if command.runs_program:
+            explain_program_words(command, words, error)
             raise
         line = with_values_last(command, words)
         if line is not None:
@@ -189,15 +153,6 @@ def _explain(command: Command, words: list[str]) -> None:
             error.next_step = f"{error.next_step}; {advice}" if may_be_mistyped(command, raw) else f"{advice}: {shown}"
         explain_bundle_option(command, words, error)
         raise
-
-
-def _explain_program(command: Command, words: list[str], error: UsageError) -> None:
-    """If an option may be that of the program that a command runs, say where to put --."""
-    positional = sort_words(command.params, words).positional
-    if "--" not in words and len(positional) > 1:
-        first = words.index(positional[1])
-        shown = " ".join(["raftctl", command.path, *map(quote, [*words[:first], "--", *words[first:]])])
-        error.next_step = f"put -- before the program: {shown}"
 
 
 def asked_for_help(arguments: Sequence[str]) -> list[str]:
@@ -217,8 +172,7 @@ def run_raw(command: Command, raw: dict[str, RawValue]) -> None:
 
 def _fail(error: CommandError, arguments: Sequence[str]) -> int:
     """Report an error and return the exit code. With --check, use the format and exit codes for monitors."""
-    error = _before_program(error, arguments)
-    if not _is_check(arguments):
+    if sys.stdout is None or not _is_check(arguments):
         return report(error, as_json=_wants_json(arguments))
     from raftctl.diagnosis.diagnose import unknown_line
 
@@ -234,23 +188,14 @@ def _is_check(arguments: Sequence[str]) -> bool:
     return "--check" in words and (found is None or found[0] in registry.MONITORS)
 
 
-def _before_program(error: CommandError, arguments: Sequence[str]) -> CommandError:
-    """Return the error with an exit code that cannot be taken for that of a program that the command line runs."""
-    if error.exit_code >= EXIT_LOCK_LOST or not _runs_program(arguments):
+def _not_run(error: CommandError) -> CommandError:
+    """Return the error with an exit code that cannot be taken for that of the program that the command line runs."""
+    if error.exit_code >= EXIT_LOCK_LOST:
         return error
     settle_code(error)
     not_run = NotRunError(error.what, error.why, error.next_step, code=error.code)
     not_run.details = error.details
     return not_run
-
-
-def _runs_program(arguments: Sequence[str]) -> bool:
-    """Return whether the command line runs a program. Low exit codes are then that program's."""
-    found = registry.find(leading_options(arguments)[1])
-    if found is None or found[0] not in registry.RUNNERS:
-        return False
-    words = sort_words(registry.load(found[0]).params, found[1])
-    return len(words.positional) > 1 and (words.options_end or found[0] != "kv watch")
 
 
 def report(error: CommandError, *, as_json: bool) -> int:

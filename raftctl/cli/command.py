@@ -38,12 +38,13 @@ Bounds = tuple[int, int]
 
 
 class Arg(NamedTuple):
-    """A positional argument."""
+    """A positional argument. `is_program`: it is the second and last one, a program to run that follows `--`."""
 
     metavar: str
     help: str
     choices: tuple[str, ...] = ()
     bounds: Bounds = (0, WHOLE_MAX)
+    is_program: bool = False
 
 
 class Opt(NamedTuple):
@@ -90,12 +91,18 @@ class Param(NamedTuple):
             text += f" From {least} to {most}."
         return text
 
+    @property
+    def is_program(self) -> bool:
+        """Whether its words are a program to run, and the program's arguments."""
+        return isinstance(self.declaration, Arg) and self.declaration.is_program
+
     def convert(self, value: RawValue) -> Any:
         """Return the value that the function gets. Raises UsageError."""
         if isinstance(value, bool):
             return value
         if isinstance(value, list):
-            return tuple(self._convert_one(text) for text in value)
+            # This -- is the second one: the first stands before an argument that begins with a dash.
+            return tuple(map(self._convert_one, value[1:] if self.is_program and value[:1] == ["--"] else value))
         return self._convert_one(value)
 
     def _convert_one(self, text: str) -> Any:
@@ -174,6 +181,11 @@ class Command:
     def params(self) -> tuple[Param, ...]:
         """Every parameter, the common ones last."""
         return (*self.own_params, *self.common_params)
+
+    @property
+    def runs_program(self) -> bool:
+        """Whether the command can run a program."""
+        return any(param.is_program for param in self.own_params)
 
     def bind(self, raw: Mapping[str, RawValue]) -> dict[str, Any]:
         """Return every parameter's value, defaults included. Raises UsageError."""

@@ -293,7 +293,7 @@ class CommandContext:
                 continue
             each = value if param.many else [value]
             texts = [f"{one:g}" if isinstance(one, float) else str(one) for one in each]
-            if param.declaration.metavar == "COMMAND":
+            if param.is_program:
                 # The one argument before it is left out above if it is empty.
                 arguments, program = arguments or [""], ["--", *texts]
             elif isinstance(param.declaration, Arg):

@@ -4,11 +4,14 @@ If `parse()` does not understand something, it returns None. Unless that is --he
 the mistake (typer_app.py).
 """
 
+import os
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from raftctl.cli.command import COMMON_PARAMS, Arg, Command, Opt, Param, RawValue
+from raftctl.output.output import note
 from raftnode.config.errors import UsageError
+from raftnode.config.text import quote
 
 
 class Words(NamedTuple):
@@ -91,6 +94,50 @@ def check_replaced(command: Command, dropped: str) -> None:
             "it takes one value",
             f"leave one out; see: raftctl {command.path} --help",
         )
+
+
+def names_program(command: Command, arguments: Sequence[str]) -> bool:
+    """Return whether a command line has a program to run, even if the rest of it is wrong."""
+    if not command.runs_program:
+        return False
+    words = sort_words(command.params, arguments)
+    return len(words.positional) > 1 and (words.options_end or command.own_params[0].required)
+
+
+def check_program_words(command: Command, words: list[str]) -> None:
+    """Raise UsageError if -- is not between a command's first argument and its program.
+
+    With an unset variable in `lock $KEY -- $JOB`, the program's name would be the lock, or exit code 0 would say that
+    the job has run. If the first argument is optional, -- is required, or a second prefix would be run. A first
+    argument that begins with a dash has its own -- before it.
+    """
+    first = command.own_params[0]
+    name = first.declaration.metavar
+    given = sort_words(command.params, words).positional
+    before = sort_words(command.params, words[: words.index("--")]).positional if "--" in words else given
+    why, form = "a script's variable may be unset", f"write: raftctl {command.path} {name} -- COMMAND"
+    if first.required:
+        if not before and not given[0].startswith("-"):
+            raise UsageError(f"{command.path} needs {name} before --", why, form)
+        if "--" in words and (given[1:] == ["--"] or (len(given) == 1 and before)):
+            raise UsageError(f"{command.path} needs COMMAND after --", why, form)
+    elif len(given) > 1 and len(before) != 1 and (before or given[1] != "--"):
+        what = f"{command.path} takes one {name}" if before else f"{command.path} needs {name} before --"
+        raise UsageError(what, f"a program to run follows {name} and --", f"{form}; for all keys, {name} is ''")
+    elif len(given) == 1 and not before:
+        from shutil import which
+
+        if which(given[0]) or ("/" in given[0] and os.path.isfile(given[0])):
+            note(f"watching the prefix {quote(given[0])}; to run that program, put {name} before --")
+
+
+def explain_program_words(command: Command, words: list[str], error: UsageError) -> None:
+    """If a wrong option may be that of the program, say in the error where to put --."""
+    positional = sort_words(command.params, words).positional
+    if "--" not in words and len(positional) > 1:
+        first = words.index(positional[1])
+        shown = " ".join(["raftctl", command.path, *map(quote, [*words[:first], "--", *words[first:]])])
+        error.next_step = f"put -- before the program: {shown}"
 
 
 def _spelling(declaration: Arg | Opt, name: str, value: RawValue) -> str:

@@ -124,9 +124,6 @@ def docstring(path: str) -> str:
     return str(function.co_consts[0])
 
 
-RUNNERS: Final = ("lock", "elect", "kv watch")
-"""The commands that run a program."""
-
 MONITORS: Final = ("doctor", "cluster health")
 """The commands that monitors run, with --check."""
 

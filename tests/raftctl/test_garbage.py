@@ -57,7 +57,9 @@ def refusing(cluster: FakeCluster) -> None:
 
 def check(got: Outcome, line: Sequence[str]) -> None:
     """Fail unless a command ended as the contract says. A condition that is false may need no error."""
-    assert got.code in EXIT_STATUS or (registry.find(line, registry.RUNNERS) and got.code >= EXIT_NOT_RUN), line
+    found = registry.find(line)
+    runs_program = found is not None and registry.load(found[0]).runs_program
+    assert got.code in EXIT_STATUS or (runs_program and got.code >= EXIT_NOT_RUN), line
     assert "Traceback" not in got.err, line
     assert "this program has a bug" not in got.err, (line, got.err)
     error = re.search(r"^error: .*", got.err, re.MULTILINE | re.DOTALL)

@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 Event = kv.Change | Gap
 R = TypeVar("R")
 
+PROGRAM = Arg("COMMAND", "After --: a program to run for each change.", is_program=True)
 STATE = Opt("--state", "Save the revision in FILE, and resume there. If FILE exists, --after is ignored.", "FILE")
 
 
@@ -36,7 +37,7 @@ STATE = Opt("--state", "Save the revision in FILE, and resume there. If FILE exi
 def watch(
     ctx: CommandContext,
     prefix: Annotated[str, Arg("PREFIX", "What the keys begin with; without it, all keys.")] = "",
-    words: Annotated[tuple[str, ...], Arg("COMMAND", "After --: a program to run for each change.")] = (),
+    words: Annotated[tuple[str, ...], PROGRAM] = (),
     *,
     after: Annotated[int | None, Opt("--after", "Begin after this revision; without it, now.", "REVISION")] = None,
     state: Annotated[str | None, STATE] = None,
@@ -71,9 +72,6 @@ def watch(
     Example: raftctl kv watch users/ --after 1042 -o jsonl
       raftctl kv watch users/ --after 1042 -- printenv RAFT_KEY
     """
-    if words[:1] == ("--",):
-        # This is the second one: the first stands before a prefix that begins with a dash.
-        words = words[1:]
     wanted = decode_key(prefix, hex_=hex_) if prefix else b""
     program = _program(ctx, words, latest=latest, keep_going=keep_going, hex_=hex_)
     with ctx.cluster() as cluster:

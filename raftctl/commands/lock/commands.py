@@ -19,6 +19,7 @@ from raftnode.wire import kv
 SLOTS_MAX: Final = 100
 
 KEY = Arg("KEY", "The lock.")
+PROGRAM = Arg("COMMAND", "The program to run, and its arguments.", is_program=True)
 TTL = Opt(
     "--ttl",
     "How long the lock outlives this host. The cluster refuses less than 3 election timeouts, 6s by default.",
@@ -56,7 +57,7 @@ BUSY_EXIT = Opt("--busy-exit", "The exit code if the lock is taken. Nothing is p
 def lock(
     ctx: CommandContext,
     key: Annotated[str, KEY],
-    words: Annotated[tuple[str, ...], Arg("COMMAND", "The program to run, and its arguments.")] = (),
+    words: Annotated[tuple[str, ...], PROGRAM] = (),
     *,
     ttl: Annotated[float, TTL] = TTL_S,
     grace: Annotated[float | None, GRACE] = None,
@@ -102,7 +103,7 @@ def lock(
 def elect(
     ctx: CommandContext,
     key: Annotated[str, KEY],
-    words: Annotated[tuple[str, ...], Arg("COMMAND", "The program to run, and its arguments.")],
+    words: Annotated[tuple[str, ...], PROGRAM],
     *,
     ttl: Annotated[float, TTL] = TTL_S,
     grace: Annotated[float | None, GRACE] = None,
@@ -138,9 +139,6 @@ def _run(
 ) -> None:
     from raftctl.commands.lock.running import Runner, Terms
 
-    if words[0] == "--":
-        # This is the second one: the first stands before a key that begins with a dash.
-        words = words[1:]
     if ttl > TTL_S_MAX:
         raise UsageError(
             f"--ttl cannot be {format_duration(ttl)}",
