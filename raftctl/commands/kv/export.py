@@ -1,30 +1,25 @@
 """raftctl kv export."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
-from itertools import repeat
-from typing import Annotated, Final, TypeVar, cast
+from typing import Annotated, Final
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
 from raftctl.commands.kv.export_file import ExportWriter, Item, seekable
-from raftctl.commands.kv.store import read, resolve_prefix
+from raftctl.commands.kv.store import read_with_ttls, resolve_prefix
 from raftctl.commands.kv.values import decode_key
 from raftctl.inspect.snapshot_contents import read_ttls, store_parts
 from raftctl.output.text import escape_key
-from raftnode.client.errors import Refused
 from raftnode.client.transport import Deadline
 from raftnode.config.errors import CommandError, ConditionFalse, UsageError
 from raftnode.wire import kv
-from raftnode.wire.client import ErrorCode
 from raftnode.wire.counted import counted
 from raftnode.wire.snapshot import KvBatch
 
 PART_KEYS: Final = 2000
 """How many keys are read at once. The leader does nothing else in that time."""
-
-R = TypeVar("R", kv.ListResult, kv.ChangesResult)
 
 SNAPSHOT = Opt("--snapshot", "Read this snapshot instead of asking nodes; - is standard input.", "SNAPSHOT")
 
@@ -80,45 +75,31 @@ def _from_cluster(ctx: CommandContext, cluster: Cluster, prefix: bytes, writer: 
     progress = ctx.progress()
     start, through, more = b"", 0, True
     while more:
-        part, ttls_ms, listed = _read(ctx, cluster, kv.List(prefix, start, PART_KEYS), kv.ListResult)
+        cluster.deadline = Deadline(ctx.timeout)
+        part, ttls_ms, listed = read_with_ttls(cluster, kv.List(prefix, start, PART_KEYS), kv.ListResult)
         if not start:
             writer.begin(cluster.cluster_id, prefix)
             through = listed
-        writer.add(Item(item.key, item.value, ttl_ms) for item, ttl_ms in zip(part.items, ttls_ms, strict=False))
+        writer.add(Item(item.key, item.value, ttl_ms) for item, ttl_ms in zip(part.items, ttls_ms, strict=True))
         more, newest = part.more, listed
         following = part.items[-1].key + b"\0" if more else b""
         del part
         # A time to live may belong to a later change than the one that it came with. So read up to the newest.
         while through < newest:
             query = kv.Changes(prefix, through, kv.LIST_ITEMS_MAX)
-            found, ttls_ms, revision = _read(ctx, cluster, query, kv.ChangesResult)
+            cluster.deadline = Deadline(ctx.timeout)
+            found, ttls_ms, revision = read_with_ttls(cluster, query, kv.ChangesResult)
             if found.lost_before > through:
                 raise _forgotten(through, found.lost_before)
             writer.add(
                 Item(change.key, change.value, 0 if change.value is None else ttl_ms, change.revision)
-                for change, ttl_ms in zip(found.changes, ttls_ms, strict=False)
+                for change, ttl_ms in zip(found.changes, ttls_ms, strict=True)
                 if change.key < start or (change.revision > listed and (not more or change.key < following))
             )
             through, newest = found.through, max(newest, revision)
         start = following
         progress(f"exporting: {counted(writer.keys, 'key')}")
     writer.end(through)
-
-
-def _read(
-    ctx: CommandContext, cluster: Cluster, query: kv.List | kv.Changes, expected: type[R]
-) -> tuple[R, Iterable[int], int]:
-    """Return a result, the times to live of its keys, and a revision that they are true for. Raises CommandError."""
-    cluster.deadline = Deadline(ctx.timeout)
-    try:
-        found, _ = read(cluster, kv.WithTtls(query), kv.TtlsResult, "linearizable")
-    except UsageError as error:
-        if not isinstance(error.__cause__, Refused) or error.__cause__.code is not ErrorCode.BAD_REQUEST:
-            raise
-        # The leader runs an earlier version, so no key has a time to live.
-        plain, _ = read(cluster, query, expected, "linearizable")
-        return plain, repeat(0), plain.revision if isinstance(plain, kv.ListResult) else plain.through
-    return cast(R, found.result), found.ttls_ms, found.revision
 
 
 def _forgotten(after: int, through: int) -> ConditionFalse:

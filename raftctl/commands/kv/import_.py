@@ -13,7 +13,7 @@ from raftctl.cluster import Cluster
 from raftctl.commands.kv.evaluation import evaluate
 from raftctl.commands.kv.export_file import ExportReader, Item, seekable
 from raftctl.commands.kv.pipeline import Pipeline
-from raftctl.commands.kv.store import DRY_RUN, read, read_expiring, stopped_halfway
+from raftctl.commands.kv.store import DRY_RUN, read_with_ttls, stopped_halfway
 from raftctl.commands.kv.values import decode_text, kv_result
 from raftctl.output.report import Report
 from raftctl.output.text import escape_key
@@ -183,8 +183,6 @@ class _Import:
         self._if_absent = if_absent
         self._dry_run = dry_run
         self._permanent = permanent
-        self._has_ttls = False
-        """Whether the cluster's feature level allows times to live."""
         self.seen = self.written = self.still_expiring = 0
         self.first_expiring = b""
         """The first key that has a time to live only in the cluster."""
@@ -192,11 +190,11 @@ class _Import:
     def write_all(self, chosen: _Selection) -> None:
         """Raises CommandError."""
         progress, again = self._ctx.progress(), f"run it again for the rest: {self._ctx.again()}"
-        self._has_ttls = self._cluster.leader_status(self._ctx.timeout).level >= kv.LATER_LEVEL
+        has_ttls = self._cluster.leader_status(self._ctx.timeout).level >= kv.LATER_LEVEL
         if chosen.shortest is not None:
             self._check_ttl(chosen.shortest)
         # If the level must rise, the first write does that. So a refusal comes before anything is written.
-        in_transactions = self._has_ttls or chosen.shortest is not None
+        in_transactions = has_ttls or chosen.shortest is not None
 
         def done() -> str:
             return f"after {counted(self.seen, 'key')}"
@@ -254,11 +252,8 @@ class _Import:
         while keys:
             self._cluster.deadline = Deadline(self._ctx.timeout)
             query = kv.List(prefix, keys[0], len(keys), self._if_absent)
-            if self._has_ttls:
-                part, expiring = read_expiring(self._cluster, query)
-            else:
-                part, expiring = read(self._cluster, query, kv.ListResult, "linearizable")[0], set()
-            yield from ((item, item.key in expiring) for item in part.items)
+            part, ttls_ms, _ = read_with_ttls(self._cluster, query, kv.ListResult)
+            yield from zip(part.items, map(bool, ttls_ms), strict=True)
             keys = [key for key in keys if part.more and key > part.items[-1].key]
 
     def _write(self, puts: list[Put], *, in_transactions: bool) -> int:

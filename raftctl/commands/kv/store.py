@@ -14,6 +14,7 @@ from raftctl.commands.kv.values import (
 )
 from raftctl.output.report import Report
 from raftctl.output.text import escape_key, key_shown_as
+from raftnode.client.errors import Refused
 from raftnode.config.errors import (
     CommandError,
     ConditionFalse,
@@ -25,9 +26,10 @@ from raftnode.config.errors import (
 from raftnode.config.interrupts import Interrupted
 from raftnode.config.text import did_you_mean
 from raftnode.wire import kv
-from raftnode.wire.client import Consistency, Read
+from raftnode.wire.client import Consistency, ErrorCode, Read
 
 R = TypeVar("R")
+L = TypeVar("L", kv.ListResult, kv.ChangesResult)
 
 SEARCH_S: Final = 0.5
 """How long to look for a key that is similar to a missing one."""
@@ -49,11 +51,19 @@ def read(cluster: Cluster, query: kv.KvQuery, expected: type[R], consistency: st
     return kv_result(answer.result, expected), answer.unapplied
 
 
-def read_expiring(cluster: Cluster, query: kv.List) -> tuple[kv.ListResult, set[bytes]]:
-    """Return a list of keys, and those of them that have a time to live. Raises CommandError if the leader is old."""
-    found, _ = read(cluster, kv.WithTtls(query), kv.TtlsResult, "linearizable")
-    part = cast(kv.ListResult, found.result)
-    return part, {item.key for item, ttl_ms in zip(part.items, found.ttls_ms, strict=True) if ttl_ms}
+def read_with_ttls(cluster: Cluster, query: kv.List | kv.Changes, expected: type[L]) -> tuple[L, list[int], int]:
+    """Return a result, each key's time to live in ms or 0, and a revision for these times. Raises CommandError."""
+    try:
+        found, _ = read(cluster, kv.WithTtls(query), kv.TtlsResult, "linearizable")
+    except UsageError as error:
+        if not isinstance(error.__cause__, Refused) or error.__cause__.code is not ErrorCode.BAD_REQUEST:
+            raise
+        # The leader runs an earlier version, so no key has a time to live.
+        plain, _ = read(cluster, query, expected, "linearizable")
+        if isinstance(plain, kv.ListResult):
+            return plain, [0] * len(plain.items), plain.revision
+        return plain, [0] * len(plain.changes), plain.through
+    return cast(L, found.result), found.ttls_ms, found.revision
 
 
 def check_complete(ctx: CommandContext, unapplied: int, *, found: bool) -> None:

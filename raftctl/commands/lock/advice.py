@@ -4,7 +4,7 @@ from contextlib import suppress
 from typing import Final
 
 from raftctl.cluster import Cluster
-from raftctl.commands.kv.store import read_expiring
+from raftctl.commands.kv.store import read_with_ttls
 from raftctl.output.text import escape_key
 from raftnode.client.locking import slot_keys
 from raftnode.client.transport import Deadline
@@ -41,6 +41,6 @@ def _keys(cluster: Cluster, query: kv.List) -> dict[bytes, bool]:
     """Return the keys that a query finds, each with whether it expires."""
     cluster.deadline = Deadline(LOOK_S)
     with suppress(CommandError):
-        part, expiring = read_expiring(cluster, query)
-        return {item.key: item.key in expiring for item in part.items}
+        part, ttls_ms, _ = read_with_ttls(cluster, query, kv.ListResult)
+        return {item.key: ttl_ms > 0 for item, ttl_ms in zip(part.items, ttls_ms, strict=True)}
     return {}
