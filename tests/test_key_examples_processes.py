@@ -6,7 +6,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager
 from pathlib import Path
 
 import pytest
@@ -14,6 +14,7 @@ import pytest
 from raftnode.client import Client
 from raftnode.wire import kv
 from tests.support.processes import READY_SECONDS, running_cluster
+from tests.support.programs import started
 from tests.test_documents import ROOT
 
 
@@ -29,29 +30,15 @@ class Place:
 
     def run(self, line: str, code: int = 0) -> str:
         """Run a line of shell, which must end with this exit code, and return all that it prints."""
-        with self.started(line) as process:
+        with self.start(line) as process:
             said = process.communicate(timeout=100)[0]
         assert process.returncode == code, said
         return said
 
-    @contextmanager
-    def started(self, line: str) -> Iterator["subprocess.Popen[str]"]:
+    def start(self, line: str) -> AbstractContextManager["subprocess.Popen[str]"]:
         """Start a line of shell, in which $E is the directory of the scripts."""
-        with subprocess.Popen(
-            ["bash", "-o", "pipefail", "-c", line],
-            cwd=self.path,
-            env=self.environment | {"E": str(ROOT / "examples" / "clusters")},
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            text=True,
-            start_new_session=True,
-        ) as process:
-            try:
-                yield process
-            finally:
-                if process.poll() is None:
-                    os.killpg(process.pid, signal.SIGKILL)
+        environment = self.environment | {"E": str(ROOT / "examples" / "clusters")}
+        return started(["bash", "-o", "pipefail", "-c", line], environment, self.path)
 
 
 @pytest.fixture(scope="module")
@@ -85,7 +72,7 @@ def test_a_configuration_follows_its_keys(place: Place) -> None:
     (place.path / "site in").write_text("listen {{ port }}; name {{name}};\n")
     place.old.put("web/port", "80")
     reload = 'sh -c \'cat "site conf" && ! grep -q 81 "site conf" || [ -e repaired ]\''
-    with place.started(f"exec \"$E\"/config-from-keys.sh web/ 'site in' 'site conf' {reload}") as process:
+    with place.start(f"exec \"$E\"/config-from-keys.sh web/ 'site in' 'site conf' {reload}") as process:
 
         def says(text: str) -> None:
             assert process.stdout is not None
@@ -127,7 +114,7 @@ def test_a_prefix_moves_with_all_its_changes(place: Place) -> None:
     for key in (b"users/1", b"users/2", b"users/\0"):
         place.old.put(key, "first")
     script = "\"$E\"/move-prefix.sh old new users/ 'move d'"
-    with place.started(f"exec {script} --follow") as process:
+    with place.start(f"exec {script} --follow") as process:
         wait_until((place.path / "move d" / "state.json").exists)
         place.old.put(b"users/\0", b"\xff")
         wait_until(lambda: pairs(place.new, "users/") == pairs(place.old, "users/"))

@@ -8,7 +8,7 @@ import shutil
 import socket
 import subprocess
 import sys
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
@@ -17,6 +17,7 @@ from raftctl import main as raftctl_main
 from raftnode.client.transport import Deadline
 from tests.faults.machines import PATIENCE, PORT, Machines, ip
 from tests.support.processes import neighboring_ports
+from tests.support.programs import started
 from tests.test_documents import ROOT
 
 CLUSTERS = ROOT / "examples" / "clusters"
@@ -73,24 +74,6 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
         yield made
     finally:
         raftctl("cluster", "down", "-f", made.file, "--kill")
-
-
-@contextlib.contextmanager
-def started(words: Sequence[object], environment: dict[str, str]) -> Iterator["subprocess.Popen[str]"]:
-    """Start a program without a terminal, and with only these variables."""
-    with subprocess.Popen(
-        list(map(str, words)),
-        env=environment,
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        text=True,
-        start_new_session=True,
-    ) as process:
-        try:
-            yield process
-        finally:
-            process.kill()
 
 
 def exec_start(unit: str) -> list[str]:

@@ -1,11 +1,13 @@
 """Runs parts of a test in threads or in another process."""
 
 import os
+import signal
 import subprocess
 import sys
 import textwrap
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -45,3 +47,25 @@ def run_program(nodes: FakeCluster, program: str) -> list[str]:
     )
     assert done.stderr == ""
     return done.stdout.splitlines()
+
+
+@contextmanager
+def started(
+    words: Sequence[object], environment: dict[str, str], directory: Path | None = None
+) -> Iterator["subprocess.Popen[str]"]:
+    """Start a program without a terminal, and with only these variables. Its process group is killed at the end."""
+    with subprocess.Popen(
+        list(map(str, words)),
+        cwd=directory,
+        env=environment,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        start_new_session=True,
+    ) as process:
+        try:
+            yield process
+        finally:
+            if process.poll() is None:
+                os.killpg(process.pid, signal.SIGKILL)
