@@ -1,0 +1,401 @@
+"""Makes a Machine a state machine of raftnode.machine.protocol, to be used below a SessionMachine.
+
+    adapter = Adapter(Counters())
+    data = adapter.encode(Counters.add, ("visits",), {})    # the command of a Write
+    total = adapter.decode(Counters.add, result)            # its result, on any node and also for a retry
+
+`adapter.id` belongs into the Hello and the data directory, and `raftnode.wire.calls.conflict()` compares two of them.
+
+The version of the state is part of the state. The first call in the log sets it, and only an upgrade in the log changes
+it. Until then a newer program runs the older class. So all nodes run the same class for each entry, and a node that
+does not have that class stops.
+"""
+
+import hashlib
+import weakref
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from typing import Any, Final, Generic, NoReturn, TypeVar
+
+import msgspec
+
+from raftnode.core.errors import SerializationError
+from raftnode.embedded.errors import CommandFailed, MachineFailed, Raised, is_local, pack_error, unpack_error
+from raftnode.embedded.machine import Machine
+from raftnode.embedded.signature import Signature
+from raftnode.embedded.values import UNFIT, encode
+from raftnode.embedded.version import Version, version_of
+from raftnode.machine.pieces import PieceLoader, piece_chunks
+from raftnode.machine.protocol import CommandRefused, Loader, MachineWatch
+from raftnode.storage.snapshot_file import SnapshotDamaged
+from raftnode.wire.calls import UPGRADE, Call, MachineHeader, MachineId, conflict, describe_call, read_call
+from raftnode.wire.snapshot import decode_kv_part
+
+M = TypeVar("M", bound=Machine)
+R = TypeVar("R")
+
+RESULT_BYTES_MAX: Final = 8 * 1024 * 1024
+
+# A result is one of these bytes, and then a value, a Raised, or for the last two a text.
+_RETURNED: Final = b"\x00"
+_RAISED: Final = b"\x01"
+_LOST: Final = b"\x02"
+_REFUSED: Final = b"\x03"
+
+
+class Adapter(Generic[M]):
+    """Runs `machine`, which must be new. Raises TypeError if its class cannot be replicated, or ValueError.
+
+    Attributes:
+        id: The machine's name, and the versions that this program can run.
+        obstacle: A leader asks it before a call may switch the cluster to a version. It returns why not, such as a
+            member with an older program, or None. Without it, such a member stops when it reaches the entry.
+    """
+
+    def __init__(self, machine: M) -> None:
+        if not isinstance(machine, Machine):
+            raise TypeError(f"the machine must be an instance of a subclass of Machine, not {machine!r}")
+        self._newest = newest = version_of(type(machine))
+        if list(machine.dump()) != list(newest.cls().dump()):
+            title = newest.cls.__name__
+            raise ValueError(f"all nodes must begin with the same state: pass a new {title}() with constant defaults")
+        self._versions = {each.number: each for each in newest.history()}
+        self.id = MachineId(newest.name, newest.number, tuple(each.shape for each in newest.history()))
+        self.obstacle: Callable[[int], str | None] = lambda version: None
+        self._signatures = {each.method: each for each in newest.commands.values()}
+        self._machine = machine
+        self._version: Version | None = None
+        """The version of the state; None: no call was applied yet."""
+        self._state: Machine = machine
+        """It is `_machine` if it has the newest version."""
+        self._is_shown = True
+        """Whether `_machine` shows the present state."""
+        self._dumps: list[weakref.ref[_Dump]] = []
+        """The dumps that read `_state` itself."""
+        self._failure = ""
+
+    # The caller's side.
+
+    @property
+    def machine(self) -> M:
+        """The object that was passed in, with the present state. Before an upgrade it is migrated from a copy."""
+        if not self._is_shown:
+            self._show(self._migrated(self._newest))
+        return self._machine
+
+    @property
+    def version(self) -> int:
+        """The version of the state; 0: no call was applied yet."""
+        return self._version.number if self._version else 0
+
+    def encode(self, method: Callable[..., object], args: Sequence[object], kwargs: Mapping[str, object]) -> bytes:
+        """Return the command that calls `method`. Raises TypeError if it is no command or the arguments do not fit."""
+        newest = self._newest
+        if method is not Machine.upgrade:
+            return self._signature(method).encode(newest.number, args, kwargs)
+        if args or kwargs:
+            raise TypeError("upgrade takes no arguments")
+        return encode((UPGRADE, newest.number, newest.shape, 1, {"machine": newest.name}))
+
+    def decode(self, method: Callable[..., R], result: bytes) -> R:
+        """Return the result of a call of `method`, or raise the exception that the command raised.
+
+        Raises CommandRefused if the cluster's version does not have the command: nothing was changed. Raises
+        CommandFailed if the command ran, but its result or exception cannot be given.
+        """
+        kind, data = result[:1], result[1:]
+        if kind == _REFUSED:
+            raise CommandRefused(data.decode(errors="replace"))
+        if kind == _LOST:
+            raise CommandFailed(data.decode(errors="replace"))
+        read: Any = msgspec.msgpack.decode if method is Machine.upgrade else self._signature(method).result.decode
+        try:
+            if kind == _RETURNED:
+                value: R = read(data)
+                return value
+            raised = msgspec.msgpack.decode(data, type=Raised)
+        except (*UNFIT, RecursionError) as error:
+            raise CommandFailed(_unfit_result(method.__name__, error)) from None
+        raise unpack_error(raised, self._newest.cls.__module__)
+
+    def _signature(self, method: Callable[..., object]) -> Signature:
+        try:
+            return self._signatures[method]
+        except (KeyError, TypeError):
+            title = self._newest.cls.__name__
+            known = ", ".join(f"{title}.{name}" for name in self._newest.commands) or "none; mark them with @command"
+            name = getattr(method, "__qualname__", repr(method))
+            hint = " (name it by its class, not by an instance)" if hasattr(method, "__self__") else ""
+            raise TypeError(f"{name} is not a command{hint}; the commands are {known}") from None
+
+    # The log's side.
+
+    def check(self, command: bytes) -> int:
+        """Raise CommandRefused unless a version that this program has could apply `command`."""
+        try:
+            # The state of a new leader may be behind its log, so any version may be the right one.
+            is_known = any(each.read(command) for each in self._versions.values())
+        except Exception as error:
+            raise CommandRefused(f"the arguments cannot be read: {error!r}") from error
+        if is_known and self._version is not None:
+            return 0
+        call = read_call(command)
+        if call is None or not (is_known or self._is_upgrade(call)):
+            raise CommandRefused(self._refusal(call))
+        wanted = self._versions.get(call.version)
+        if wanted is None or (not is_known and wanted.shape != call.shape):
+            raise CommandRefused(f"the caller has another version {call.version}, and the leader has {self.id}")
+        if call.version > self.version and (reason := self.obstacle(call.version)):
+            raise CommandRefused(reason)
+        return 0
+
+    def apply(self, index: int, command: bytes) -> bytes:
+        """Run the call of log entry `index`, and return its result. It never raises for bytes that are no call.
+
+        Raises MachineFailed if the outcome could differ from that of other nodes. Nothing can be applied or saved then.
+        """
+        if self._failure:
+            raise MachineFailed(self._failure)
+        try:
+            if self._dumps:
+                self._finish_dumps()
+            found = self._version.read(command) if self._version else None
+            if found is None:
+                return self._apply_rare(index, command)
+            return self._run(found[0], found[1].arguments)
+        except BaseException as error:
+            if isinstance(error, Exception) and not self._failure and not is_local(error):
+                return self._raised(error)
+            self._failure = self._failure or (
+                f"entry {index} ({describe_call(command)}) raised {error!r}, which other nodes may not raise: "
+                "remove the cause, and start the program again"
+            )
+            if isinstance(error, KeyboardInterrupt | SystemExit | MachineFailed):
+                raise
+            raise MachineFailed(self._failure) from error
+
+    def _run(self, signature: Signature, arguments: msgspec.Struct) -> bytes:
+        self._is_shown = self._state is self._machine
+        value = signature.run(self._state, arguments)
+        codec = signature.result
+        try:
+            # A float may be an int here, and a float on a node that has loaded a snapshot.
+            data = codec.encode(codec.decode(encode(value)) if codec.has_floats else value)
+        except UNFIT as error:
+            return _LOST + _unfit_result(signature.name, error).encode(errors="replace")
+        if len(data) > RESULT_BYTES_MAX:
+            reason = f"its result has {len(data)} bytes, and the limit is {RESULT_BYTES_MAX}"
+            return _LOST + f"{signature.name} was applied, but {reason}".encode()
+        return _RETURNED + data
+
+    def _raised(self, error: Exception) -> bytes:
+        try:
+            data = encode(pack_error(error, (self._version or self._newest).cls.__module__))
+        except BaseException as failure:
+            self._fail(f"the exception of a command cannot be recorded: {failure!r}; start the program again")
+        if len(data) > RESULT_BYTES_MAX:
+            return _LOST + f"the command raised a {type(error).__name__} of {len(data)} bytes".encode()
+        return _RAISED + data
+
+    def _apply_rare(self, index: int, command: bytes) -> bytes:
+        """Apply the first call, an upgrade, or bytes that the state's version cannot run."""
+        call = read_call(command)
+        if call is None or not call.version or not (self._is_upgrade(call) or self._version is None):
+            return _REFUSED + self._refusal(call).encode()
+        if call.version > self.version:
+            wanted = self._versions.get(call.version)
+            if wanted is None or (self._is_upgrade(call) and wanted.shape != call.shape):
+                self._fail(
+                    f"from entry {index} on, the cluster runs {self.id.name} version {call.version}, and this program "
+                    f"has {'another ' if wanted else ''}{self.id}: start a program that has the cluster's version"
+                )
+            self._install(wanted, self._migrated(wanted) if self._version else wanted.cls())
+        if self._is_upgrade(call):
+            return _RETURNED + encode(self.version)
+        return self.apply(index, command)
+
+    def _is_upgrade(self, call: Call) -> bool:
+        return call.command == UPGRADE and call.arguments == {"machine": msgspec.Raw(encode(self.id.name))}
+
+    def _refusal(self, call: Call | None) -> str:
+        # It is part of the replicated state, so it names nothing that depends on this program.
+        if call is None:
+            return f"this is not a call of a command: the cluster runs the machine {self.id.name}"
+        running = f"{self.id.name} version {self.version}" if self._version else self.id.name
+        reason = f"the cluster runs {running}, which has no command {call.command[:100]!r} with these parameters"
+        if self._version and call.version > self.version:
+            return f"{reason}: when all nodes have version {call.version}, apply the command upgrade"
+        return reason
+
+    def _fail(self, reason: str) -> NoReturn:
+        self._failure = reason
+        raise MachineFailed(reason)
+
+    def _migrated(self, wanted: Version) -> Machine:
+        """Return the state in a later version. The present state stays as it is, also if `migrate()` raises."""
+        assert self._version is not None, "a machine without a version has no state to migrate"
+        state = self._version.copy(self._state)
+        for number in range(self._version.number + 1, wanted.number + 1):
+            state, previous = self._versions[number].cls(), state
+            state.migrate(previous)
+        return state
+
+    def _install(self, version: Version | None, state: Machine) -> None:
+        self._finish_dumps()
+        self._version, self._state, self._is_shown = version, state, False
+        if version is None or version is self._newest:
+            self._show(state)
+            self._state = self._machine
+
+    def _show(self, state: Machine) -> None:
+        for name in state.__struct_fields__:
+            setattr(self._machine, name, getattr(state, name))
+        self._is_shown = True
+
+    def evaluate(self, command: bytes) -> bytes:
+        """Raise CommandRefused, because a command cannot run without its effect."""
+        raise CommandRefused(f"the cluster runs the machine {self.id.name}, whose commands have no dry run")
+
+    def query(self, query: bytes) -> bytes:
+        """Return nothing for an empty query, which serves as a read point. Raises CommandRefused for any other."""
+        if query:
+            raise CommandRefused(f"the cluster runs the machine {self.id.name}, which has no keys")
+        return b""
+
+    def watch(self, query: bytes, wake: Callable[[], None]) -> MachineWatch:
+        """Raise CommandRefused."""
+        raise CommandRefused(f"the cluster runs the machine {self.id.name}, which has no keys")
+
+    def describe(self, command: bytes) -> str:
+        """Return one printable line, such as `add "visits"`."""
+        return describe_call(command)
+
+    # Snapshots and digests.
+
+    def snapshot(self) -> Generator[bytes, None, None]:
+        """Return the state at this call in chunks. Reading them raises SnapshotDamaged if it cannot be saved."""
+        if self._failure:
+            raise MachineFailed(self._failure)
+        if self._version is None:
+            return piece_chunks(MachineHeader(self.id.name, 0, 0), ())
+        dump = _Dump(self._version, self._state)
+        if dump.reads_state:
+            self._dumps = [*(each for each in self._dumps if each()), weakref.ref(dump)]
+        return piece_chunks(self._version.header, dump)
+
+    def _finish_dumps(self) -> None:
+        for reference in self._dumps:
+            if dump := reference():
+                dump.read_ahead()
+        self._dumps.clear()
+
+    def loader(self) -> Loader:
+        """Return a Loader. It refuses a snapshot of another machine or version, and names both."""
+        return _Loader(self.id, self._versions, self._install)
+
+    def digest(self) -> bytes:
+        """Return a hash of the whole state."""
+        digest = hashlib.blake2b(digest_size=32)
+        for chunk in self.snapshot():
+            digest.update(chunk)
+        return digest.digest()
+
+    def __len__(self) -> int:
+        """Return 0: a machine has no keys."""
+        return 0
+
+    def __bool__(self) -> bool:
+        return True
+
+    def digest_input(self) -> Iterator[bytes]:
+        """Give the bytes that `raftctl cluster verify` compares."""
+        return self.snapshot()
+
+    def times_input(self) -> Generator[bytes, None, None]:
+        """Give nothing: a machine has no times to live."""
+        yield from ()
+
+
+def _unfit_result(name: str, error: Exception) -> str:
+    return f"{name} was applied, but its result does not fit its annotation: {error}"
+
+
+class _Dump:
+    """The pieces of a state. If it `reads_state`, call `read_ahead()` before the state changes."""
+
+    def __init__(self, version: Version, state: Machine) -> None:
+        self._title = str(version.header)
+        self._error: Exception | None = None
+        self._pieces: Iterator[bytes] = iter(())
+        self.reads_state = False
+        try:
+            copy = state.frozen_copy() if version.has_own_dump else None
+            self.reads_state = version.has_own_dump and copy is None
+            self._pieces = iter((state if copy is None else copy).dump())
+        except Exception as error:
+            self._error = error
+
+    def read_ahead(self) -> None:
+        try:
+            self._pieces = iter([_as_bytes(piece) for piece in self._pieces])
+        except Exception as error:
+            self._error = error
+
+    def __iter__(self) -> Iterator[bytes]:
+        try:
+            while self._error is None:
+                yield _as_bytes(next(self._pieces))
+        except StopIteration:
+            return
+        except Exception as error:
+            self._error = error
+        reason = f"{type(self._error).__name__}: {self._error}"
+        # With this error, a node keeps its log, reports the reason and goes on.
+        raise SnapshotDamaged(f"the state of {self._title} cannot be saved: {reason}") from self._error
+
+
+def _as_bytes(piece: bytes) -> bytes:
+    return piece if type(piece) is bytes else memoryview(piece).tobytes()
+
+
+class _Loader(PieceLoader):
+    def __init__(
+        self, own: MachineId, versions: Mapping[int, Version], install: Callable[[Version | None, Machine], None]
+    ) -> None:
+        super().__init__()
+        self._own = own
+        self._versions = versions
+        self._install = install
+        self._state = versions[own.version].cls()
+
+    def finish(self) -> None:
+        super().finish()
+        assert self.header is not None, "a whole snapshot has a header"
+        self._install(self._versions.get(self.header.version), self._state)
+
+    def _take(self, body: bytes) -> None:
+        if self.header is None and _is_of_keys(body):
+            raise SerializationError(conflict(self._own, None, "the snapshot"))
+        super()._take(body)
+
+    def _begin(self, header: MachineHeader) -> None:
+        if not header.version and header.name == self._own.name:
+            return
+        if reason := conflict(self._own, MachineId(header.name, header.version, (header.shape,)), "the snapshot"):
+            raise SerializationError(reason)
+        self._state = self._versions[header.version].cls()
+
+    def _load(self, piece: bytes) -> None:
+        try:
+            self._state.load(piece)
+        except Exception as error:
+            if is_local(error) and not isinstance(error, RecursionError):
+                raise MachineFailed(f"{self.header} ran into {error!r} while it loaded a snapshot") from error
+            raise SerializationError(f"{self.header} cannot load a piece of the snapshot: {error!r}") from error
+
+
+def _is_of_keys(body: bytes) -> bool:
+    try:
+        decode_kv_part(body)
+    except SerializationError:
+        return False
+    return True

@@ -1,0 +1,111 @@
+"""The base class of a replicated object, and the decorator of its commands.
+
+A node runs it through `raftnode.embedded.adapter.Adapter`.
+"""
+
+import inspect
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from typing import Any, ClassVar, Final, Self, TypeVar
+
+import msgspec
+
+from raftnode.embedded.fields import dump_fields, load_field
+from raftnode.embedded.signature import Signature, declared_parameters
+
+Method = TypeVar("Method", bound=Callable[..., Any])
+
+_MARK: Final = "__raft_command__"
+
+
+def command(method: Method) -> Method:
+    """Mark a method of a Machine as a command, which `node.apply()` runs on every node.
+
+    Its parameters and its result need annotations. It must be deterministic: no clock, no random numbers, no order of a
+    set, no input or output. Pass such values as arguments. `raftnode.testing.check_machine()` looks for mistakes.
+
+    If it raises an exception, its changes up to that point remain, on every node alike. So check first, and change
+    afterwards.
+
+    Raises TypeError if the method is async, or if an annotation is missing or not supported.
+    """
+    declared_parameters(method)
+    if hasattr(Machine, method.__name__):
+        raise TypeError(f"{method.__qualname__} cannot be a command, because Machine uses that name: choose another")
+    # An annotation may name a class that is defined later. Then the node checks it when it is created.
+    with suppress(NameError):
+        Signature(method.__name__, method)
+    setattr(method, _MARK, True)
+    return method
+
+
+class Machine(msgspec.Struct):
+    """A replicated object. Its annotated fields are its state, and only its commands may change them.
+
+        class Counters(Machine):
+            values: dict[str, int] = {}
+
+            @command
+            def add(self, name: str, by: int = 1) -> int:
+                self.values[name] = total = self.values.get(name, 0) + by
+                return total
+
+    Every field needs a default. A change of the fields or commands needs a new version: see raftnode-embedded(7).
+    A subclass does not inherit the three attributes.
+
+    Attributes:
+        machine_name: Nodes with different names refuse each other. The default is the name of `machine_previous`, or
+            else of the class.
+        machine_version: The default is one more than that of `machine_previous`, or else 1.
+        machine_previous: The unchanged class of the version before. It runs until the cluster applies `upgrade`.
+    """
+
+    machine_name: ClassVar[str]
+    machine_version: ClassVar[int]
+    machine_previous: ClassVar["type[Machine]"]
+
+    def upgrade(self) -> int:
+        """Switch the cluster to this version: `await node.apply(Counters.upgrade)`. Return the cluster's version.
+
+        Call it when every node runs the new program, because an older program cannot go on afterwards. It is harmless
+        when repeated.
+        """
+        raise TypeError(f"only a node can upgrade a machine: await node.apply({type(self).__name__}.upgrade)")
+
+    def migrate(self, previous: Any) -> None:
+        """Fill this new machine from one of the class `machine_previous`. It must be deterministic, like a command.
+
+        The default takes over all fields. Override it if a field is removed, renamed or gets another type.
+        """
+        for name in previous.__struct_fields__:
+            setattr(self, name, getattr(previous, name))
+
+    def dump(self) -> Iterator[bytes]:
+        """Give the state in pieces. Override it together with `load()` for a large state, or for fields of any type.
+
+        The pieces must depend only on the state. The program does other work between two pieces. Before a command
+        runs, the node reads all remaining pieces into memory, unless `frozen_copy()` gave it a copy.
+        """
+        return dump_fields(self)
+
+    def load(self, piece: bytes) -> None:
+        """Add a piece of `dump()` to the state. The node calls it on a new machine, for each piece in order."""
+        load_field(self, piece)
+
+    def frozen_copy(self) -> Self | None:
+        """Return a copy that later commands do not change, so that your `dump()` can run while they go on."""
+        return None
+
+
+def commands_of(cls: type[Machine]) -> dict[str, Callable[..., Any]]:
+    """Return the commands of a class by their names. Raises TypeError if one is overridden by a plain method."""
+    marked = {name for base in cls.__mro__ for name, value in vars(base).items() if _is_command(value)}
+    found = {name: inspect.getattr_static(cls, name) for name in sorted(marked)}
+    for name, method in found.items():
+        if method is not None and not (inspect.isfunction(method) and _is_command(method)):
+            raise TypeError(f"{cls.__name__}.{name} must be a plain method with @command, or None to remove it")
+    return {name: method for name, method in found.items() if method is not None}
+
+
+def _is_command(value: object) -> bool:
+    return getattr(getattr(value, "__func__", value), _MARK, None) is True

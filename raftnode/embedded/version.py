@@ -1,0 +1,118 @@
+"""One version of a machine: its class, checked, with what a node needs to run it."""
+
+import operator
+from functools import cache, reduce
+from typing import Any, Final
+
+import msgspec
+
+from raftnode.embedded.fields import codecs_of
+from raftnode.embedded.machine import Machine, commands_of
+from raftnode.embedded.signature import Signature, shape_of
+from raftnode.wire.calls import MachineHeader
+from raftnode.wire.frame import UNREADABLE
+
+NAME_LENGTH_MAX: Final = 100
+VERSIONS_MAX: Final = 100
+"""How many versions a program may know at once. Their shapes must fit into a Hello."""
+
+
+class Version:
+    """Raises TypeError if the class cannot be replicated."""
+
+    def __init__(self, cls: type[Machine]) -> None:
+        self.cls = cls
+        declared = vars(cls)
+        self.previous = version_of(declared["machine_previous"]) if "machine_previous" in declared else None
+        self.name: str = declared.get("machine_name", self.previous.name if self.previous else cls.__name__)
+        self.number: int = declared.get("machine_version", self.previous.number + 1 if self.previous else 1)
+        self.has_own_dump = cls.dump is not Machine.dump
+        self._check_class()
+        try:
+            self.commands = {name: Signature(name, method) for name, method in commands_of(cls).items()}
+            fields = self._fields()
+        except NameError as error:
+            raise TypeError(f"{cls.__name__} has an annotation that its module does not define: {error}") from None
+        if self.previous:
+            self._check_previous(self.previous)
+        self.shape = shape_of(fields, [(signature.name, signature.shape) for signature in self.commands.values()])
+        self.header = MachineHeader(self.name, self.number, self.shape)
+        self._by_type: dict[type, Signature] = {each.call_type: each for each in self.commands.values()}
+        self._decode = msgspec.msgpack.Decoder(reduce(operator.or_, self._by_type, type(None))).decode
+
+    def read(self, command: bytes) -> tuple[Signature, Any] | None:
+        """Return the command that these bytes call, and its `call_type`; None: this version has no such call."""
+        try:
+            call = self._decode(command)
+        except RecursionError:
+            # Another node may have more room on its stack.
+            raise
+        except UNREADABLE:
+            return None
+        signature = self._by_type.get(type(call))
+        return (signature, call) if signature is not None and call.shape == signature.shape else None
+
+    def copy(self, machine: Machine) -> Machine:
+        """Return a machine with the same state that shares nothing with this one."""
+        copied = self.cls()
+        for piece in machine.dump():
+            copied.load(piece)
+        return copied
+
+    def _fields(self) -> list[object]:
+        if self.has_own_dump:
+            return list(self.cls.__struct_fields__)
+        shapes = [codec.shape for codec in codecs_of(self.cls).values()]
+        try:
+            return [*shapes, *self.cls().dump()]
+        except ValueError as error:
+            raise TypeError(f"{self.cls.__name__} has a wrong default: {error}") from None
+
+    def _check_class(self) -> None:
+        cls, title = self.cls, self.cls.__name__
+        if not isinstance(self.name, str) or not 0 < len(self.name) <= NAME_LENGTH_MAX:
+            raise TypeError(f"{title}.machine_name must be a str of 1 to {NAME_LENGTH_MAX} characters, not annotated")
+        if type(self.number) is not int or not 0 < self.number < 2**31:
+            raise TypeError(f"{title}.machine_version must be an int from 1 on, not annotated")
+        if taken := [name for name in cls.__struct_fields__ if hasattr(Machine, name)]:
+            raise TypeError(f"{title} cannot have the field {taken[0]}, because Machine uses that name")
+        if cls.__struct_config__.frozen or cls.__struct_config__.dict:
+            raise TypeError(f"{title} cannot have frozen=True or dict=True: its fields are its whole, changing state")
+        if self.has_own_dump != (cls.load is not Machine.load):
+            raise TypeError(f"{title} must override both dump() and load(), or neither")
+        try:
+            cls()
+        except TypeError as error:
+            raise TypeError(f"each field of {title} needs a default, with which all nodes begin: {error}") from None
+
+    def _check_previous(self, previous: "Version") -> None:
+        title = self.cls.__name__
+        if (previous.name, previous.number + 1) != (self.name, self.number):
+            raise TypeError(
+                f"{title} is {self.name} version {self.number}, so its machine_previous cannot be {previous.header}"
+            )
+        if len(previous.history()) >= VERSIONS_MAX:
+            raise TypeError(f"{title} has more than {VERSIONS_MAX} versions: remove the oldest machine_previous")
+        if self.cls.migrate is previous.cls.migrate is not Machine.migrate:
+            raise TypeError(f"{title} inherits migrate() from the version before, which was written for another class")
+        if self.cls.migrate is Machine.migrate:
+            kept = _field_types(self)
+            for name, kind in _field_types(previous).items():
+                if kept.get(name) != kind:
+                    raise TypeError(f"{title} drops the field {name} or changes its type, so it needs migrate()")
+
+    def history(self) -> list["Version"]:
+        """Return this version and those before it, the newest first."""
+        return [self, *(self.previous.history() if self.previous else ())]
+
+
+def _field_types(version: Version) -> dict[str, object]:
+    return {field.name: field.type for field in msgspec.structs.fields(version.cls)}
+
+
+@cache
+def version_of(cls: type[Machine]) -> Version:
+    """Return the version that a class declares. Raises TypeError."""
+    if not (isinstance(cls, type) and issubclass(cls, Machine)):
+        raise TypeError(f"{cls!r} is not a subclass of Machine")
+    return Version(cls)

@@ -1,0 +1,155 @@
+"""The formats of an embedded machine: its identity, its calls in the log, and its part of a snapshot.
+
+All of them can be read without the machine's class. Its part of a snapshot consists of frames:
+
+    MachineHeader | MachinePiece ... | MachineEnd
+
+A shape is a checksum of declarations: names, types and defaults. It reveals a class that changed without a new version.
+"""
+
+import json
+from typing import Final
+
+import msgspec
+
+from raftnode.core.types import Number
+from raftnode.wire.counted import counted
+from raftnode.wire.frame import UNREADABLE, decode_as
+
+UPGRADE: Final = "upgrade"
+"""The command that switches a cluster to the version of the call. Its only argument is the machine's name."""
+
+SHOWN_MAX: Final = 60
+"""How many characters of an argument a description shows."""
+ARGUMENTS_SHOWN_MAX: Final = 8
+
+
+class MachineId(msgspec.Struct, frozen=True, array_like=True):
+    """Which machine a program has. `shapes` has a number for each version that it can run, the newest first."""
+
+    name: str
+    version: Number
+    shapes: tuple[Number, ...]
+
+    def __str__(self) -> str:
+        older = f" (and from {self.version - len(self.shapes) + 1} on)" if len(self.shapes) > 1 else ""
+        return f"{_word(self.name)} version {self.version}{older}"
+
+
+def conflict(own: MachineId | None, other: MachineId | None, whose: str) -> str | None:
+    """Return why two machines cannot work together, with both names; None: they can.
+
+    A machine of None is the key-value store. `whose` has the other machine: "node b", "the directory /var/lib/app".
+    A directory must record the machine that opened it last, so that the next version need not know all earlier ones.
+    """
+    both = f"{whose} has {_named(other)}, and this program has {_named(own)}"
+    if own is None or other is None:
+        return None if own is other else both
+    if own.name != other.name:
+        return both
+    own_shapes = {own.version - age: shape for age, shape in enumerate(own.shapes)}
+    other_shapes = {other.version - age: shape for age, shape in enumerate(other.shapes)}
+    if not (common := sorted(own_shapes.keys() & other_shapes.keys())):
+        return f"{both}: the newer class must name the older one as its machine_previous"
+    for version in common:
+        if own_shapes[version] != other_shapes[version]:
+            return (
+                f"{both}, but their fields or commands differ in version {version}: "
+                "restore that class, and make the change in a new version (man raftnode-embedded)"
+            )
+    return None
+
+
+def _named(machine: MachineId | None) -> str:
+    return "the key-value store" if machine is None else f"the machine {machine}"
+
+
+class Call(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """A command in the log. It begins with a text, and a command of the key-value store with a number.
+
+    `version` is that of the caller's class, and `shape` that of the command. The caller gave the first `positional`
+    arguments without their names.
+    """
+
+    command: str
+    version: Number
+    shape: Number
+    positional: Number
+    arguments: dict[str, msgspec.Raw]
+
+
+_calls: Final = msgspec.msgpack.Decoder(Call)
+
+
+def read_call(command: bytes) -> Call | None:
+    """Return the call that these bytes hold; None: they are no call."""
+    try:
+        return _calls.decode(command)
+    except UNREADABLE:
+        return None
+
+
+def describe_call(command: bytes) -> str:
+    """Return one printable line for an operator, such as `add "visits" by=2`. It never raises."""
+    call = read_call(command)
+    if call is None:
+        return f"not a call of a command ({counted(len(command), 'byte')})"
+    if call.command == UPGRADE:
+        return f"upgrade to version {call.version}"
+    words = [_word(call.command)]
+    for position, (name, raw) in enumerate(call.arguments.items()):
+        if position == ARGUMENTS_SHOWN_MAX:
+            return " ".join([*words, "..."])
+        words.append(_shown(raw) if position < call.positional else f"{_word(name)}={_shown(raw)}")
+    return " ".join(words)
+
+
+def _word(name: str) -> str:
+    return name if name.isidentifier() and len(name) <= 100 else json.dumps(name[:SHOWN_MAX])
+
+
+def _shown(raw: msgspec.Raw) -> str:
+    size = f"({counted(len(raw), 'byte')})"
+    if len(raw) > 4096:
+        return size
+    try:
+        value = msgspec.msgpack.decode(raw)
+        text = repr(value) if isinstance(value, bytes) else json.dumps(value, ensure_ascii=False, default=str)
+    except (*UNREADABLE, TypeError, ValueError, OverflowError):
+        return size
+    shown = "".join(each if each.isprintable() else ascii(each)[1:-1] for each in text[:SHOWN_MAX])
+    return shown if len(text) <= SHOWN_MAX else f"{shown}... {size}"
+
+
+class MachineHeader(msgspec.Struct, frozen=True, array_like=True, gc=False, tag="machine"):
+    """The first frame. `version` is that of the state; 0: no command was applied yet, and no piece follows."""
+
+    name: str
+    version: Number
+    shape: Number
+
+    def __str__(self) -> str:
+        return f"{_word(self.name)} version {self.version}" if self.version else _word(self.name)
+
+
+class MachinePiece(msgspec.Struct, frozen=True, array_like=True, gc=False, tag="piece"):
+    """A piece that `Machine.dump()` gave, or a part of it: then `continued` says that the next frame has more."""
+
+    data: bytes
+    continued: bool
+
+
+class MachineEnd(msgspec.Struct, frozen=True, array_like=True, gc=False, tag="end"):
+    """The last frame: how many whole pieces there were."""
+
+    piece_count: Number
+
+
+MachinePart = MachineHeader | MachinePiece | MachineEnd
+
+_parts: Final[msgspec.msgpack.Decoder[MachinePart]] = msgspec.msgpack.Decoder(MachinePart)
+
+
+def decode_machine_part(body: bytes) -> MachinePart:
+    """Return a frame of an embedded machine's part of a snapshot. Raises SerializationError."""
+    return decode_as(_parts, body, "a snapshot of an embedded machine")
