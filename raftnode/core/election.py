@@ -38,6 +38,12 @@ def tick(state: RaftState, now: float) -> None:
         _ask(state)
 
 
+def excuse_silence(state: RaftState, seconds: float) -> None:
+    """Campaign `seconds` later, but wait no longer from now on than a new timeout could last."""
+    latest = state.clock() + state.config.election_timeout_max / (state.priority or 1.0)
+    state.election_deadline = max(state.election_deadline, min(state.election_deadline + seconds, latest))
+
+
 def campaign(state: RaftState, reason: RoleReason, *, transfer: bool = False) -> None:
     """Try to become leader: with a pre-vote first, unless a leader asked for it."""
     if state.config.pre_vote and not transfer:

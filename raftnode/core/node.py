@@ -399,19 +399,38 @@ class RaftNode:
         return error
 
     @_guarded
-    def tick(self) -> None:
+    def tick(self, *, as_of: float | None = None) -> None:
         """Drive the election timeout and the heartbeats from the clock.
 
         Calling it late, or more often than needed, is safe. Learners and observers never campaign.
+
+        `as_of` is the time on the node's clock at which the caller last collected messages; by default, now. A timeout
+        that ends after it waits for the next call, because a message may be unread. Raises ValueError for NaN.
         """
         state = self._state
+        now = state.clock()
+        as_of = now if as_of is None else min(now, check_seconds("as_of", as_of))
         if state.role is _LEADER:
             self._count_stable(state)
-            now = state.clock()
             if now >= state.heartbeat_deadline:
-                replication.tick(state, now)
+                replication.tick(state, as_of)
             return
-        election.tick(state, state.clock())
+        election.tick(state, as_of)
+
+    @_guarded
+    def report_delay(self, seconds: float) -> None:
+        """Note that the caller could not read or send for `seconds`, which do not count as the silence of other nodes.
+
+        Optional. It delays this node's campaign, or its step-down by check-quorum. It never extends a lease. Call it
+        before you pass in the messages that have waited. Report only a part of each delay: otherwise a node that is
+        always late never notices a failure. Raises ValueError for NaN or a negative number.
+        """
+        if check_seconds("the delay", seconds) < 0:
+            raise InvalidArgument(f"the delay is {seconds} s; it cannot be negative")
+        if self._state.role is _LEADER:
+            replication.excuse_silence(self._state, seconds)
+        else:
+            election.excuse_silence(self._state, seconds)
 
     @_guarded
     def on_leader_unreachable(self) -> None:

@@ -24,14 +24,12 @@ _index_of, _term_of, _kind_of = attrgetter("index"), attrgetter("term"), attrget
 
 
 def tick(state: RaftState, now: float) -> None:
-    """Do a leader's periodic work: heartbeats, check-quorum, the transfer's deadline."""
-    if now < state.heartbeat_deadline:
-        return
-    state.heartbeat_deadline = now + state.config.heartbeat_interval
+    """Do a leader's work when a heartbeat is due: check-quorum and the other deadlines as of `now`, and a round."""
+    state.heartbeat_deadline = state.clock() + state.config.heartbeat_interval
     transfer.expire(state, now)
     if state.promotions:
         promotion.tick(state, now)
-    if now - _quorum_contact(state, now) >= state.config.election_timeout_max:
+    if now - _silent_since(state, now) >= state.config.election_timeout_max:
         # Cut off from a majority: requests to this leader would wait in vain (thesis 6.2).
         if state.config.check_quorum:
             silent = f"no majority has answered for {state.config.election_timeout_max:g} s"
@@ -46,6 +44,12 @@ def tick(state: RaftState, now: float) -> None:
     for progress in state.progress.values():
         if progress.state is ProgressState.PROBE:
             progress.probe = None
+
+
+def excuse_silence(state: RaftState, seconds: float) -> None:
+    """Leave `seconds` out of the time for which no majority has answered."""
+    now = state.clock()
+    state.excused_until = min(now, _silent_since(state, now) + seconds)
 
 
 def collect(state: RaftState, ready: Ready) -> None:
@@ -381,6 +385,11 @@ def _begin_round(state: RaftState, now: float) -> None:
         progress.must_send = True
 
 
+def _silent_since(state: RaftState, now: float) -> float:
+    """Return the time from which check-quorum counts."""
+    return max(_quorum_contact(state, now), state.excused_until)
+
+
 def _quorum_contact(state: RaftState, now: float) -> float:
     """Return the latest time since which a majority of the voters has answered."""
     node, progress = state.node_id, state.progress
@@ -394,10 +403,14 @@ def _quorum_contact(state: RaftState, now: float) -> float:
 
 
 def _storage_is_stuck(state: RaftState, now: float) -> bool:
-    """Whether entries have waited for the disk for an election timeout: another voter should lead."""
-    if state.configuration.voter_union() == (state.node_id,):
-        return False
+    """Whether entries have waited for the disk for an election timeout: another voter should lead.
+
+    The wait counts from the first tick that sees it. The tick before that may be long ago.
+    """
     stable = state.log.stable_index
-    if stable != state.stable_seen or stable == state.log.last_index:
+    if stable == state.log.last_index or state.configuration.voter_union() == (state.node_id,):
+        state.stable_seen = None
+        return False
+    if stable != state.stable_seen:
         state.stable_seen, state.stable_at = stable, now
     return now - state.stable_at >= state.config.election_timeout_max

@@ -86,7 +86,7 @@ def become_leader(state: RaftState) -> None:
     state.round_wanted = True
     state.round_times.clear()
     state.lease_blocked = False
-    state.stable_seen, state.stable_at = state.log.stable_index, now
+    state.stable_seen = None
     state.heartbeat_deadline = now + state.config.heartbeat_interval
     sync_progress(state)
     # Check-quorum counts from here, so every voter has one election timeout to answer.

@@ -36,6 +36,7 @@ class RaftState:
         "current_term",
         "delivered_index",
         "election_deadline",
+        "excused_until",
         "heartbeat_deadline",
         "incoming_snapshot",
         "last_hard_state",
@@ -148,8 +149,12 @@ class RaftState:
         self.lease_blocked = False
         self.stable_counted = 0
         """The stable index with which the commit index was last evaluated."""
-        self.stable_seen = 0
+        self.stable_seen: int | None = None
+        """The stable index at the latest tick, if entries were waiting for the disk then."""
         self.stable_at = now
+        """When a tick first saw entries wait at that index."""
+        self.excused_until = float("-inf")
+        """Check-quorum counts no silence before this time: see `RaftNode.report_delay()`."""
         self.transfer_target: NodeId | None = None
         self.transfer_deadline = 0.0
         self.transfer_sent = False

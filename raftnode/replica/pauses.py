@@ -16,6 +16,9 @@ PAUSE_SECONDS: Final = 1.0
 BLAMED_SECONDS: Final = 5.0
 """For how long after a pause it counts as the cause if the node loses the leadership."""
 
+DELAYS_EXCUSED: Final = 3
+"""After this many delays in a row, the silence of other nodes counts again."""
+
 
 class Pauses(Part):
     """Compares the start of each turn with the time when it was due, and checks long turns with `stood_still`."""
@@ -31,34 +34,43 @@ class Pauses(Part):
         self._due = float("inf")
         self._begun = home.clock()
         """When this turn began, or its latest pause ended."""
-        self._turn_at = self._begun
+        self.turn_at = self._begun
+        """When this turn began. Messages that have arrived since then are unread."""
+        self._took = 0.0
+        """How long the previous turn took."""
         self._ran_until = self._begun
         """When the latest delay began, if the next turn begins after a delay."""
-        self._was_long = False
         self._delayed_at = float("-inf")
         """When the latest turn after a delay began."""
+        self._delays = 0
+        """How many delays have followed each other closely."""
         self._latest = (float("-inf"), 0.0)
 
     def turn_begins(self) -> bool:
         """Record a pause if this turn should have begun long ago. Return whether the silence of other nodes counts.
 
         Just after a delay it does not count: their messages may still be unread, and they may have been held up as
-        well. But a node that is always late must judge too, so a delay soon after another delay changes nothing.
+        well. But a node that is always late must judge too, so this holds only for DELAYS_EXCUSED delays in a row.
+        For the same reason, each delay counts toward the core's timeouts, but only up to `_patience`.
         """
-        self._turn_at = self._begun = self._clock()
-        late = self._begun - self._due
+        self.turn_at = self._begun = self._clock()
+        late = max(0.0, self._begun - self._due)
         if late >= PAUSE_SECONDS:
             self._record(late)
-        if late >= self._patience or self._was_long:
-            if self._ran_until - self._delayed_at >= self._patience:
-                self.judges_at = self._turn_at + self._patience
-            self._delayed_at = self._turn_at
-        return self._turn_at >= self.judges_at
+        if (excess := self._took + late - self._patience) > 0:
+            self._node.report_delay(excess)
+        if late >= self._patience or self._took >= self._patience:
+            is_first = self._ran_until - self._delayed_at >= self._patience
+            self._delays = 1 if is_first else self._delays + 1
+            if self._delays <= DELAYS_EXCUSED:
+                self.judges_at = self.turn_at + self._patience
+            self._delayed_at = self.turn_at
+        return self.turn_at >= self.judges_at
 
     @property
     def turn_seconds(self) -> float:
         """How long this turn has taken by now."""
-        return self._clock() - self._turn_at
+        return self._clock() - self.turn_at
 
     @property
     def turn_is_long(self) -> bool:
@@ -66,11 +78,10 @@ class Pauses(Part):
         return self.turn_seconds >= self._patience
 
     def note_since(self, moment: float) -> float:
-        """Record a pause after `moment` of this turn, and return how many seconds it lasted; 0: the process ran."""
+        """Return for how many seconds this process did not run after `moment` of this turn. Record a long pause."""
         seconds = self._stood_still(max(moment, self._begun))
-        if seconds < PAUSE_SECONDS:
-            return 0.0
-        self._record(seconds)
+        if seconds >= PAUSE_SECONDS:
+            self._record(seconds)
         return seconds
 
     def seconds_since(self, moment: float) -> float:
@@ -83,8 +94,8 @@ class Pauses(Part):
         now = self._clock()
         if now - self._begun >= PAUSE_SECONDS:
             self.note_since(self._begun)
-        self._was_long = now - self._turn_at >= self._patience
-        self._ran_until = self._turn_at if self._was_long else now
+        self._took = now - self.turn_at
+        self._ran_until = self.turn_at if self._took >= self._patience else now
         self._due = now + delay
         return delay
 

@@ -352,7 +352,7 @@ class Replica:
         if rest := self.requests.handle(inbox):
             self._client_inbox[:0] = rest
         if may_judge:
-            self.node.tick()
+            self.node.tick(as_of=self._pauses.turn_at)
         more = self._work_off_readies()
         self._transitions.notice()
         self.requests.end_turn()

@@ -56,6 +56,7 @@ ARGUMENTS: dict[str, tuple[Any, ...]] = {
     "remove_learner": (4,),
     "remove_observer": (4,),
     "remove_peer": (2,),
+    "report_delay": (1.0,),
     "report_snapshot_failed": (2,),
     "report_unreachable": (2,),
     "set_priority": (0.5,),

@@ -410,6 +410,20 @@ def test_check_quorum_counts_both_halves_of_a_joint_configuration() -> None:
         assert (bench.node.role is NodeRole.LEADER) is stays
 
 
+def test_the_time_before_an_entry_was_proposed_does_not_count_against_the_disk() -> None:
+    """A busy caller ticks late, between a proposal and its fsync."""
+    disk = Disk()
+    bench = Bench(term=1, storage=disk)
+    bench.elect()
+    disk.sync()
+    bench.heartbeat()
+    bench.clock.now += bench.node.config.election_timeout_max + 0.2
+    bench.ack(2, 1)
+    bench.node.propose(b"x")
+    bench.node.tick()
+    assert bench.node.role is NodeRole.LEADER, bench.node.status().role_reason
+
+
 def test_a_leader_whose_storage_is_stuck_steps_down() -> None:
     """Another node's disk may work."""
     bench = Bench(term=1, storage=Disk())

@@ -265,6 +265,17 @@ def test_a_lease_ends_before_the_least_election_timeout() -> None:
     assert len(within.ready().reads) == 1
 
 
+def test_a_reported_delay_does_not_extend_a_lease() -> None:
+    """The clocks of the other nodes ran on."""
+    bench = Bench(term=1, lease_reads=True)
+    leased(bench)
+    bench.clock.advance(0.95)
+    bench.node.report_delay(0.95)
+    bench.node.tick(as_of=bench.clock.now - 0.95)
+    bench.node.read_index()
+    assert bench.ready().reads == []
+
+
 def test_a_lease_counts_from_the_sending_and_not_from_the_answer() -> None:
     """Thesis 6.4.1: the answer may have waited somewhere for long."""
     bench = Bench(term=1, lease_reads=True)

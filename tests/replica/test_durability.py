@@ -79,6 +79,7 @@ def test_entries_that_a_later_term_replaced_are_not_acknowledged() -> None:
     ("stood_still", "told"),
     [
         (0.0, [("storage.slow", {"fsync_seconds": 4.0})]),
+        (0.9, [("storage.slow", {"fsync_seconds": 3.1})]),
         (3.9, [("node.paused", {"seconds": 3.9})]),
         (1.5, [("node.paused", {"seconds": 1.5}), ("storage.slow", {"fsync_seconds": 2.5})]),
     ],

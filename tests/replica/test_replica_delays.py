@@ -1,0 +1,87 @@
+"""Time that a node spends without a processor, or in a long turn, does not count as the silence of its peers."""
+
+from collections.abc import Callable, Hashable
+
+import pytest
+
+from raftnode.wire.client import AnyRequest
+from tests.support.replicas import Cluster, Node
+
+ACCUSATIONS = {"role.changed", "member.impaired", "quorum.lost", "storage.slow"}
+
+Turn = Callable[[Node, float], None]
+
+
+@pytest.fixture
+def cluster() -> Cluster:
+    found = Cluster()
+    found.leader()
+    found.run_for(3.0)
+    return found
+
+
+def accusations(node: Node) -> list[object]:
+    return [(event.type, event.data) for event in node.running.events.after("")[0] if event.type in ACCUSATIONS]
+
+
+def long_turn(node: Node, seconds: float) -> None:
+    """Do a turn in which the requests of clients take this long."""
+    handle = node.running.requests.handle
+
+    def slowly(inbox: list[tuple[Hashable, AnyRequest]]) -> list[tuple[Hashable, AnyRequest]]:
+        node.set_clock(jump=seconds)
+        return handle(inbox)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(node.running.requests, "handle", slowly)
+        node.turn()
+
+
+def late_turn(node: Node, seconds: float) -> None:
+    """Do a turn after this time, in which the node read nothing."""
+    node.set_clock(jump=seconds)
+    node.turn()
+
+
+@pytest.mark.parametrize("role", ["leader", "follower"])
+@pytest.mark.parametrize(
+    "turns", [[long_turn], [late_turn] * 3, [long_turn] * 3], ids=["long", "late three times", "long three times"]
+)
+def test_peers_are_not_silent_while_their_messages_are_unread(cluster: Cluster, role: str, turns: list[Turn]) -> None:
+    """Each delay is longer than every election timeout."""
+    leader = cluster.leader()
+    node = cluster.nodes[leader if role == "leader" else cluster.followers(leader)[0]]
+    before = accusations(node)
+    for turn in turns:
+        turn(node, 2.2)
+    cluster.run_for(3.0)
+    assert accusations(node) == before
+
+
+@pytest.mark.parametrize("role", ["leader", "follower"])
+@pytest.mark.parametrize("turn", [long_turn, late_turn])
+def test_a_node_that_is_always_delayed_keeps_its_role(cluster: Cluster, role: str, turn: Turn) -> None:
+    """It reads messages only before every second turn."""
+    leader = cluster.leader()
+    node = cluster.nodes[leader if role == "leader" else cluster.followers(leader)[0]]
+    before = node.event_types().count("role.changed")
+    for _ in range(5):
+        node.paused = True
+        cluster.run_for(0.15)
+        node.paused = False
+        turn(node, 2.2)
+        turn(node, 2.2)
+    assert node.event_types().count("role.changed") == before
+
+
+@pytest.mark.parametrize("role", ["leader", "follower"])
+@pytest.mark.parametrize("turn", [long_turn, late_turn])
+def test_a_node_that_is_always_delayed_still_notices_that_it_is_cut_off(
+    cluster: Cluster, role: str, turn: Turn
+) -> None:
+    """Each turn counts for a part of the timeout."""
+    leader = cluster.leader()
+    node = cluster.nodes[leader if role == "leader" else cluster.followers(leader)[0]]
+    for _ in range(8):
+        turn(node, 2.2)
+    assert node.running.node.leader_id is None
