@@ -72,7 +72,7 @@ def _explain_unknown(finding: Finding) -> Finding:
     """If the finding's command lacks a data directory, say so."""
     if not any(UNKNOWN_DIR in text for text in (finding.next, *finding.evidence)):
         return finding
-    note = f"no node that answers knows the data directory: write it in place of {UNKNOWN_DIR}"
+    note = f"the data directory is not known: write it in place of {UNKNOWN_DIR}"
     return finding._replace(evidence=(*finding.evidence, note))
 
 

@@ -71,7 +71,7 @@ def find_drained_members(facts: Facts) -> Iterator[Finding]:
     """Members that are still drained, for example after work on their machines."""
     for member in facts.view.members:
         if member.drained:
-            text = f"{member.name} is drained: it does not lead until it is undrained"
+            text = f"{member.name} is drained: it leads only if no other voter can"
             yield Finding(
                 Severity.NOTE, "member.drained", member.name, text, f"raftctl member undrain {quote(member.name)}"
             )

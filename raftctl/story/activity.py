@@ -11,9 +11,9 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Final, NamedTuple
 
-from raftctl.story.outages import INF, STALLED_S, number_of
+from raftctl.story.outages import INF, number_of
 from raftctl.story.runs import SILENT_S, Runs, heard_ago
-from raftctl.story.timeline import CLOCKS_BEAR_S, added_times, seconds_of, with_names, without_id
+from raftctl.story.timeline import CLOCKS_BEAR_S, LATE_S, added_times, seconds_of, with_names, without_id
 from raftnode.wire.client import EventRecord
 from raftnode.wire.codes import RoleCause, role_cause
 
@@ -119,7 +119,7 @@ def find_activities(events: Iterable[EventRecord]) -> list[NodeSpans]:
             continue
         is_apart = own.latest is Doing.SEEKS or event.term < term
         if event.type in ("member.impaired", "peer.disconnected") and is_apart:
-            # Who is cut off does not know what the others do.
+            # The events of a node that is cut off do not show what the others do.
             continue
         for node, since, doing in _seen(event, at):
             # Only a change of the leader shows that a leader no longer leads, and it shows nothing about other nodes.
@@ -190,9 +190,7 @@ class _Contacts:
                     heard_at = at - (number_of(event, "silent_seconds") or 0.0)
                     paused_at, paused_until = self._pauses.get(event.node, (-INF, -INF))
                     # Messages that the node read after a pause had arrived before.
-                    changes.append(
-                        (min(heard_at, paused_at) if heard_at - paused_until < STALLED_S else heard_at, False)
-                    )
+                    changes.append((min(heard_at, paused_at) if heard_at - paused_until < LATE_S else heard_at, False))
                 if data.get("to") is not None:
                     changes.append((at, True))
             case "role.changed" if data.get("was") == "leader":
@@ -279,7 +277,7 @@ def _add_start(own: NodeSpans, runs: Runs, event: EventRecord) -> None:
     if ended < started:
         own.note(ended, Doing.ABSENT)
     elif event.data.get("after") == "crash" and last > -INF:
-        # Nobody missed it. What it did is only known until its last event.
+        # No other node missed it. What it did is only known until its last event.
         own.note(last + MOMENT_S, Doing.UNKNOWN)
         own.untold.append(Untold(last, started, runs.leader_of(own.node)))
     own.note(started, Doing.SEEKS)

@@ -93,7 +93,7 @@ class Case:
         begun: When it began, in seconds, which may be before the first event.
         last: When the last event was.
         open: The states that have not ended: "stopped", "impaired" or "full".
-        fault: What it is about if it is what befell a node: "run", "pause", "slow", "full", "apart" (it knew no
+        fault: The kind of a node's trouble: "run", "pause", "slow", "full", "apart" (it knew no
             leader, although one led) or "contact" (what others noticed).
         elections: The elections that followed from it.
         outages: The times when it made writes impossible, although the leader stayed.
@@ -176,6 +176,11 @@ class Case:
             return self.away + sum(seconds for seconds in paused if isinstance(seconds, int | float))
         lost_leader = any(event.data.get("from") is not None for event in self.having("leader.changed"))
         return self.cut_off or (self.lasting if lost_leader and not (self.elections or self.outlasts_leader) else 0.0)
+
+    @property
+    def is_away_longer(self) -> bool:
+        """Whether the node's process may have ended before the others could notice it."""
+        return any(gap.is_least and self.begun <= gap.started <= self.last for gap in self.gaps)
 
     @property
     def times(self) -> tuple[float, float]:

@@ -6,6 +6,7 @@ from typing import Final, NamedTuple
 from raftctl.output.text import human_duration, with_article
 from raftctl.story.cases import CHANGE, Case
 from raftctl.story.elections import Election
+from raftctl.story.others import NO_VOTE
 from raftctl.story.outages import INF, Outage
 from raftctl.story.runs import ends_run
 from raftctl.story.timeline import seconds_of, without_id
@@ -32,6 +33,8 @@ _FAILURES: Final = {
     "open-files": "it could not open more files",
     "bug": "it met a programming error",
 }
+
+_AFTER: Final = {"crash": "after an unclean end (a kill, a crash or a lost data directory)", "stop": "after a stop"}
 
 _HELD_UP: Final[Mapping[str, str]] = {
     RoleCause.SLOW_DISK: "slow disk",
@@ -98,20 +101,21 @@ def _about_end(case: Case) -> Story | None:
     """Return how a node's process ended and began, if it did."""
     node, starts = case.node, case.having("node.started")
     after = [str(event.data.get("after")) for event in starts]
-    times = f" {len(starts)} times" if len(starts) > 1 else ""
     if failed := case.having("node.failed"):
         why = _FAILURES.get(str(failed[0].data.get("cause")), "it failed")
         return Story("node.failed", f"{node} stopped itself because {why}: {failed[0].data.get('error')}", why)
     if "failure" in after:
         return Story("node.failed", f"{node} stopped itself because of a failure, which no event names")
     if "crash" in after:
-        # A node that stops because its data directory was moved away cannot record that there.
+        # No event dates the end of the process, which may have hung first. A node that stops because its data
+        # directory was moved away cannot record that there.
         cause = f"{node} was killed, its machine went down, or its data directory was gone"
-        return Story("node.crashed", cause + times, cause)
+        silent = "stopped answering, and " if case.away and not case.is_away_longer else ""
+        return Story("node.crashed", f"{node} {silent}was started again at {starts[-1].ts} {_AFTER['crash']}", cause)
     if "unknown" in after:
-        return Story("node.restarted", f"{node} was started again{times}; no event says how it had ended")
+        return Story("node.restarted", f"{node} was started again; no event says how it had ended")
     if "stop" in after:
-        return Story("node.restarted", f"{node} was restarted{times}", f"{node} was restarted")
+        return Story("node.restarted", f"{node} was restarted", f"{node} was restarted")
     if case.having("node.stopped"):
         return Story("node.stopped", f"{node} was stopped", f"{node} was stopped")
     if not starts:
@@ -134,12 +138,9 @@ def _about_cluster(case: Case, starts: Sequence[EventRecord]) -> Story:
     names, were = _names(nodes), "were" if len(nodes) > 1 else "was"
     after = {event.data.get("after") for event in starts}
     if after != {"first"}:
-        ended = {"crash": "killed, or went down with the machine", "stop": "stopped"}
-        how = (
-            f"{ended[str(*after)]}, and started again" if len(after) == 1 and after <= ended.keys() else "started again"
-        )
-        later = f" {'within' if len(nodes) > 1 else 'after'} {lasting(case.away)}" if case.away else ""
-        return Story("cluster.started", f"{names} {were} {how}{later}")
+        how = _AFTER.get(str(*after), "") if len(after) == 1 else ""
+        away = f"away for {'up to ' * (len(nodes) > 1)}{lasting(case.away)}, and " if case.away else ""
+        return Story("cluster.started", f"{names} {were} {away}started again {how}".rstrip())
     entries = {str(event.data["snapshot_index"]) for event in starts if event.data.get("snapshot_index")}
     origin = f", with a snapshot of entry {_names(sorted(entries))}" if entries else ""
     return Story("cluster.started", f"{names} {were} started for the first time{origin}")
@@ -152,7 +153,7 @@ def _about_stall(case: Case) -> Story | None:
         return Story("storage.full", f"the disk of {node} was full: {_reason(full[0])}", f"the disk of {node} was full")
     if paused := case.having("node.paused"):
         cause, seconds = f"the process of {node} did not run", _longest(paused, "seconds")
-        return Story("node.paused", f"{cause} for {seconds}: stopped by a signal, or its machine was busy", cause)
+        return Story("node.paused", f"{cause} for about {seconds}: a signal, or a suspended or busy machine", cause)
     if slow := case.having("storage.slow"):
         return Story(
             "storage.slow",
@@ -177,7 +178,7 @@ def _about_leader(case: Case, heard: Collection[str]) -> Story:
     if election.handed_over:
         # This comes from its successor, because its own events are missing while it is stopped.
         if election.was_closed:
-            text = f"{before} handed over and closed its connections, as a node does that is stopped"
+            text = f"{before} handed over and closed its connections, as a stopping node does"
             return Story("leader.transferred", text, f"{before} was stopped")
         return Story("leader.transferred", f"{before} handed over; {UNEXPLAINED}", f"{before} handed over")
     said = [event for event in election.events + case.events if event.type in ("role.changed", "quorum.lost")]
@@ -195,7 +196,7 @@ def _about_leader(case: Case, heard: Collection[str]) -> Story:
     unheard = (
         _cut_off(case)
         if is_heard and not election.is_untold
-        else f"{UNEXPLAINED}, and there is none of {before} itself" + (" of that time" if is_heard else "")
+        else f"{UNEXPLAINED}, and the events of {before}{' from that time' * is_heard} are missing"
     )
     if not winner and (lost := [_reason(event) for event in said if event.type == "quorum.lost"]):
         return Story("quorum.lost", f"{before}, which led, was lost, and a majority is missing: {lost[0]}; {unheard}")
@@ -266,7 +267,7 @@ def _about_trouble(case: Case) -> Story | None:
     if any(event.data.get(name) not in (None, node) for event in changes for name in ("from", "to")):
         led = next((event.data["from"] for event in changes if event.data.get("from") not in (None, node)), "")
         when = f"since {rfc3339(case.parts[-1][0] if case.parts else case.begun)}"
-        when = when if case.open else f"for {lasting(case.lasting)}"
+        when = when if case.open else f"for {'more than ' * case.outlasts_leader}{lasting(case.lasting)}"
         if len(case.parts) > 1:
             when = f"{len(case.parts)} times, {f'the last time {when}' if case.open else f'{when} in all'}"
         # Its events show which leader it lost, but not for how long that went on leading.
@@ -275,7 +276,7 @@ def _about_trouble(case: Case) -> Story | None:
             text += "; it still had none when the others lost theirs"
         return Story("node.unreachable", f"{text}; {_who_answered(case)}", f"{node} had no leader")
     if lost := case.having("quorum.lost"):
-        return Story("quorum.lost", f"{node} missed a majority of the voters: {_reason(lost[0])}")
+        return Story("quorum.lost", f"{node} had no majority of the voters: {_reason(lost[0])}")
     if unsaved := case.having("events.not_saved"):
         return Story("events.not_saved", f"{node} could not save its newest events: {_reason(unsaved[0])}")
     if impaired := case.having("member.impaired"):
@@ -298,8 +299,7 @@ def _who_answered(case: Case) -> str:
     if any(" refused: " in reason for reason in reasons):
         return "other voters answered it"
     # It may have had answers before and after it recorded this.
-    is_alone = any("no answer from" in reason for reason in reasons)
-    return "for a time, too few voters answered it" if is_alone else UNEXPLAINED
+    return "for a time, it got too few votes" if any(map(NO_VOTE.search, reasons)) else UNEXPLAINED
 
 
 def about_members(case: Case, *, with_times: bool) -> Story:
@@ -358,13 +358,14 @@ def _how_it_ended(case: Case) -> list[str]:
         return [f"{node} was removed"]
     if "stopped" in case.open:
         return ["no event says that it was started again"]
+    if "full" in case.open:
+        return [f"{node} may still be without room"]
     if case.open:
-        return [f"{node} may still be {'without room' if 'full' in case.open else 'away'}"]
+        return [f"no event shows that {node} answers a leader again"]
     if node and case.away:
-        least = "at least " if any(gap.is_least and case.begun <= gap.started <= case.last for gap in case.gaps) else ""
-        return [f"{node} was away for {least}{lasting(case.away)}"]
-    if node and (starts := [event for event in case.having("node.started") if event.data.get("after") == "crash"]):
-        return [f"this was before its start at {starts[-1].ts}", f"no event says how long {node} was away"]
+        return [f"{node} was away for {'at least ' * case.is_away_longer}{lasting(case.away)}"]
+    if node and any(event.data.get("after") == "crash" for event in case.having("node.started")):
+        return [f"no event says how long {node} was away"]
     if case.elections and case.elections[0].is_untold and not case.elections[0].handed_over:
         if case.cut_off:
             return [f"others saw {node} again after {lasting(case.cut_off)}"]
@@ -372,7 +373,7 @@ def _how_it_ended(case: Case) -> list[str]:
             return [f"no event says when {node} was back"]
     if "full" in case.lasted and not case.having("storage.full"):
         # A leader knows of another node's disk only while it leads, so it does not know for how long that was full.
-        return [f"{node} had room again at {event.ts}" for event in case.having("member.recovered")[-1:]]
+        return [f"{node} had room again by {event.ts}" for event in case.having("member.recovered")[-1:]]
     if "full" in case.lasted:
         lasted = lasting(case.lasted["full"])
         if case.ended_with_run:

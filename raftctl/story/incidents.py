@@ -97,7 +97,7 @@ def find_incidents(events: Sequence[EventRecord]) -> list[Incident]:
 
         cluster.started     the first leader was elected
         leader.elected      no event shows who led before
-        leader.lost         a leader was lost while its process ran, or nobody knows what became of it
+        leader.lost         a leader was lost while its process ran, or no event shows why
         leader.transferred  a leader handed over because it was asked to, or because nobody could connect to it
         transfer.failed     it could not
         leader.unreachable  clients could hardly reach the leader
@@ -539,8 +539,8 @@ def incident_of(
     events = case.events + [event for election in case.elections for event in election.events]
     last = max([case.last, *(election.last for election in case.elections)])
     is_first_start = story.code in ("node.started", "node.restored")
-    befell = bool(events) and not (case.kind or case.all_outages or is_first_start)
-    is_blind = befell and any(begun <= last and ended > case.begun for begun, ended in blind)
+    is_trouble = bool(events) and not (case.kind or case.all_outages or is_first_start)
+    is_blind = is_trouble and any(begun <= last and ended > case.begun for begun, ended in blind)
     unknown = f"; {no_witness({event.node for event in events})}" if is_blind else ""
     return Incident(
         start=rfc3339(case.begun),

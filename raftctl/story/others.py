@@ -17,7 +17,7 @@ from raftnode.wire.client import EventRecord
 NOTICED_S: Final = 10.0
 """How long after the end of an outage a node may record that it had lost its leader."""
 
-_SILENT: Final = re.compile(r"no answer from node ([0-9]+(?:, [0-9]+)*)")
+NO_VOTE: Final = re.compile(r"no (?:vote|answer) from node ([0-9]+(?:, [0-9]+)*)")
 
 
 class Others(NamedTuple):
@@ -88,7 +88,7 @@ class Contacts:
     def _unheard(self, event: EventRecord, at: float, outage: Outage) -> list[str]:
         """Return the nodes from which another one had heard nothing during an outage, according to its event."""
         if event.type == "quorum.lost":
-            silent = _SILENT.search(str(event.data.get("reason"))) if at <= outage.ended else None
+            silent = NO_VOTE.search(str(event.data.get("reason"))) if at <= outage.ended else None
             return [name for node in silent[1].split(", ") if (name := self._name(node))] if silent else []
         seconds, before = number_of(event, "silent_seconds"), event.data.get("from")
         is_since = seconds is not None and at - seconds <= outage.begun + LOOK_S

@@ -1,6 +1,6 @@
-"""Tells what each node did and noticed: for `--node` and `--data-dir`, and if a majority's events are missing.
+"""Reports what each node did and noticed: for `--node` and `--data-dir`, and if a majority's events are missing.
 
-A node's events do not show what befell the others. A leader that falls silent was stopped, cut off or slow, and the
+A node's events do not show what happened to the others. A silent leader was stopped, cut off or slow, and the
 others may have elected the next one long ago. So a sentence names no cause that lies in another node. It says that
 nobody could write only if the node led before and after.
 """
@@ -12,7 +12,7 @@ from typing import Final
 from raftctl.story.activity import MOMENT_S, Doing, NodeSpans, Span, find_activities, times_outside
 from raftctl.story.cases import CHANGE, Case, Cases
 from raftctl.story.elections import LEADERSHIP
-from raftctl.story.incident_texts import Story, about_members, about_stepping_down, lasting, tell
+from raftctl.story.incident_texts import UNEXPLAINED, Story, about_members, about_stepping_down, lasting, tell
 from raftctl.story.incidents import Incident, incident_of
 from raftctl.story.outages import INF, LOOK_S, Outage, Outages, number_of
 from raftctl.story.runs import Runs
@@ -64,7 +64,7 @@ class _Searches:
     def __init__(self) -> None:
         self.found: list[_Search] = []
         self.troubles: list[Case] = []
-        """What befell the node while it led, and went on leading."""
+        """The troubles of the node as a leader, after which it still led."""
         self._leader = ""
         self._events: list[EventRecord] = []
         """The events since the last search or trouble."""
@@ -180,7 +180,7 @@ def _incidents_of(events: Sequence[EventRecord]) -> list[Incident]:
 
 
 def _with_outages(cases: list[Case], outages: Iterable[Outage]) -> list[Case]:
-    """Add each outage to what befell the node then, or make a case of it."""
+    """Add each outage to the node's trouble at that time, or make a case of it."""
     for outage in outages:
         node, event = outage.node, outage.event
         case = next((case for case in cases if _may_explain(case, outage)), None)
@@ -231,6 +231,8 @@ def _told(
         story = _about_contact(case, nodes, connected) or _about_news(case) or tell(case, nodes)
         if story is None:
             continue
+        # The events of other nodes may have the cause.
+        story = story._replace(text=story.text.replace(f"; {UNEXPLAINED}", ""))
         during = explained.get(case, [])
         case.events += [event for search in during for event in search.events]
         if during and not case.open:
@@ -289,7 +291,7 @@ def _about_news(case: Case) -> Story | None:
 
 
 def find_own_activities(events: Iterable[EventRecord]) -> list[NodeSpans]:
-    """Return what one node did, and whom it followed. It does not know what else the others did."""
+    """Return what one node did, and which leaders it followed. Its events show nothing else about the others."""
     found = find_activities(events)
     for other in found:
         if other.is_missing:

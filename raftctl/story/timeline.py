@@ -19,6 +19,9 @@ from raftnode.wire.client import EventRecord
 CLOCKS_BEAR_S: Final = 1.0
 """Clocks that differ by less than this are not corrected."""
 
+LATE_S: Final = 2.0
+"""For how long after a cut or a pause a node may still read messages that were sent before."""
+
 
 def node_id_of(event: EventRecord) -> int:
     """Return the id of the node that recorded an event."""
@@ -113,6 +116,41 @@ def with_plain_names(event: EventRecord) -> EventRecord:
     """Return an event from `with_names()` for people and programs."""
     data = {name: without_id(value) if isinstance(value, str) else value for name, value in event.data.items()}
     return replace(event, node=without_id(event.node), data=data)
+
+
+def without_late_leaders(events: Sequence[EventRecord]) -> list[EventRecord]:
+    """Return the events without a node's short return to a lost leader, just before the next leader.
+
+    After a cut, the network delivers old heartbeats. They count only if the sender's events show that it still led.
+    """
+    leaders: dict[str, object] = {}
+    changes: dict[str, list[tuple[EventRecord, bool]]] = {}
+    for event in events:
+        if event.type == "leader.changed":
+            leader = leaders[event.node] = event.data.get("to")
+            changes.setdefault(event.node, []).append((event, leaders.get(str(leader)) == leader))
+    for own in changes.values():
+        for index, ((lost, _), (back, leads), (end, _)) in enumerate(zip(own, own[1:], own[2:], strict=False)):
+            found = next((event for event, _ in own[index + 2 : index + 4] if event.data.get("to")), back)
+            silent = end.data.get("silent_seconds")
+            heard_s = seconds_of(end) - seconds_of(back) - (silent if isinstance(silent, int | float) else 0.0)
+            is_return = (lost.data.get("from"), lost.term) == (back.data.get("to"), back.term)
+            if is_return and not leads and heard_s < LATE_S and found.term > back.term:
+                events = list(_without_return(events, back, found))
+    return list(events)
+
+
+def _without_return(events: Iterable[EventRecord], back: EventRecord, found: EventRecord) -> Iterator[EventRecord]:
+    """Give the events as if a node had had no leader from the event `back` until the event `found`."""
+    for event in events:
+        if event.node != back.node or sequence_of(event) < sequence_of(back) or event.term > found.term:
+            yield event
+        elif event.cursor == found.cursor:
+            yield replace(event, data={"from": None, "to": event.data["to"]})
+        elif event.type == "leader.ready":
+            yield replace(event, data={})
+        elif sequence_of(event) > sequence_of(found) or event.type not in ("leader.changed", "quorum.recovered"):
+            yield event
 
 
 def missing_nodes(events: Iterable[EventRecord]) -> list[str]:

@@ -91,7 +91,7 @@ def test_outages_absences_and_timeline_agree_whatever_since_is(seed: int, cluste
 
 
 @pytest.mark.parametrize("seed", range(NIGHTS))
-def test_one_node_tells_what_befell_it_and_what_it_noticed(seed: int) -> None:
+def test_one_node_tells_what_happened_to_it_and_what_it_noticed(seed: int) -> None:
     """With --node and --data-dir: no absence, outage or leader that never was, and no cause in another node."""
     faults, events = random_night(seed)
     outages = outages_of(find_incidents(events))

@@ -5,6 +5,7 @@ The events are those that the nodes' own code records on a simulated clock, netw
 
 import functools
 import random
+import re
 from collections.abc import Callable
 from itertools import pairwise
 
@@ -27,7 +28,13 @@ Night = Callable[[Cluster, int], None]
 QUIET_S = 7.0
 """Until then, what happens belongs to the start of the cluster."""
 
-KILLED = "was killed, its machine went down, or its data directory was gone"
+UNCLEAN = "after an unclean end (a kill, a crash or a lost data directory)"
+KILLED = f"stopped answering, and was started again at TIME {UNCLEAN}"
+
+
+def undated(text: str) -> str:
+    """Return a sentence with TIME for the time of a start."""
+    return re.sub(r"(?<=started again at )\S+", "TIME", text)
 
 
 def timeline(cluster: Cluster, ahead: dict[str, float] | None = None) -> list[EventRecord]:
@@ -41,7 +48,7 @@ def timeline(cluster: Cluster, ahead: dict[str, float] | None = None) -> list[Ev
         if node.replica
     ]
     offsets = clock_offsets(streams)
-    assert ahead or not offsets, "no right clock is wrong, whatever befell the nodes"
+    assert ahead or not offsets, "no right clock is wrong, whatever happened to the nodes"
     told = list(in_order(streams, offsets))
     # Many events have the same time; which node answers first must not matter.
     assert told == list(in_order(streams[::-1], clock_offsets(streams[::-1])))
@@ -177,17 +184,17 @@ def all_killed(cluster: Cluster, leader: int) -> None:
             "leader.lost",
             (
                 "n2, which led, was lost: its connections broke; "
-                "no event says why, and there is none of n2 itself; "
+                "no event says why, and the events of n2 are missing; "
                 "n1 was elected; "
                 "nobody could write for about 0.2s; "
-                "n2 may still be away"
+                "no event shows that n2 answers a leader again"
             ),
         ),
         (
             stopped_by_a_signal,
             "node.paused",
             (
-                "the process of n2 did not run for 4.9s: stopped by a signal, or its machine was busy; "
+                "the process of n2 did not run for about 4.9s: a signal, or a suspended or busy machine; "
                 "n3 was elected; "
                 "nobody could write for about 1.1s"
             ),
@@ -205,7 +212,7 @@ def all_killed(cluster: Cluster, leader: int) -> None:
         (
             follower_cut_off,
             "node.unreachable",
-            ("n1 lost contact with n2, which led, and had no leader for 15.1s; for a time, too few voters answered it"),
+            ("n1 lost contact with n2, which led, and had no leader for 15.1s; for a time, it got too few votes"),
         ),
         (
             disk_full,
@@ -243,7 +250,7 @@ def all_killed(cluster: Cluster, leader: int) -> None:
             all_killed,
             "cluster.started",
             (
-                "n1, n2 and n3 were killed, or went down with the machine, and started again; n3 was elected; "
+                f"n1, n2 and n3 were started again {UNCLEAN}; n3 was elected; "
                 "nobody could write until 1970-01-01T00:17:19.269Z; no event says since when"
             ),
         ),
@@ -253,7 +260,7 @@ def test_a_night_is_one_incident_that_says_what_happened_and_what_followed(night
     """Dozens of events, one sentence. What no event has, such as who killed a process, is not made up."""
     _, *incidents = find_incidents(timeline(morning_after(night)))
     found = [incident for incident in incidents if incident.code != "node.started"]
-    assert [(incident.code, incident.text) for incident in found] == [(code, text)]
+    assert [(incident.code, undated(incident.text)) for incident in found] == [(code, text)]
 
 
 def test_a_leader_that_handed_over_and_is_still_stopped_was_not_lost() -> None:
@@ -263,8 +270,7 @@ def test_a_leader_that_handed_over_and_is_still_stopped_was_not_lost() -> None:
     others = [event for event in timeline(cluster) if event.node != f"n{leader}"]
     handed = [i for i in find_incidents(others) if i.code == "leader.transferred"]
     assert [i.text.partition("; nobody could")[0] for i in handed] == [
-        f"n{leader} handed over and closed its connections, as a node does that is stopped; "
-        f"n{cluster.leader()} took over"
+        f"n{leader} handed over and closed its connections, as a stopping node does; n{cluster.leader()} took over"
     ]
 
 
@@ -278,7 +284,7 @@ def test_nodes_that_were_killed_one_after_another_are_one_incident() -> None:
         cluster.restart(node)
     cluster.run_for(6.0)
     _, found = find_incidents(timeline(cluster))
-    assert found.text.startswith("n1, n2 and n3 were killed, or went down with the machine, and started again;")
+    assert found.text.startswith(f"n1, n2 and n3 were started again {UNCLEAN};")
 
 
 def test_a_node_that_connects_late_because_it_was_stopped_has_no_wrong_clock() -> None:
@@ -426,7 +432,7 @@ def test_a_clock_that_is_an_hour_off_changes_neither_the_order_nor_the_story() -
     true = {event.cursor: seconds_of(event) for event in right}
     times = [true[event.cursor] for event in wrong]
     assert all(later >= earlier - 0.01 for earlier, later in pairwise(times))
-    assert [incident.text for incident in find_incidents(wrong)] == [i.text for i in find_incidents(right)]
+    assert [undated(i.text) for i in find_incidents(wrong)] == [undated(i.text) for i in find_incidents(right)]
 
 
 def test_what_raft_proves_goes_before_clocks_that_differ_a_little() -> None:
@@ -558,7 +564,7 @@ def test_a_leader_without_its_events_was_away_until_others_saw_it_again() -> Non
     unseen = [event for event in others if not event.type.startswith("member.")]
     for known, end in ((others, "others saw n2 again after 5.1s"), (unseen, "no event says when n2 was back")):
         (text,) = [incident.text for incident in find_incidents([*known, *own]) if incident.code == "leader.lost"]
-        assert "there is none of n2 itself of that time; " in text
+        assert "the events of n2 from that time are missing; " in text
         assert text.endswith(f"; {end}")
 
 

@@ -14,11 +14,11 @@ from raftctl.story.incidents import find_incidents, outages_of
 from raftctl.story.outages import INF
 from raftctl.story.own import find_own_activities, find_own_incidents, unproved_times
 from raftctl.story.picture import draw
-from raftctl.story.timeline import is_minority
+from raftctl.story.timeline import is_minority, without_late_leaders
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import EventRecord
 from tests.raftctl.conftest import Cli
-from tests.raftctl.test_incidents import KILLED
+from tests.raftctl.test_incidents import KILLED, UNCLEAN, undated
 from tests.support.fake_node import FakeCluster
 
 AT_9 = rfc3339(9.0)
@@ -175,7 +175,10 @@ def test_writes_stopped_when_the_next_leader_and_its_voters_were_killed() -> Non
     events = story(ALL_KILLED)
     *_, first, second = find_incidents(events)
     assert first.text.endswith("; n2 was elected; nobody could write for at least 7.9s (the events of n1 are missing)")
-    assert second.text == "n1 did not answer n2, which led; no event says why; n1 may still be away"
+    assert (
+        second.text
+        == "n1 did not answer n2, which led; no event says why; no event shows that n1 answers a leader again"
+    )
     drawn = picture(events, 40.0)
     assert drawn["no writes"] == " " * 10 + "X" * 8
     # Nobody knows until when it led.
@@ -306,7 +309,8 @@ def test_a_leader_that_nobody_followed_could_commit_nothing() -> None:
     events = story(LEADER_REMOVED)
     (first, *_) = [incident for incident in find_incidents(events) if incident.outages]
     assert first.text == (
-        f"n3 {KILLED}; n1 did not run either; nobody could write for about 9.9s; n3 was away for 8.9s"
+        f"n3 {KILLED.replace('TIME', rfc3339(19.0))}; n1 did not run either; "
+        "nobody could write for about 9.9s; n3 was away for 8.9s"
     )
 
 
@@ -317,7 +321,7 @@ def test_a_leader_without_a_majority_goes_on_leading_but_nobody_can_write() -> N
         "the disk of n2 was full: no-room; n2 may still be without room",
         "the disk of n3 was full: no-room; the disk of n2 was full; nobody could write since 1970-01-01T00:00:22.000Z; "
         "n3 may still be without room",
-        "n1 missed a majority of the voters: n2-and-n3-are-full",
+        "n1 had no majority of the voters: n2-and-n3-are-full",
     ]
 
 
@@ -340,7 +344,7 @@ def test_a_node_that_was_killed_just_after_its_start_was_away_since_then() -> No
          3.5 n1 1 node.started      after=crash
     """
     *_, found = find_incidents(story(killed))
-    assert found.text == f"n1 {KILLED}; n1 was away for 2.0s"
+    assert found.text == f"n1 {KILLED.replace('TIME', rfc3339(3.5))}; n1 was away for 2.0s"
 
 
 def test_a_node_that_did_not_answer_was_missed_since_it_was_last_heard() -> None:
@@ -364,7 +368,9 @@ def test_a_leader_that_was_replaced_does_not_know_for_how_long_a_node_was_down()
         18 n1 2 leader.changed  from=null to=n1
     """
     texts = [incident.text for incident in find_incidents(story(down)) if incident.node == "n2"]
-    assert texts == ["n2 did not answer n1, which led; no event says why; n2 may still be away"]
+    assert texts == [
+        "n2 did not answer n1, which led; no event says why; no event shows that n2 answers a leader again"
+    ]
 
 
 def test_a_removed_node_keeps_its_name() -> None:
@@ -406,8 +412,8 @@ def test_a_leader_that_is_being_restarted_is_one_incident() -> None:
         11 n1 2 member.impaired    member=n2 state=down
     """
     _, found = find_incidents(story(restart))
-    assert found.text.startswith("n2 handed over and closed its connections, as a node does that is stopped; n1 took ")
-    assert found.text.endswith("; n2 may still be away")
+    assert found.text.startswith("n2 handed over and closed its connections, as a stopping node does; n1 took ")
+    assert found.text.endswith("; no event shows that n2 answers a leader again")
 
 
 def test_the_outage_of_a_cluster_that_was_stopped_is_told_once() -> None:
@@ -457,7 +463,7 @@ def test_the_loss_of_a_member_is_told_alike_before_and_after_its_machine_joins_a
     """The new member has the name of the old one, but is another node. The events of the old one are gone."""
     events = story(JOINED_AGAIN)
     lost = (
-        "n3, which led, was lost; no event says why, and there is none of n3 itself of that time; n1 was elected; "
+        "n3, which led, was lost; no event says why, and the events of n3 from that time are missing; n1 was elected; "
         "nobody could write for about 1.0s; n3 was removed"
     )
     _, *told = [(datetime.fromisoformat(i.start).timestamp(), i.text) for i in find_incidents(events)]
@@ -503,7 +509,7 @@ def test_a_node_that_did_not_run_itself_saw_the_end_of_another_one_late(known: s
         30 n2 1 node.started      after=crash {known}
     """
     *_, found = find_incidents(story(killed))
-    assert found.text.startswith(f"n2 {KILLED}; ")
+    assert undated(found.text).startswith(f"n2 {KILLED}; " if known else f"n2 was started again at TIME {UNCLEAN}; ")
     assert found.text.endswith(f"; n2 was away for {away}")
 
 
@@ -551,7 +557,7 @@ def test_a_leader_that_did_not_run_does_not_blame_the_others() -> None:
     """)
     _, *texts = [incident.text for incident in find_incidents(events)]
     assert texts == [
-        "the process of n1 did not run for 4.0s: stopped by a signal, or its machine was busy; "
+        "the process of n1 did not run for about 4.0s: a signal, or a suspended or busy machine; "
         "nobody could write for about 4.0s"
     ]
 
@@ -560,7 +566,7 @@ def test_a_node_without_incidents_says_until_when_it_recorded_anything(cluster: 
     """It may have been killed since, and the others may have had trouble."""
     cluster.events = [replace(event, cursor=f"1:{n}") for n, event in enumerate(story(LEADER_REMOVED, "n1")[:1])]
     told = cli("events explain --node n1").out
-    assert told == "n1 recorded no incident in that time; its last event is of 1970-01-01T00:00:01.000Z\n"
+    assert told == "n1 recorded no incident in that time; its last event is from 1970-01-01T00:00:01.000Z\n"
 
 
 def test_a_removed_node_reports_no_outage_of_the_others() -> None:
@@ -590,7 +596,7 @@ def test_a_leader_that_never_had_a_majority_with_room_takes_no_writes() -> None:
 
 @pytest.mark.parametrize(
     ("then", "end"),
-    [("leader.changed from=n2 to=n3", ""), ("member.recovered member=n1 was=full", f"; n1 had room again at {AT_9}")],
+    [("leader.changed from=n2 to=n3", ""), ("member.recovered member=n1 was=full", f"; n1 had room again by {AT_9}")],
 )
 def test_a_leader_does_not_know_for_how_long_another_disk_was_full(then: str, end: str) -> None:
     """It may have been full before the election, and after the next one."""
@@ -754,7 +760,7 @@ def test_the_next_start_of_an_idle_node_is_not_the_end_of_its_process() -> None:
     """)
     full, killed = own_texts(events)
     assert full.startswith("the disk of n3 was full: ENOSPC; n3 had no room until its process ended;")
-    assert f"; this was before its start at {rfc3339(30.0)}; no event says how long n3 was away" in killed
+    assert killed.startswith(f"n3 was started again at {rfc3339(30.0)} {UNCLEAN}; no event says how long n3 was away")
 
 
 @pytest.mark.parametrize(("full_at", "cause"), [(5, "voters"), (20, "node")])
@@ -822,7 +828,7 @@ def test_only_a_leader_that_commits_shows_that_writes_were_possible(node: str, i
 
 
 def test_a_first_start_does_not_ask_whether_anybody_could_write() -> None:
-    """Nothing befell the node."""
+    """The node had no trouble."""
     events = story("""
          1 n1 0 node.started   after=first
          2 n1 1 leader.changed from=null to=n2
@@ -869,3 +875,32 @@ def test_a_leader_that_measured_an_outage_knows_whether_anybody_could_write() ->
         21 n2 1 member.recovered member=n1 was=full
     """)
     assert [found.is_blind for found in find_own_incidents(events)] == [False] * 3
+
+
+LATE_HEARTBEATS = """
+     1 n2 1 leader.changed   from=null to=n2
+     1 n1 1 leader.changed   from=null to=n2
+    12 n1 1 leader.changed   from=n2 to=null silent_seconds=2.0
+    12 n2 1 leader.changed   from=n2 to=null
+    20 n1 1 leader.changed   from=null to=n2
+    20 n1 1 quorum.recovered
+    22 n1 1 leader.changed   from=n2 to=null silent_seconds=1.0
+    22 n1 2 leader.changed   from=null to=n1
+    22 n1 2 leader.ready     after_seconds=1.0
+"""
+
+
+def test_heartbeats_that_a_cut_delayed_do_not_show_who_leads(cluster: FakeCluster, cli: Cli) -> None:
+    """n2 had stepped down 8 seconds before n1 read them."""
+    cluster.events = [replace(e, cursor=f"1:{number}") for number, e in enumerate(story(LATE_HEARTBEATS, "n1"), 1)]
+    (told,) = cli("events explain --node n1 -o json").json["incidents"]
+    assert told["text"].startswith("n1 had no leader for 12.0s; it followed n2 before and led after")
+    _, former = find_own_activities(without_late_leaders(cluster.events))
+    assert [span.begun for span in former.spans if span.doing is Doing.LEADS] == [1.0]
+
+
+@pytest.mark.parametrize("change", [("12 n2 1 leader.changed ", "12 n2 1 quorum.lost "), ("22 n1", "25 n1")])
+def test_a_return_to_a_leader_counts_if_it_still_led_or_was_heard_for_long(change: tuple[str, str]) -> None:
+    """Delayed messages arrive within a moment."""
+    events = story(LATE_HEARTBEATS.replace(*change))
+    assert without_late_leaders(events) == events

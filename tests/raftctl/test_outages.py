@@ -17,7 +17,7 @@ from raftctl.story.outages import INF
 from raftctl.story.own import find_own_incidents
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import Answer, EventRecord, TransferLeadership, Written
-from tests.raftctl.test_incidents import KILLED, quiet_cluster, timeline
+from tests.raftctl.test_incidents import KILLED, UNCLEAN, quiet_cluster, timeline, undated
 from tests.support.replicas import change, put, remove
 
 TOLERANCE_S = 0.3
@@ -352,10 +352,10 @@ def one_cut_off_and_leader_killed(story: Story) -> None:
     ],
 )
 def test_one_missing_node_of_three_is_never_the_whole_cause(fault: Fault, text: str) -> None:
-    """The incident of the outage says what befell each of the two."""
+    """The incident of the outage says what happened to each of the two."""
     events, ((begun, ended),) = night(fault)
     (found,) = [i for i in find_incidents(events) if any(o.seconds > TOLERANCE_S for o in i.outages)]
-    assert found.text.partition("; nobody could write for about ")[0] == text
+    assert undated(found.text).partition("; nobody could write for about ")[0] == text
     assert sum(outage.seconds for outage in found.outages) == pytest.approx(ended - begun, abs=TOLERANCE_S)
 
 
@@ -397,6 +397,6 @@ def test_nodes_that_were_all_killed_are_named_once() -> None:
     """They are what the incident is about."""
     _, found = find_incidents(night(all_killed)[0])
     assert found.text == (
-        "n1, n2 and n3 were killed, or went down with the machine, and started again within 4.2s; n2 was elected; "
+        f"n1, n2 and n3 were away for up to 4.2s, and started again {UNCLEAN}; n2 was elected; "
         "nobody could write for about 5.2s"
     )

@@ -15,7 +15,7 @@ import pytest
 from raftctl.story.incidents import Incident, find_incidents
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import EventRecord
-from tests.raftctl.test_incidents import KILLED, quiet_cluster, restarted, timeline
+from tests.raftctl.test_incidents import KILLED, UNCLEAN, quiet_cluster, restarted, timeline, undated
 from tests.support.replicas import Cluster
 
 END = 1000.0
@@ -263,7 +263,7 @@ def one_link_cut_then_restarted(cluster: Cluster, leader: int) -> None:
             [
                 "n2 had no answer from a majority of the voters, and stopped leading; it was cut off, and in contact "
                 "again after 27.9s; n3 was elected; nobody could write for about 1.0s",
-                f"n2 {KILLED}; n2 was away for at least 8.0s",
+                f"n2 was started again at TIME {UNCLEAN}; n2 was away for at least 8.0s",
             ],
         ),
         (
@@ -273,7 +273,7 @@ def one_link_cut_then_restarted(cluster: Cluster, leader: int) -> None:
         (
             one_link_cut_then_restarted,
             [
-                "n1 lost contact with n2, which led, and had no leader for 10.0s; "
+                "n1 lost contact with n2, which led, and had no leader for more than 10.0s; "
                 "it still had none when the others lost theirs; "
                 "other voters answered it",
                 "n2 was restarted; n3 took over; nobody could write for about 2ms; n2 was away for 0.5s",
@@ -287,4 +287,4 @@ def test_a_leader_with_two_faults_is_told_with_both(faults: Callable[[Cluster, i
     faults(cluster, leader)
     cluster.run_for(6.0)
     _, *found = find_incidents(timeline(cluster))
-    assert [incident.text for incident in found] == texts
+    assert [undated(incident.text) for incident in found] == texts

@@ -216,8 +216,8 @@ def test_a_quiet_period_is_told_as_such(cluster: FakeCluster, cli: Cli) -> None:
     """events explain: a line for people, an empty list for programs, and exit code 0."""
     cluster.events = [event(1, 1, "snapshot.taken")]
     got = cli("events explain --since 2026-11-23T03:10:00Z")
-    assert (got.code, got.out, got.err) == (0, "nothing happened since 2026-11-23T03:10:00.000Z\n", "")
-    assert cli("events explain").out == "nothing happened since 2026-11-23T03:10:01.000Z\n"
+    assert (got.code, got.out, got.err) == (0, "no incident was recorded since 2026-11-23T03:10:00.000Z\n", "")
+    assert cli("events explain").out == "no incident was recorded since 2026-11-23T03:10:01.000Z\n"
     assert cli("events explain -o json").json == {"schema": "raftctl.events.explain/1", "incidents": [], "gaps": []}
     assert cli("events explain -o jsonl").out == cli("events explain -o name").out == ""
 

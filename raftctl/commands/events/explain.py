@@ -21,7 +21,7 @@ from raftctl.story.incidents import Incident, find_incidents, outages_of, unknow
 from raftctl.story.outages import INF, Outage
 from raftctl.story.own import find_own_activities, find_own_incidents, unproved_times
 from raftctl.story.picture import draw
-from raftctl.story.timeline import is_minority, missing_nodes, seconds_of
+from raftctl.story.timeline import is_minority, missing_nodes, seconds_of, without_late_leaders
 from raftnode.config.text import name_list
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import EventRecord
@@ -51,9 +51,9 @@ def explain(
     sentence rests on recorded events. An incident that is partly between --since and --until is shown completely. -o
     json and -o jsonl add the events of each incident, and when it made writes impossible.
 
-    With --node or --data-dir, or if most voters do not answer, it tells what each node did and noticed. A node's events
-    do not show what befell the others. Where they do not show whether anybody could write, the sentence says so, and
-    `outages_known` is false.
+    With --node or --data-dir, or if most voters do not answer, it shows what each node did and noticed. A node's events
+    do not show what happened to the others. If they do not show whether writes were possible, the sentence says so,
+    and `outages_known` is false.
 
     Example: raftctl events explain --since 12h --timeline
     """
@@ -65,7 +65,7 @@ def explain(
     # Read all events, because even old ones can show what a node did and when an incident began.
     everything = Range({}, None if range.since is None else 0.0)
     found = read_range(ctx, everything, node=node, data_dir=data_dir, about=range)
-    events = with_right_times((shown.event for shown in found.events), found.clock_offsets)
+    events = without_late_leaders(with_right_times((shown.event for shown in found.events), found.clock_offsets))
     gaps = [gap for gap in found.gaps if range.since is None or not gap.before or gap.before > rfc3339(range.since)]
     # The only member of a cluster knows everything. A minority may be cut off while the others work.
     is_partial = bool(missing_nodes(events)) if node is not None or data_dir is not None else is_minority(events)
@@ -76,7 +76,7 @@ def explain(
     if quiet and is_partial:
         nodes = sorted({event.node for event in events})
         whose = "their" if len(nodes) > 1 else "its"
-        quiet = f"{name_list(nodes)} recorded no incident in that time; {whose} last event is of {events[-1].ts}"
+        quiet = f"{name_list(nodes)} recorded no incident in that time; {whose} last event is from {events[-1].ts}"
     # The node of a data directory may have ended after its last event; nodes that answer have run until now.
     last = seconds_of(events[-1]) if events and data_dir is not None else ctx.now
     picture = _picture(events, outages, range, last, is_partial=is_partial) if timeline and events else ""
@@ -128,12 +128,10 @@ def _is_within(incident: Incident, range: Range) -> bool:
 def _nothing(range: Range, first: str) -> str:
     """Return the line for a period without incidents. `first`: the time of the oldest event."""
     since = first if range.since is None else rfc3339(range.since)
-    until = "" if range.until is None else rfc3339(range.until)
-    if not until:
-        return f"nothing happened since {since}" if since else "nothing happened: there are no events"
-    return (
-        f"nothing happened from {since} to {until}" if since and since <= until else f"nothing happened until {until}"
-    )
+    if range.until is None:
+        return f"no incident was recorded since {since}" if since else "there are no events"
+    until = rfc3339(range.until)
+    return "no incident was recorded " + (f"from {since} to {until}" if since and since <= until else f"until {until}")
 
 
 def _record(incident: Incident) -> dict[str, Any]:
