@@ -123,6 +123,8 @@ def recover(
             "raftctl snapshot restore FILE -f FILE --name NODE",
             code="E_EMPTY",
         )
+    if voters is not None and not voters.quorum:
+        ctx.note("the new cluster gets a new id; then, for each context: raftctl context set NAME --cluster-id ''")
     if for_people:
         ctx.output.emit_text("\n".join(_script(steps, runs=voters is None or not voters.quorum)))
 

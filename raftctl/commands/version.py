@@ -35,7 +35,7 @@ def version(ctx: CommandContext) -> None:
 
 
 def _nodes(ctx: CommandContext) -> list[dict[str, Any]]:
-    """Return the nodes that answer, each with its version, and name the members that do not."""
+    """Return the members that answer, each with its version, and name the others."""
     if not ctx.names_endpoints:
         return []
     try:
@@ -43,9 +43,14 @@ def _nodes(ctx: CommandContext) -> list[dict[str, Any]]:
             statuses, _ = cluster.statuses(probe=False)
     except CommandError as error:
         ctx.note(f"the nodes' versions are not known: {error.what}: {error.why}")
+        if advice := ctx.context_advice(error):
+            ctx.note(advice.removesuffix("; or "))
         return []
+    members = max(statuses, key=lambda status: (status.configuration_index, status.term)).members
+    # A removed node may still run. A node that has just joined has no list of members yet.
+    statuses = [s for s in statuses if not members or s.node_id in {member.id for member in members}]
     answered = {status.node_id for status in statuses}
-    for member in max(statuses, key=lambda status: (status.configuration_index, status.term)).members:
+    for member in members:
         if member.id not in answered:
             ctx.note(f"{escape_text(member.name or str(member.id))} does not answer: its version is not known")
     return [{"name": status.node_name, "id": status.node_id, "version": status.version} for status in statuses]

@@ -243,6 +243,17 @@ def test_version_does_not_wait_for_the_leader_to_check_its_members(cli: Cli, clu
     assert (got.err, any(probes)) == ("n3 does not answer: its version is not known\n", False)
 
 
+def test_version_leaves_out_a_removed_node(cli: Cli, cluster: FakeCluster) -> None:
+    """It still runs at one of the endpoints."""
+
+    def removed(node_id: int, request: Any) -> wire.StatusResult:
+        status = cluster.status(node_id)
+        return wire.StatusResult(0, msgspec.structs.replace(status, members=status.members[:2]))
+
+    cluster.interfere = removed
+    assert [node["name"] for node in cli("version -o json -e", cluster.endpoints).json["nodes"]] == ["n1", "n2"]
+
+
 def test_completion_gives_a_script_for_each_shell(cli: Cli) -> None:
     """The scripts ask raftctl itself for words."""
     for shell in ("bash", "zsh", "fish"):

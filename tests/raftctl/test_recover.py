@@ -302,7 +302,9 @@ def test_the_printed_commands_make_the_new_cluster(
     """recover: as they are printed below the table, from the same directory, with the path as it was given."""
     monkeypatch.chdir(tmp_path)
     (tmp_path / "demo-recovered").mkdir()
-    shown = cli("recover", data_dir.name).out
+    got = cli("recover", data_dir.name)
+    assert "raftctl context set NAME --cluster-id ''" in got.err
+    shown = got.out
     assert "Do not restart the survivors" in shown
     commands = recover(cli, data_dir.name)["commands"]
     assert f"\n{commands[1]}\n" in shown
