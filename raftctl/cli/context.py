@@ -249,12 +249,13 @@ class CommandContext:
             raise UsageError(
                 "--timeout cannot be 0", "nodes need time to answer", "write 500ms, 1.5s or 4m2s, or leave it out"
             )
-        source = self.source
+        # Load the credentials first, so that the nodes get the whole time.
+        source, trust = self.source, self.trust
         self._cluster = Cluster(
             endpoints or source.endpoints,
             Deadline(self.timeout),
             source.cluster_id,
-            self.trust,
+            trust,
             warn=self._warn_of_strangers,
         )
         return self._cluster

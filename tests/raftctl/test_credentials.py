@@ -5,9 +5,11 @@ import os
 import shlex
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -156,6 +158,17 @@ def test_a_command_that_is_denied_something_ends_with_exit_9(
     got = cli(path, *_arguments(path, tmp_path, secured), "--credentials", str(alice), "--timeout", "2s")
     code = EXIT_NOT_RUN if path in ("lock", "elect") else 9
     assert asked == [] or path in MODEST or (got.code, "alice may not" in got.err) == (code, True)
+
+
+def test_the_deadline_begins_when_the_credentials_are_loaded(monkeypatch: pytest.MonkeyPatch) -> None:
+    """On a busy machine, loading ssl may take longer than --timeout, and then no node would be asked."""
+    loaded: list[float] = []
+    monkeypatch.setattr(
+        "raftctl.local.credentials.load_credentials", lambda *_: loaded.append(time.monotonic()) or Mock()
+    )
+    status = registry.load("status")
+    with CommandContext(status, status.bind({"credentials": "pki/admin"})).cluster() as cluster:
+        assert cluster.deadline.elapsed <= time.monotonic() - loaded[0]
 
 
 def test_messages_name_the_cluster_in_every_command_that_asks_it() -> None:
