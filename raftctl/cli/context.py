@@ -13,6 +13,7 @@ from raftctl.cli.light_imports import light_imports
 from raftctl.local.contexts import (
     DEFAULT_ENDPOINT,
     DEFAULT_PLACE,
+    EndpointOrigin,
     EndpointSource,
     changing_contexts,
     config_path,
@@ -71,12 +72,17 @@ class CommandContext:
         given = self.common.get("timeout")
         return self.command.timeout if given is None else float(given)
 
+    @property
+    def place(self) -> EndpointOrigin:
+        """The place that names the nodes to ask: a flag, the environment, a context, or the default."""
+        return next(endpoint_places(self.common["endpoint"], self.common["context"]))
+
     def ask_by_default(self, endpoints: Sequence[str], cluster_id: str, credentials: str) -> None:
         """Ask these nodes unless an option, a variable or the current context names the cluster.
 
         Call it before anything is asked. The current context counts only if it is of the same cluster.
         """
-        place = next(endpoint_places(self.common["endpoint"], self.common["context"]))
+        place = self.place
         if not place.implicit or self.common.get("bundle") is not None:
             return
         if place.name != DEFAULT_PLACE:
@@ -97,7 +103,7 @@ class CommandContext:
     @cached_property
     def source(self) -> EndpointSource:
         """The addresses to ask first, and the cluster that they must belong to. Raises CommandError."""
-        place = next(endpoint_places(self.common["endpoint"], self.common["context"]))
+        place = self.place
         found, given = place.read(), self.common["cluster_id"]
         if place.name == DEFAULT_PLACE and (missing := missing_config()):
             self.note(f"warning: RAFTCTL_CONFIG names {missing}, which does not exist; asking {DEFAULT_ENDPOINT}")
@@ -117,7 +123,7 @@ class CommandContext:
         cause = error.__cause__
         if "source" not in self.__dict__ or not (isinstance(cause, WrongCluster) or error.code in _OTHER_CREDENTIALS):
             return ""
-        place = next(endpoint_places(self.common["endpoint"], self.common["context"]))
+        place = self.place
         owner = place.context or current_context(self.source.endpoints)[0]
         change = f"raftctl context set {quote(owner)}"
         if isinstance(cause, WrongCluster):
@@ -147,7 +153,7 @@ class CommandContext:
 
         Not with --cluster-id, which is for one command. If it cannot be saved, this only prints a warning.
         """
-        name = next(endpoint_places(self.common["endpoint"], self.common["context"])).context
+        name = self.place.context
         if not name or self.source.cluster_id or not cluster_id or self._has_saved_id:
             return
         self._has_saved_id = True
@@ -167,7 +173,7 @@ class CommandContext:
         """Say which endpoints of the context are no longer members, because a context without members is useless."""
         if self._cluster is None or self._cluster.asked is None or self.output.structured:
             return
-        name = next(endpoint_places(self.common["endpoint"], self.common["context"])).context
+        name = self.place.context
         if not name:
             return
         from raftctl.view.take import former_members
@@ -195,7 +201,7 @@ class CommandContext:
     @property
     def names_endpoints(self) -> bool:
         """Whether a flag, the environment or a context names the nodes to ask, not only the default."""
-        return next(endpoint_places(self.common["endpoint"], self.common["context"])).name != DEFAULT_PLACE
+        return self.place.name != DEFAULT_PLACE
 
     @cached_property
     def trust(self) -> "Trust | None":

@@ -6,17 +6,9 @@ from typing import Annotated
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.commands.kv.store import CONSISTENCY, check_complete, no_such_key, read, resolve_key
-from raftctl.commands.kv.values import (
-    HEX,
-    RAW,
-    decode_key,
-    get_command,
-    pair_record,
-    read_only_one_of,
-)
-from raftctl.output.report import Column, Report
+from raftctl.commands.kv.values import HEX, decode_key, get_command, pair_record
 from raftctl.output.text import escape_bytes, escape_key
-from raftnode.config.errors import NotFound
+from raftnode.config.errors import NotFound, UsageError
 from raftnode.wire import kv
 
 
@@ -26,7 +18,7 @@ def get(
     key: Annotated[str, Arg("KEY", "The key.")],
     *,
     revision: Annotated[int | None, Opt("--revision", "The value that the key had at this revision.", "N")] = None,
-    raw: Annotated[bool, RAW] = False,
+    raw: Annotated[bool, Opt("--raw", "Write the value's bytes as they are, without a line end.")] = False,
     hex_: Annotated[bool, HEX] = False,
     consistency: Annotated[str, CONSISTENCY] = "linearizable",
 ) -> None:
@@ -39,7 +31,8 @@ def get(
 
     Example: raftctl kv get greeting --raw >file
     """
-    read_only_one_of(raw=raw, hex_=hex_)
+    if raw and hex_:
+        raise UsageError("--raw and --hex exclude each other", "both say how it is printed", "leave one of them out")
     if revision is None:
         item = _present(ctx, key, consistency, hex_=hex_)
     else:
@@ -53,7 +46,7 @@ def get(
     if ctx.output.format == "table":
         ctx.output.emit_text(shown)
     else:
-        ctx.output.emit(_report(item, shown))
+        _emit_report(ctx, item, shown)
     is_shown = ctx.output.format in ("table", "wide")
     if is_shown and not hex_ and not sys.stdout.isatty() and shown.encode() != item.value:
         ctx.note("the value is printed with escapes, on one line; to write its own bytes, add --raw")
@@ -78,25 +71,12 @@ def _present(ctx: CommandContext, key: str, consistency: str, *, hex_: bool) -> 
     return item
 
 
-def _report(item: kv.KeyValue, shown: str) -> Report:
-    return Report(
-        "kv.get",
-        pair_record(item),
-        columns=[
-            Column("KEY"),
-            Column("VALUE"),
-            Column("REVISION"),
-            Column("CREATED"),
-            Column("VERSION"),
-        ],
-        rows=[
-            [
-                escape_key(item.key),
-                shown,
-                str(item.mod_revision),
-                str(item.create_revision) if item.version else None,
-                str(item.version) if item.version else None,
-            ]
-        ],
-        names=[escape_key(item.key)],
-    )
+def _emit_report(ctx: CommandContext, item: kv.KeyValue, shown: str) -> None:
+    # Loaded here because it takes time, and most calls print only the value.
+    from raftctl.output.report import Column, Report
+
+    key = escape_key(item.key)
+    columns = [Column(name) for name in ("KEY", "VALUE", "REVISION", "CREATED", "VERSION")]
+    since = (str(item.create_revision), str(item.version)) if item.version else (None, None)
+    row = [key, shown, str(item.mod_revision), *since]
+    ctx.output.emit(Report("kv.get", pair_record(item), columns=columns, rows=[row], names=[key]))

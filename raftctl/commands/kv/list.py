@@ -7,13 +7,7 @@ from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.commands.kv.parts import count_keys, read_parts
 from raftctl.commands.kv.store import CONSISTENCY, resolve_prefix, same_looking_key, similar_key
-from raftctl.commands.kv.values import (
-    HEX,
-    ValueCells,
-    decode_key,
-    key_record,
-    pair_record,
-)
+from raftctl.commands.kv.values import HEX, ValueCells, decode_key, pair_record
 from raftctl.output.report import Column, Report, StreamedList
 from raftctl.output.text import bytes_field, escape_key
 from raftnode.wire import kv
@@ -73,12 +67,7 @@ def list_keys(
 
 def _record(item: kv.KeyValue, *, keys_only: bool) -> dict[str, Any]:
     record = pair_record(item)
-    if keys_only:
-        record = {
-            **key_record(item.key),
-            **{k: v for k, v in record.items() if not k.startswith(("key", "value"))},
-        }
-    return record
+    return {name: field for name, field in record.items() if not (keys_only and name.startswith("value"))}
 
 
 def _listed(

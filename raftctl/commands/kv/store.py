@@ -2,17 +2,12 @@
 
 import sys
 from contextlib import suppress
-from typing import Any, Final, TypeVar, cast
+from typing import Final, TypeVar, cast
 
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
-from raftctl.commands.kv.values import (
-    get_command,
-    key_record,
-    kv_result,
-)
-from raftctl.output.report import Report
+from raftctl.commands.kv.values import get_command, kv_result
 from raftctl.output.text import escape_key, key_shown_as
 from raftnode.client.errors import Refused
 from raftnode.config.errors import (
@@ -26,7 +21,7 @@ from raftnode.config.errors import (
 from raftnode.config.interrupts import Interrupted
 from raftnode.config.text import did_you_mean
 from raftnode.wire import kv
-from raftnode.wire.client import Consistency, ErrorCode, Read
+from raftnode.wire.client import Consistency, ErrorCode, EvaluateWrite, Read
 
 R = TypeVar("R")
 L = TypeVar("L", kv.ListResult, kv.ChangesResult)
@@ -42,7 +37,6 @@ CONSISTENCY = Opt(
 )
 
 DRY_RUN = Opt("--dry-run", "Show what it would do, by a linearizable read, and write nothing.")
-EXPECTED = Opt("--expected-revision", "Only if the key is at this revision (0: it does not exist).", "N")
 
 
 def read(cluster: Cluster, query: kv.KvQuery, expected: type[R], consistency: str) -> tuple[R, int]:
@@ -155,17 +149,10 @@ def similar_key(ctx: CommandContext, wanted: bytes, *, prefix: bool = False) -> 
     return None
 
 
-def write(ctx: CommandContext, change: kv.BasicCommand | kv.PutExpiring, expected: type[R], *, dry_run: bool) -> R:
-    """Write, or evaluate the write; return its result. Raises CommandError."""
-    return write_key(ctx, change.key, change, expected, dry_run=dry_run)
-
-
-def write_key(ctx: CommandContext, key: bytes, change: kv.KvCommand, expected: type[R], *, dry_run: bool) -> R:
-    """Do the same for a command that is mainly about one key, which the errors name."""
+def write(ctx: CommandContext, key: bytes, change: kv.KvCommand, expected: type[R], *, dry_run: bool) -> R:
+    """Write, or evaluate the write; return its result. `key` is the one that errors name. Raises CommandError."""
     with ctx.cluster() as cluster:
         if dry_run:
-            from raftctl.commands.kv.evaluation import evaluate
-
             return kv_result(evaluate(cluster, key, change), expected, key)
         try:
             result = cluster.write(kv.encode(change)).result
@@ -175,25 +162,32 @@ def write_key(ctx: CommandContext, key: bytes, change: kv.KvCommand, expected: t
     return kv_result(result, expected, key)
 
 
+def evaluate(cluster: Cluster, key: bytes, change: kv.KvCommand) -> bytes:
+    """Return the encoded result that `change` of a key would have now, and write nothing. Raises CommandError."""
+    command = kv.encode(change)
+    # Only 0.1.0 reports no TLS status. It would hang up if asked to evaluate a write, so this program does that.
+    # It knows only basic commands.
+    is_basic = isinstance(change, kv.BasicCommand)
+    if not is_basic or cluster.leader_status(cluster.deadline.seconds).tls is not None:
+        return cluster.call(EvaluateWrite(0, command)).result
+    found = kv_result(cluster.call(Read(0, kv.encode(kv.Get(key)))).result, kv.GetResult, key)
+    return _apply(command, found)
+
+
+def _apply(command: bytes, found: kv.GetResult) -> bytes:
+    """Apply a command to a store that has only the key that was found, at the same revision."""
+    from raftnode.machine.kv.machine import KvMachine
+    from raftnode.machine.kv.pages import Pages
+    from raftnode.machine.kv.record import pack
+    from raftnode.machine.kv.snapshot import KvSnapshot
+
+    records = Pages([] if found.item is None else [(found.item.key, pack(found.item))])
+    machine = KvMachine()
+    machine.restore(KvSnapshot(found.revision, records))
+    return machine.apply(found.revision, command)
+
+
 def stopped_halfway(what: str, cause: CommandError, again: str) -> UnknownOutcomeError:
     """Return the error for work that failed after some writes. The cause's exit code means: nothing was done."""
     code = "" if isinstance(cause, UnknownOutcomeError) else cause.code
     return UnknownOutcomeError(what, f"{cause.what}: {cause.why}", again, code=code)
-
-
-def outcome(
-    ctx: CommandContext, key: bytes, *, changes: bool, dry_run: bool, revision: int, text: str = "", **numbers: Any
-) -> tuple[dict[str, Any], str]:
-    """Return what a write did, or would do, as JSON and as a line."""
-    record, line = ctx.changed(changes, "" if dry_run else f"revision {revision}", revision=revision, **numbers)
-    if dry_run:
-        line += f"{text}\n  by a linearizable read at revision {revision}; another write may still come first"
-    return {**key_record(key), **record}, line
-
-
-def emit(
-    ctx: CommandContext, schema: str, key: bytes, *, changes: bool, dry_run: bool, revision: int, **numbers: Any
-) -> None:
-    """Print what a write did, or would do."""
-    record, title = outcome(ctx, key, changes=changes, dry_run=dry_run, revision=revision, **numbers)
-    ctx.output.emit(Report(schema, record, title, names=[escape_key(key)]))

@@ -4,7 +4,7 @@ from typing import Annotated, Any, Final
 
 from raftctl.cli.command import Arg, command
 from raftctl.cli.context import CommandContext
-from raftctl.commands.kv.store import DRY_RUN, write_key
+from raftctl.commands.kv.store import DRY_RUN, write
 from raftctl.commands.kv.txn_words import Word, transaction, words_of
 from raftctl.commands.kv.values import HEX, ValueCells, get_command, key_record, pair_record, read_file
 from raftctl.output.report import Column, Report
@@ -61,7 +61,7 @@ def txn(
     """
     change = transaction(words_of(_standard_input()) if words == ("-",) else map(Word, words), hex_=hex_)
     first = (*change.when, *change.then)[0].key
-    done = write_key(ctx, first, change, kv.Transacted, dry_run=dry_run)
+    done = write(ctx, first, change, kv.Transacted, dry_run=dry_run)
     ctx.output.emit(_report(ctx, change, done, hex_=hex_, dry_run=dry_run))
     if not done.held:
         effect = f"the operations after else {'would be' if dry_run else 'were'} done"

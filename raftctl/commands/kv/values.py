@@ -7,17 +7,14 @@ from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.output.text import bytes_field, escape_bytes, escape_key
 from raftnode.config.errors import ConflictError, InternalError, UsageError
+from raftnode.config.text import quote
 from raftnode.wire import kv
 
 R = TypeVar("R")
 
-RAW = Opt("--raw", "Write the value's bytes as they are, without a line end.")
 HEX = Opt("--hex", "Read and print keys and values in hexadecimal.")
-HEX_IN = Opt("--hex", "The key and the value are given in hexadecimal.")
 CELL_BYTES: Final = 256
 """The most bytes of a value that a table shows: 8 MiB would fill ten thousand lines."""
-
-FILE = Opt("--file", "Read the value from a file; - is standard input.", "FILE")
 
 
 def decode_text(text: str, *, hex_: bool, what: str) -> bytes:
@@ -86,15 +83,9 @@ def read_file(path: str, limit: int = kv.VALUE_BYTES_MAX + 1) -> bytes:
         ) from error
 
 
-def read_only_one_of(*, raw: bool, hex_: bool) -> None:
-    """Raise UsageError if both options were given."""
-    if raw and hex_:
-        raise UsageError("--raw and --hex exclude each other", "both say how it is printed", "leave one of them out")
-
-
 def key_record(key: bytes) -> dict[str, Any]:
     """Return a key as JSON."""
-    return {**bytes_field("key", key)}
+    return bytes_field("key", key)
 
 
 def pair_record(item: kv.KeyValue) -> dict[str, Any]:
@@ -141,8 +132,6 @@ def kv_result(data: bytes, expected: type[R], key: bytes = b"") -> R:
 
 def get_command(key: bytes) -> str:
     """Return the shell command that shows a key, in hexadecimal if the key cannot be typed."""
-    from raftnode.config.text import quote
-
     text = escape_key(key)
     if text.encode() != key:
         return f"raftctl kv get {key.hex()} --hex -o json"

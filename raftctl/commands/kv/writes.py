@@ -1,24 +1,22 @@
 """raftctl kv put, delete, cas and incr."""
 
-from typing import Annotated
+from typing import Annotated, Any
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import YES
-from raftctl.commands.kv.store import DRY_RUN, EXPECTED, emit, no_such_key, outcome, resolve_key, write
-from raftctl.commands.kv.values import (
-    FILE,
-    HEX_IN,
-    decode_key,
-    decode_text,
-    take_value,
-)
+from raftctl.commands.kv.store import DRY_RUN, no_such_key, resolve_key, write
+from raftctl.commands.kv.values import decode_key, decode_text, key_record, take_value
 from raftctl.output.report import Report
 from raftctl.output.text import duration, escape_key
 from raftnode.config.errors import UsageError
 from raftnode.config.values import WHOLE_MAX
 from raftnode.wire import kv
 
+HEX_IN = Opt("--hex", "The key and the value are given in hexadecimal.")
+HEX_KEY = Opt("--hex", "The key is given in hexadecimal.")
+FILE = Opt("--file", "Read the value from a file; - is standard input.", "FILE")
+EXPECTED = Opt("--expected-revision", "Only if the key is at this revision (0: it does not exist).", "N")
 TTL = Opt(
     "--ttl", "Delete the key after this time, unless it is written again; 0: never.", "DURATION", convert=duration
 )
@@ -52,20 +50,12 @@ def put(
     if ttl is not None:
         change = kv.PutExpiring(name, content, kv.whole_ms(ttl), expected_revision)
     if locked:
-        from raftctl.commands.kv.locked import write_locked
+        from raftctl.commands.lock.environment import write_locked
 
         result = write_locked(ctx, change, dry_run=dry_run)
     else:
-        result = write(ctx, change, kv.PutResult, dry_run=dry_run)
-    emit(
-        ctx,
-        "kv.put",
-        name,
-        changes=True,
-        dry_run=dry_run,
-        revision=result.revision,
-        previous_revision=result.previous_revision,
-    )
+        result = write(ctx, name, change, kv.PutResult, dry_run=dry_run)
+    _emit(ctx, "kv.put", name, result.revision, dry_run=dry_run, previous_revision=result.previous_revision)
 
 
 @command("kv delete", connects=True)
@@ -78,7 +68,7 @@ def delete(
     yes: Annotated[bool, YES] = False,
     if_exists: Annotated[bool, Opt("--if-exists", "Do not fail if the key does not exist.")] = False,
     expected_revision: Annotated[int | None, EXPECTED] = None,
-    hex_: Annotated[bool, Opt("--hex", "The key is given in hexadecimal.")] = False,
+    hex_: Annotated[bool, HEX_KEY] = False,
     dry_run: Annotated[bool, DRY_RUN] = False,
 ) -> None:
     """Remove a key. If it does not exist, the exit code is 3; with --if-exists, it reports `changed: false`.
@@ -106,10 +96,10 @@ def delete(
         raise UsageError("--all needs --prefix", "it allows an empty prefix", "add --prefix, or leave out --all")
     with ctx.cluster() as cluster:
         name = resolve_key(cluster, decode_key(key, hex_=hex_), hex_=hex_)
-    result = write(ctx, kv.Delete(name, expected_revision), kv.DeleteResult, dry_run=dry_run)
+    result = write(ctx, name, kv.Delete(name, expected_revision), kv.DeleteResult, dry_run=dry_run)
     if not result.deleted and not if_exists:
         raise no_such_key(ctx, name, result.revision, "give --if-exists where a missing key is fine")
-    emit(ctx, "kv.delete", name, changes=result.deleted, dry_run=dry_run, revision=result.revision)
+    _emit(ctx, "kv.delete", name, result.revision, changes=result.deleted, dry_run=dry_run)
 
 
 @command("kv cas", connects=True)
@@ -144,16 +134,8 @@ def cas(
         )
     content = take_value(value, file, hex_=hex_)
     wanted = None if expected is None else decode_text(expected, hex_=hex_, what="expected value")
-    result = write(ctx, kv.CompareAndSet(name, wanted, content), kv.PutResult, dry_run=dry_run)
-    emit(
-        ctx,
-        "kv.cas",
-        name,
-        changes=True,
-        dry_run=dry_run,
-        revision=result.revision,
-        previous_revision=result.previous_revision,
-    )
+    result = write(ctx, name, kv.CompareAndSet(name, wanted, content), kv.PutResult, dry_run=dry_run)
+    _emit(ctx, "kv.cas", name, result.revision, dry_run=dry_run, previous_revision=result.previous_revision)
 
 
 @command("kv incr", connects=True)
@@ -162,7 +144,7 @@ def incr(
     key: Annotated[str, Arg("KEY", "The key; an absent one counts as 0.")],
     *,
     by: Annotated[int, Opt("--by", "How much to add; may be negative.", "N", bounds=(-WHOLE_MAX - 1, WHOLE_MAX))] = 1,
-    hex_: Annotated[bool, Opt("--hex", "The key is given in hexadecimal.")] = False,
+    hex_: Annotated[bool, HEX_KEY] = False,
     dry_run: Annotated[bool, DRY_RUN] = False,
 ) -> None:
     """Add to the decimal number at a key and print the new number.
@@ -170,14 +152,19 @@ def incr(
     Example: raftctl kv incr visits --by 5
     """
     name = decode_key(key, hex_=hex_)
-    result = write(ctx, kv.Increment(name, by), kv.IncrementResult, dry_run=dry_run)
-    text = f"; the number would be {result.value}" if dry_run else ""
-    record, title = outcome(ctx, name, changes=True, dry_run=dry_run, revision=result.revision, text=text)
-    ctx.output.emit(
-        Report(
-            "kv.incr",
-            {**record, "value": result.value},
-            title if dry_run else str(result.value),
-            names=[escape_key(name)],
-        )
-    )
+    result = write(ctx, name, kv.Increment(name, by), kv.IncrementResult, dry_run=dry_run)
+    _emit(ctx, "kv.incr", name, result.revision, dry_run=dry_run, value=result.value)
+
+
+def _emit(
+    ctx: CommandContext, schema: str, key: bytes, revision: int, *, changes: bool = True, dry_run: bool, **numbers: Any
+) -> None:
+    """Print what a write did, or would do. The line of an increment is its new `value`."""
+    record, line = ctx.changed(changes, "" if dry_run else f"revision {revision}", revision=revision, **numbers)
+    value = numbers.get("value")
+    if dry_run:
+        line += "" if value is None else f"; the number would be {value}"
+        line += f"\n  by a linearizable read at revision {revision}; another write may still come first"
+    elif value is not None:
+        line = str(value)
+    ctx.output.emit(Report(schema, {**key_record(key), **record}, line, names=[escape_key(key)]))

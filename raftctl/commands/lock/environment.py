@@ -1,10 +1,17 @@
-"""The variables of a program that runs under a lock."""
+"""The variables of a program that runs under a lock, and the writes that depend on them: `kv put --locked`."""
 
 import os
 from typing import Final
 
 from raftctl.cli.context import CommandContext
-from raftctl.local.contexts import endpoint_places
+from raftctl.commands.kv.store import write
+from raftctl.commands.kv.values import current_text, get_command
+from raftctl.commands.lock.advice import about_key
+from raftctl.output.text import escape_bytes, escape_key
+from raftnode.client.errors import Conflict, LockLost
+from raftnode.client.locking import put_as_holder, result_as_holder
+from raftnode.config.errors import ConflictError, UsageError
+from raftnode.wire import kv
 
 KEY: Final = "RAFT_LOCK_KEY"
 TOKEN: Final = "RAFT_LOCK_TOKEN"
@@ -24,7 +31,7 @@ def environment_for(ctx: CommandContext, key: bytes, token: int) -> dict[str, st
     elif ctx.common["context"]:
         found.pop("RAFTCTL_ENDPOINTS", None)
         found["RAFTCTL_CONTEXT"] = ctx.common["context"]
-    elif current := next(endpoint_places(ctx.common["endpoint"], ctx.common["context"])).context:
+    elif current := ctx.place.context:
         # Somebody may run `context use` while the program runs.
         found["RAFTCTL_CONTEXT"] = current
     if ctx.common["endpoint"] or ctx.common["context"] or ctx.common["credentials"]:
@@ -41,3 +48,28 @@ def outer_lock() -> tuple[bytes, int] | None:
     if not key or not token.isdecimal() or len(token) > 20 or not 0 < int(token) < 2**63:
         return None
     return os.fsencode(key), int(token)
+
+
+def write_locked(ctx: CommandContext, change: kv.Put | kv.PutExpiring, *, dry_run: bool) -> kv.PutResult:
+    """Write only if the lock of this command still has the same holder. Raises CommandError."""
+    if (found := outer_lock()) is None:
+        raise UsageError(
+            "--locked needs a lock",
+            f"{KEY} and {TOKEN} are set only for a program that raftctl lock runs",
+            "run this command there: raftctl lock KEY -- COMMAND",
+        )
+    lock, token = found
+    done = write(ctx, change.key, put_as_holder(lock, token, change), kv.Transacted, dry_run=dry_run)
+    try:
+        return result_as_holder(token, change, done)
+    except LockLost as error:
+        key = escape_key(lock)
+        raise ConflictError(
+            f"nothing was written: {key} was lost",
+            "it is free" if error.holder is None else f"held by {escape_bytes(error.holder.value)}",
+            f"see who has it: {about_key('lock', lock)}",
+            code="E_LOCK_LOST",
+        ) from None
+    except Conflict as error:
+        again = f"read it again: {get_command(change.key)}"
+        raise ConflictError(error.reason, current_text(error.current), again) from None
