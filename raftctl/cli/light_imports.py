@@ -5,6 +5,7 @@ Together, msgspec, uuid and socket.py load 15 modules that `kv get` does not nee
 
 import os
 import sys
+import typing
 from collections.abc import Iterator
 from contextlib import contextmanager
 from types import ModuleType
@@ -51,9 +52,14 @@ def light_imports() -> Iterator[None]:
     loaded = cast(dict[str, ModuleType | None], sys.modules)
     instead = {name: module for name, module in instead.items() if name not in loaded}
     loaded.update(instead)
+    if sys.version_info < (3, 14):
+        # typing compiles each quoted type, and the first compile() of a process builds all classes of the module ast.
+        # typing only passes the result to eval(), which also takes the text.
+        vars(typing)["compile"] = lambda text, *_: text
     try:
         yield
     finally:
+        vars(typing).pop("compile", None)
         for name, module in instead.items():
             if loaded.get(name) is module:
                 del loaded[name]

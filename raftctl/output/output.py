@@ -168,17 +168,20 @@ class Output:
         return full_screen(color=self._wants_color())
 
     def _table(self, report: "Report") -> None:
-        from raftctl.output.table import painted_title
-
         if report.title:
             title = printable(report.title, keep="\n")
             if sys.stdout.isatty():
                 from raftctl.output.local_time import with_local_times
 
                 title = with_local_times(title)
-            _line(painted_title(title) if self._wants_color() else title)
-        for text in self._writer(report.columns).lines(report.rows):
-            _line(text)
+            if self._wants_color():
+                from raftctl.output.table import painted_title
+
+                title = painted_title(title)
+            _line(title)
+        if report.columns:
+            for text in self._writer(report.columns).lines(report.rows):
+                _line(text)
 
     def _writer(self, columns: "Sequence[Column]", *, is_stream: bool = False) -> "TableWriter":
         from raftctl.output.table import TableWriter

@@ -152,6 +152,25 @@ def test_what_a_command_was_loaded_without_is_there_when_it_is_used() -> None:
     assert done.stdout == f"b'[1]' SelectSelector {version}\n[1] {version} True\n"
 
 
+def test_quoted_types_work_without_being_compiled() -> None:
+    """The first compile() takes a twentieth of a short command's time."""
+    program = (
+        "import builtins, typing; from raftctl.cli.light_imports import light_imports\n"
+        "real, builtins.compile = builtins.compile, None\n"
+        "with light_imports(): quoted = typing.Optional['list[int]']\n"
+        "builtins.compile = real\n"
+        "import msgspec; print(msgspec.json.decode(b'[[1]]', type=msgspec.defstruct('S', [('a', quoted)], "
+        "array_like=True)), hasattr(typing, 'compile'))"
+    )
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
+    assert done.stdout == "S(a=[1]) False\n"
+
+
+def test_a_get_starts_without_reports() -> None:
+    """It prints only a value. The mistake ends it before a node is asked."""
+    assert loaded("kv get k --raw --hex", {"raftctl.output.report", "raftctl.output.table"}) == set()
+
+
 @pytest.mark.parametrize("line", ["version", "completion offer fish raftctl kv", "completion bash"])
 def test_what_asks_no_node_starts_without_the_wire(line: str) -> None:
     """Rule 17: a third of what a conversation needs is msgspec."""
