@@ -103,8 +103,10 @@ class CommandContext:
     @cached_property
     def source(self) -> EndpointSource:
         """The addresses to ask first, and the cluster that they must belong to. Raises CommandError."""
-        place = self.place
-        found, given = place.read(), self.common["cluster_id"]
+        with light_imports():
+            # A context needs tomllib, which loads datetime.
+            place = self.place
+            found, given = place.read(), self.common["cluster_id"]
         if place.name == DEFAULT_PLACE and (missing := missing_config()):
             self.note(f"warning: RAFTCTL_CONFIG names {missing}, which does not exist; asking {DEFAULT_ENDPOINT}")
         if place.context or place.name == DEFAULT_PLACE:
