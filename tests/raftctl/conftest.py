@@ -1,21 +1,25 @@
 """What every test of raftctl needs: a clean environment, a scripted cluster, and a way to run a command."""
 
 import json
+import os
 import re
 import shlex
 import signal
+import sys
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from raftctl.local import processes
 from raftctl.main import run
 from raftctl.output.pasting import commands_in
 from tests.support.fake_node import FakeCluster
 from tests.support.printed_commands import wrong_commands
+from tests.support.processes import neighboring_ports
 
 
 @dataclass(frozen=True)
@@ -101,3 +105,33 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeCluster]:
     with FakeCluster() as nodes:
         monkeypatch.setenv("RAFTCTL_ENDPOINTS", nodes.endpoints)
         yield nodes
+
+
+@pytest.fixture
+def fake_raftnode(monkeypatch: pytest.MonkeyPatch) -> None:
+    """`cluster up` starts scripted nodes."""
+
+    def command(*arguments: str) -> list[str]:
+        return [sys.executable, "-m", "tests.support.fake_raftnode", *arguments]
+
+    monkeypatch.setattr("raftctl.commands.cluster.local.raftnode_command", command)
+
+
+@pytest.fixture
+def made(cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
+    """A cluster that was initialized; what still runs in the end is killed."""
+    started: list[processes.Child] = []
+
+    def start(name: str, data_dir: str, command: Sequence[str]) -> processes.Child:
+        started.append(processes.start_node(name, data_dir, command))
+        return started[-1]
+
+    monkeypatch.setattr("raftctl.commands.cluster.local.start_node", start)
+    directory = tmp_path / "a demo"
+    done = cli("cluster init --name demo", str(directory), "--base-port", str(neighboring_ports(3)))
+    assert done.code == 0, done.err
+    yield directory / "cluster.toml"
+    for child in started:
+        if child.poll() is None:
+            os.kill(child.pid, signal.SIGKILL)
+            os.waitpid(child.pid, 0)

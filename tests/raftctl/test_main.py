@@ -342,12 +342,14 @@ def told(call: ast.Call) -> list[bool]:
     return [not (isinstance(given, ast.Constant) and not given.value) for given in call.args]
 
 
-@pytest.mark.parametrize("file", sorted((ROOT / "raftctl").rglob("*.py")), ids=lambda file: file.name)
-def test_every_error_says_what_why_and_what_to_do_next(file: Path) -> None:
+def test_every_error_says_what_why_and_what_to_do_next() -> None:
     """Rule 5: the constructor asks for all three, and none of them is the empty text."""
     calls = [
-        node
-        for node in ast.walk(ast.parse(file.read_text(encoding="utf-8")))
+        (file.name, node)
+        for file in sorted((ROOT / "raftctl").rglob("*.py"))
+        if any(f"{name}(" in file.read_text(encoding="utf-8") for name in (*ERRORS, "SessionLost"))
+        for node in ast.walk(ast.parse(file.read_bytes()))
         if isinstance(node, ast.Call) and isinstance(node.func, ast.Name) and node.func.id in {*ERRORS, "SessionLost"}
     ]
-    assert [call.lineno for call in calls if told(call) != [True] * 3] == []
+    assert len(calls) > 100
+    assert [(name, call.lineno) for name, call in calls if told(call) != [True] * 3] == []

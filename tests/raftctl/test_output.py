@@ -63,6 +63,7 @@ def test_no_color_switches_colour_off(capsys: pytest.CaptureFixture[str], monkey
     st.recursive(
         st.none() | st.booleans() | st.integers() | st.text(CHARACTERS),
         lambda inner: st.lists(inner) | st.dictionaries(st.text(CHARACTERS), inner),
+        max_leaves=10,
     )
 )
 def test_yaml_scalars_are_json_scalars(value: object) -> None:

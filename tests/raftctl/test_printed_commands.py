@@ -28,18 +28,14 @@ Parts = list[str | None]
 
 def messages(source: str) -> Iterator[tuple[int, Parts]]:
     """Give every text in a module that is no docstring, with None in place of values, and its line."""
-    tree = ast.parse(source)
-    skipped = {id(node.value) for node in ast.walk(tree) if isinstance(node, ast.Expr)}
-    for node in ast.walk(tree):
-        if isinstance(node, ast.JoinedStr):
-            skipped |= {id(part) for part in ast.walk(node) if part is not node}
-    for node in ast.walk(tree):
-        if id(node) in skipped:
-            continue
+    nodes: list[ast.AST] = [ast.parse(source)]
+    for node in nodes:
         if isinstance(node, ast.JoinedStr):
             yield node.lineno, [part.value if isinstance(part, ast.Constant) else None for part in node.values]
         elif isinstance(node, ast.Constant) and isinstance(node.value, str):
             yield node.lineno, [node.value]
+        elif not (isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)):
+            nodes += ast.iter_child_nodes(node)
 
 
 def problems(parts: Parts) -> list[str]:

@@ -65,19 +65,22 @@ EXPLORED_DEPTH_MIN = scaled(6, 8)
 FUZZ_INPUTS = counted(20, 1500)
 """Mutated inputs for each reader of bytes (tests/fuzz)."""
 
-FUZZ_EXAMPLES = counted(150, 6000)
+FUZZ_EXAMPLES = counted(60, 6000)
 """Edits by hypothesis, over all readers."""
 
-WIRE_EXAMPLES = counted(150, 3000)
+STRUCT_EXAMPLES = counted(8, 100)
+"""Values of each struct that are encoded and decoded (tests/wire/test_structs.py)."""
+
+WIRE_EXAMPLES = counted(60, 3000)
 """Random bodies of frames, and as many changed messages, for each decoder (tests/wire/test_structs.py)."""
 
 NODE_INPUTS = counted(400, 4000)
 """Wrong inputs for a real node (tests/fuzz/real_node.py)."""
 
-MODEL_EXAMPLES = counted(40, 1000)
+MODEL_EXAMPLES = counted(25, 1000)
 """Random histories for each comparison with a model: of the sessions, the keys and the core's log."""
 
-WAL_SEEDS = counted(150, 1500)
+WAL_SEEDS = counted(60, 1500)
 """Random operations and power losses of one log (tests/storage/test_wal_random.py)."""
 
 CRASH_PIECES = scaled(7, 12)

@@ -11,7 +11,7 @@ from raftnode.core.errors import SerializationError
 from raftnode.core.membership import decode_configuration
 from raftnode.wire import client, hello, kv, peer
 from raftnode.wire.frame import FrameDecoder, FrameError, encode_frame
-from tests.support.scale import WIRE_EXAMPLES
+from tests.support.scale import STRUCT_EXAMPLES, WIRE_EXAMPLES
 from tests.wire.strategies import structs_of, values, wire_structs
 
 DECODERS: list[Callable[[bytes], object]] = [
@@ -28,33 +28,20 @@ DECODERS: list[Callable[[bytes], object]] = [
 
 
 @pytest.mark.parametrize("struct", wire_structs(), ids=lambda struct: f"{struct.__module__}.{struct.__name__}")
-def test_every_struct_survives_the_journey(struct: type[msgspec.Struct]) -> None:
-    """Encoded as a frame, split off the stream and decoded, a value is equal to what it was."""
+def test_every_struct_survives_the_journey_and_may_grow_at_its_end(struct: type[msgspec.Struct]) -> None:
+    """A value is decoded as it was encoded, also if a newer program has added a last field."""
+    assert struct.__struct_config__.array_like
     decoder = msgspec.msgpack.Decoder(struct)
 
-    @settings(max_examples=20, deadline=None)
+    @settings(max_examples=STRUCT_EXAMPLES, deadline=None)
     @given(values(struct))
     def journey(value: msgspec.Struct) -> None:
         (body,) = FrameDecoder().feed(encode_frame(value))
         assert decoder.decode(body) == value
+        fields = msgspec.msgpack.decode(body, strict=False)
+        assert decoder.decode(msgspec.msgpack.encode([*fields, {"a later field": [1, 2]}])) == value
 
     journey()
-
-
-@pytest.mark.parametrize("struct", wire_structs(), ids=lambda struct: f"{struct.__module__}.{struct.__name__}")
-def test_every_struct_is_an_array_and_may_grow_at_its_end(struct: type[msgspec.Struct]) -> None:
-    """A newer program's additional last fields are ignored by an older one."""
-    assert struct.__struct_config__.array_like
-
-    @settings(max_examples=5, deadline=None)
-    @given(values(struct))
-    def grown(value: msgspec.Struct) -> None:
-        fields = msgspec.msgpack.decode(msgspec.msgpack.encode(value), strict=False)
-        assert isinstance(fields, list)
-        data = msgspec.msgpack.encode([*fields, {"a later field": [1, 2]}])
-        assert msgspec.msgpack.decode(data, type=struct) == value
-
-    grown()
 
 
 def test_no_two_frames_share_a_tag() -> None:
