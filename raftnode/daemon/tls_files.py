@@ -94,8 +94,8 @@ class TlsFiles:
             raise UsageError(
                 f"refusing to listen at {', '.join(reachable)} without TLS",
                 f"anyone who can connect could read and change all data; {self.directory} has no certificate",
-                "make certificates: raftctl tls init, then raftctl tls node "
-                f"{quote(self.node)} (a new cluster: raftctl cluster init DIR --tls); "
+                f"get its certificate where the cluster's authority is: raftctl tls node {quote(self.node)}; "
+                "if the cluster has no authority yet, see PROTECT A CLUSTER WITH TLS in raft-operations(7); "
                 f'or, on a network that you trust, write mode = "off" under [tls] in {quote(str(self._settings_file))}',
                 code="E_TLS_MISSING",
             )

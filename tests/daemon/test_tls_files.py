@@ -50,6 +50,7 @@ def test_a_node_that_others_reach_does_not_start_without_tls(files: TlsFiles, li
     problem = refusal(files, "", listen)
     assert (problem.code, problem.exit_code) == ("E_TLS_MISSING", 2)
     assert "raftctl tls node n1" in problem.next_step
+    assert "tls init" not in problem.next_step, "the cluster of a restored node has an authority"
     assert 'mode = "off"' in problem.next_step
     assert str(files.directory.parent / "node.toml") in problem.next_step
     assert opened(files, "off", listen).mode == "off"
