@@ -331,6 +331,7 @@ class Runtime:
     def set_members(self, addresses: dict[int, str]) -> None:
         """Keep a connection to each of these nodes, and to no other."""
         self.members_changed.set()
+        directories = self.peer_directories()
         for peer in list(self._links):
             if addresses.get(peer) != self._links[peer].address:
                 self._links.pop(peer).stop()
@@ -347,8 +348,8 @@ class Runtime:
                     log=self.log,
                     rng=self._rng,
                 )
-                if (connection := self._callers.peers.get(peer)) is not None:
-                    link.data_dir = connection.data_dir
+                connection = self._callers.peers.get(peer)
+                link.data_dir = directories.get(peer, "") if connection is None else connection.data_dir
                 self._callers.welcome_member(peer)
 
     def close_peer(self, peer: int) -> None:

@@ -502,6 +502,19 @@ def test_no_memory_for_a_request_that_waited_closes_only_its_connection(
     run(main())
 
 
+def test_the_data_directory_of_a_member_stays_known_if_its_address_changes(run: Run) -> None:
+    """The member is down after `member update`, and `doctor` prints the command that starts it."""
+
+    async def main() -> None:
+        async with running(1) as one, running(3) as old, running(4) as new:
+            one.runtime.set_members({2: old.address})
+            one.runtime._links[2].data_dir = "/data/n2"
+            one.runtime.set_members({2: new.address})
+            assert one.runtime.peer_directories() == {2: "/data/n2"}
+
+    run(main())
+
+
 def test_two_nodes_talk_both_ways(run: Run) -> None:
     """Requests leave on the dialed connection, responses on the accepted one."""
 
