@@ -175,7 +175,8 @@ def _no_leader_reason(state: RaftState, now: float) -> str:
             f"{len(state.configuration.voters) // 2 + 1} needed"
         )
         if silent:
-            reason += "; no answer from node " + ", ".join(str(voter) for voter in silent)
+            # A voter with a full disk answers other requests, but cannot store its vote.
+            reason += "; no vote from node " + ", ".join(str(voter) for voter in silent)
     for peer, why in sorted(state.refusals.items()):
         reason += f"; node {peer} refused: {why}"
     return reason

@@ -487,7 +487,7 @@ def test_status_says_why_there_is_no_leader() -> None:
     assert status.votes_granted == (1, 2)
     assert status.votes_refused == ((3, "its log is longer"),)
     assert "node 3 refused: its log is longer" in status.no_leader_reason
-    assert "no answer from node 4, 5" in status.no_leader_reason
+    assert "no vote from node 4, 5" in status.no_leader_reason
 
 
 def test_status_of_a_leader_shows_each_member() -> None:
