@@ -552,7 +552,7 @@ def test_without_a_leader_the_furthest_member_gives_the_snapshot(
     cluster.interfere = behind
     got = cli(f"snapshot save --to {tmp_path} --timeout 0.2s")
     assert got.code == 0, got.err
-    assert "up to 3 entries may be missing" in got.out
+    assert "may be missing" not in got.out
     assert got.err == "no node leads: n3 gave the snapshot, and up to 3 entries may be missing\n"
     record = cli(f"snapshot save {tmp_path}/b --timeout 0.2s -o json").json
     assert (record["node"], record["entries_missing"]) == ("n3", 3)

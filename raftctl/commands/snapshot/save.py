@@ -172,13 +172,11 @@ def save(
     log_end = max(logs, default=0)
     removed, failure = ([], None) if backups is None else backups.remove_old(file)
     missing = max(log_end - snapshot.index, 0)
-    may_miss = "" if is_chosen else _may_miss(view, missing)
     emit = ctx.output.emit_beside if file == STANDARD_OUTPUT else ctx.output.emit
     record, line = ctx.changed(
         True,
         f"saved {escape_text(file)}: index {snapshot.index}, term {snapshot.term}, "
         f"{format_bytes(snapshot.size_bytes)}, from {escape_text(name)}\nsha256 {sha256}"
-        + (may_miss and f"\n{may_miss}")
         + "".join(f"\nremoved {escape_text(path)}" for path in removed),
         file=file,
         node=name,
@@ -199,7 +197,7 @@ def save(
         )
     elif not is_chosen and (missing or view.leader is None):
         why = "" if view.leader else f"{view.without_leader}: "
-        ctx.note(f"{why}{name} gave the snapshot, and {may_miss}")
+        ctx.note(f"{why}{name} gave the snapshot, and {_may_miss(view, missing)}")
     if failure is not None:
         raise failure
 
