@@ -25,6 +25,7 @@ from raftnode.core.messages import (
     AppendEntriesResponse,
     InstallSnapshotRequest,
     InstallSnapshotResponse,
+    PreVoteRequest,
     RequestVoteRequest,
     RequestVoteResponse,
     TimeoutNowRequest,
@@ -324,6 +325,8 @@ def test_group_ids_route_requests() -> None:
     bench = Bench(term=1, group_id=3)
     with pytest.raises(GroupNotFound):
         bench.node.handle_timeout_now(TimeoutNowRequest(1, 2, 4))
+    with pytest.raises(GroupNotFound):
+        bench.node.handle_pre_vote(PreVoteRequest(2, 2, 0, 0, 4))
     assert bench.node.handle_append_entries(AppendEntriesRequest(1, 2, 0, 0, [], 0, 3)).success
 
 

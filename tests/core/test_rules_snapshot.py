@@ -300,3 +300,8 @@ def test_an_observer_behind_a_compacted_log_catches_up_by_snapshot() -> None:
     leader.propose_conf_change(ConfChange.add_observer(7))
     stage.until(lambda: stage.machines[7] == stage.machines[1])
     stage.until(lambda: stage.nodes[7].role is NodeRole.OBSERVER)
+
+
+def test_a_snapshot_of_the_first_entry_is_installed() -> None:
+    """That is the smallest snapshot."""
+    assert Bench(term=1).install(1, 1).installed

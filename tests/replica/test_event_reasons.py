@@ -5,7 +5,7 @@ import pytest
 from raftnode.storage.wal import Wal
 from raftnode.wire import client as wire
 from raftnode.wire.client import EventRecord
-from raftnode.wire.hello import PROTOCOL_VERSION, Hello
+from raftnode.wire.hello import PROTOCOL_VERSION, Hello, Welcome
 from tests.support.replicas import CLUSTER_ID, Cluster, change, put, remove
 
 
@@ -260,6 +260,13 @@ def test_a_change_of_the_members_says_who_asked_where_that_is_known() -> None:
     cluster.run_until(lambda: events(cluster, follower, "member.removed"))
     assert events(cluster, leader, "member.removed")[0].data["client"] == "10.0.0.99:5000"
     assert "client" not in events(cluster, follower, "member.removed")[0].data
+
+
+def test_another_cluster_at_a_members_address_is_an_event() -> None:
+    """This node dialed it, and refuses its answer."""
+    cluster = Cluster()
+    assert cluster.replica(1).check_welcome(2, Welcome(PROTOCOL_VERSION, "other", 2, "instance", "n2")) is not None
+    assert [(e.data["peer"], e.data["code"]) for e in events(cluster, 1, "node.refused")] == [("n2", "cluster")]
 
 
 def test_a_refused_node_is_an_event_and_a_flood_of_them_is_one() -> None:

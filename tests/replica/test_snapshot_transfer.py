@@ -89,3 +89,10 @@ def test_an_answer_about_another_snapshot_moves_nothing() -> None:
     assert sending.request(store, 3, 1, 0).offset == 0
     assert sending.answered(InstallSnapshotResponse(3, 10, CHUNK))
     assert sending.request(store, 3, 1, 0).offset == CHUNK
+
+
+def test_the_last_chunk_carries_the_members() -> None:
+    """The receiver puts them in force with that chunk."""
+    store, stored = a_snapshot()
+    last = SnapshotSending(2, stored).request(store, 3, 1, 0)
+    assert (last.done, last.configuration) == (True, make_configuration([1, 2, 3]))

@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from raftnode.core.membership import make_configuration
@@ -11,6 +12,7 @@ from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.storage.inspect import DataDirReader
 from raftnode.storage.replay import UNKNOWN_MEMBERS, Extent, find_extent, replay
 from raftnode.storage.wal import Wal
+from raftnode.wire.entries import LevelEntry
 from tests.raftctl.data_dirs import configuration, flip, log_entries, make_data_dir, make_snapshot
 
 
@@ -64,6 +66,21 @@ def test_the_members_are_those_in_force_at_the_entry(tmp_path: Path) -> None:
     wal.close()
     assert state_at(path, 60)[1] == (1, 2, 3)
     assert state_at(path, 61)[1] == (1, 2, 3, 4)
+
+
+def test_the_feature_level_is_the_one_in_force_at_the_entry(tmp_path: Path) -> None:
+    """Otherwise the rebuilt machine would refuse later commands that the cluster has applied."""
+    path = make_data_dir(tmp_path / "d", entries=60)
+    wal = Wal.open(path / "wal")
+    wal.append([LogEntry(2, 61, msgspec.msgpack.encode(LevelEntry(2)), EntryKind.LEVEL)])
+    wal.sync()
+    wal.close()
+    machine = SessionMachine(KvMachine())
+    with DataDirReader(path) as reader:
+        found = find_extent(reader, reader.verify())
+        assert found is not None
+        replay(reader, found, 61, machine)
+    assert machine.level == 2
 
 
 def test_a_log_that_does_not_hold_the_snapshots_entry_does_not_count(tmp_path: Path) -> None:

@@ -63,7 +63,7 @@ PROCESSES = ("import subprocess", "from tests.support.processes")
 """What a file says whose tests start processes: a mutant does not get into these."""
 
 CAUGHT_MIN = 0.7
-"""The part of the sample that must be caught. Measured: 158 of 210."""
+"""The part of the sample that must be caught. Measured: 118 of 150."""
 
 MEMORY_MAX = 4 << 30
 """Bytes of address space for each process: a mutant may collect things for ever."""
@@ -79,7 +79,7 @@ T = TypeVar("T")
 def directed_tests() -> list[str]:
     """Return the test files that are run for the mutants."""
     found = []
-    for path in sorted(path for package in TESTS for path in (ROOT / "tests" / package).glob("test_*.py")):
+    for path in sorted(path for package in TESTS for path in (ROOT / "tests" / package).rglob("test_*.py")):
         name, text = str(path.relative_to(ROOT)), path.read_text()
         if not any(fnmatch(name, slow) for slow in NO_DIRECTED_TESTS) and not any(word in text for word in PROCESSES):
             found.append(name)
