@@ -166,7 +166,7 @@ def join(
     if not endpoints:
         raise typer.BadParameter("give at least one HOST:PORT", param_hint="--cluster")
     seconds = parse_positive_duration(timeout)
-    node_id, changed, is_member, access = join(
+    node_id, changed, is_member, access, is_embedded = join(
         JoinRequest(endpoints, name, address, data_dir, observer, seconds, credentials)
     )
     say = "joined as" if changed else "is already a member, as" if is_member else "joined earlier as"
@@ -180,7 +180,9 @@ def join(
     if access and access != AccessList.load(own / ACCESS_FILE).digest:
         _say("warning: this node does not have the access.toml of the others: revoked clients may get in here")
         _say(f"see how to copy it, where the authority is: raftctl tls node {quote(name)}")
-    if changed:
+    if changed and is_embedded:
+        _say(f"start the cluster's program with this name and the data directory {quote(data_dir)}")
+    elif changed:
         _say(f"start it: raftnode run --data-dir {quote(data_dir)}")
 
 

@@ -121,7 +121,10 @@ RULES = (
         "raftnode.daemon",
         _own("daemon", "client", "replica", "config", "machine", "metrics", "storage", "wire", "core"),
     ),
-    Rule("raftnode.embedded", _own("embedded", "daemon", "client", "config", "machine", "storage", "wire", "core")),
+    Rule(
+        "raftnode.embedded",
+        _own("embedded", "daemon", "client", "replica", "config", "machine", "storage", "wire", "core"),
+    ),
     Rule("raftnode.__main__", _own("main", "daemon")),
     Rule("raftnode.main", _own("commands", "daemon", "config", "wire")),
     Rule("raftnode.commands", _own("daemon", "config", "storage", "wire", "core")),

@@ -11,7 +11,7 @@ from pathlib import Path
 from raftnode.config.machine import machine_id
 from raftnode.config.settings import SETTINGS, NodeSettings, SettingsError
 from raftnode.config.text import printable
-from raftnode.daemon.controls import Controls
+from raftnode.daemon.host import SettingsSource
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.loop import Runtime
 from raftnode.replica.replica import Replica
@@ -22,7 +22,14 @@ class SelfDescription:
     """Describes this process each time that it is called."""
 
     def __init__(
-        self, *, data_dir: str, config: Path, controls: Controls, log: LogWriter, replica: Replica, runtime: Runtime
+        self,
+        *,
+        data_dir: str,
+        config: Path,
+        controls: SettingsSource,
+        log: LogWriter,
+        replica: Replica,
+        runtime: Runtime,
     ) -> None:
         self._data_dir = os.path.abspath(data_dir)
         self._config = config

@@ -28,9 +28,11 @@ from raftnode.config.errors import CommandError, ConflictError, Unreachable
 from raftnode.config.interrupts import tell_if_interrupted
 from raftnode.config.text import quote
 from raftnode.core.membership import Configuration, make_configuration
+from raftnode.replica.admission import machine_conflict
 from raftnode.storage.data_dir import NodeIdentity, format_data_dir
 from raftnode.storage.format import existing_identity, formatting, leave_template
 from raftnode.wire.client import ChangeMembers, GetStatus, MemberAction, MemberOperation, MemberStatus, NodeStatus
+from raftnode.wire.hello import MachineTuple
 from raftnode.wire.peer import encode_member_context
 
 if TYPE_CHECKING:
@@ -56,6 +58,8 @@ class JoinRequest:
     timeout: float = 10.0
     credentials: Path | None = None
     """The credentials for TLS; None: those in the data directory, if it has any."""
+    machine: MachineTuple | None = None
+    """The machine of a program that joins with its embedded node; None: the command, which joins any cluster."""
 
     @property
     def capacity(self) -> str:
@@ -71,6 +75,8 @@ class Joined(NamedTuple):
     """False: the node joined earlier, but no leader answered to say whether it was removed later."""
     access: str = ""
     """The SHA-256 of the leader's access.toml; "": it has none, or did not answer."""
+    is_embedded: bool = False
+    """Whether a program runs the node, and not `raftnode run`."""
 
 
 def join(request: JoinRequest) -> Joined:
@@ -79,13 +85,15 @@ def join(request: JoinRequest) -> Joined:
     trust = _trust(request)
     if identity is not None:
         leader = _check_same(request, trust, identity)
-        return Joined(identity.node_id, False, leader is not None, _access_of(leader))
+        return Joined(identity.node_id, False, leader is not None, _access_of(leader), identity.machine is not None)
     lost = ""
 
     def left() -> tuple[str, str, str]:
         return f"interrupted: {request.name} may be a member already", f"{request.data_dir} is not formatted", AGAIN
 
-    with contextlib.closing(BlockingNetwork(ClusterGuard(trust=trust))) as network, tell_if_interrupted(left):
+    # The signals of a program with an embedded node belong to that program.
+    signals = tell_if_interrupted(left) if request.machine is None else contextlib.nullcontext()
+    with contextlib.closing(BlockingNetwork(ClusterGuard(trust=trust))) as network, signals:
         dispatcher = Dispatcher(request.endpoints, network)
         deadline = Deadline(request.timeout)
         while True:
@@ -103,7 +111,9 @@ def join(request: JoinRequest) -> Joined:
                 if not deadline.pause(RETRY_PAUSE_S):
                     raise _gave_up(request, error, lost) from error
             else:
-                return Joined(_format(request, status, members), True, True, _access_of(status))
+                return Joined(
+                    _format(request, status, members), True, True, _access_of(status), status.machine is not None
+                )
 
 
 def _access_of(leader: NodeStatus | None) -> str:
@@ -183,6 +193,9 @@ async def _ensure_member(
     Raises ClientError, and CommandError if its name or address belongs to another member.
     """
     leader = await dispatcher.leader_status(deadline)
+    if request.machine is not None and (reason := machine_conflict(request.machine, leader.machine, leader.node_name)):
+        what = f"{request.name} cannot join cluster {leader.cluster_name}"
+        raise ConflictError(what, reason, "check the addresses and the program", code="E_MACHINE")
     for member in leader.members:
         if request.name == member.name or request.address == member.address:
             _check_resumable(request, member)
@@ -232,6 +245,7 @@ def _format(request: JoinRequest, leader: NodeStatus, members: Sequence[MemberSt
                 address=request.address,
                 capacity=request.capacity,
                 configuration=members_configuration(members),
+                machine=request.machine or leader.machine,
             )
             leave_template(request.data_dir)
     return own.id

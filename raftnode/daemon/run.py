@@ -1,13 +1,16 @@
-"""`raftnode run`: opens a data directory and runs its node."""
+"""Opens a data directory and runs its node: for `raftnode run`, and for a program with an embedded node."""
 
 import asyncio
 import gc
 import os
 import random
 import time
-from contextlib import suppress
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final
+
+from msgspec.structs import replace
 
 from raftnode.config import data_files
 from raftnode.config.errors import EXIT_INTERNAL, EXIT_REFUSED, ConflictError, InternalError
@@ -19,6 +22,7 @@ from raftnode.core.errors import StorageError
 from raftnode.core.types import FEATURE_LEVEL
 from raftnode.daemon.controls import Controls
 from raftnode.daemon.details import SelfDescription, encodable
+from raftnode.daemon.host import Host, SettingsSource
 from raftnode.daemon.http import HttpServer
 from raftnode.daemon.listener import check_own_address, check_ports, listen_problem
 from raftnode.daemon.log import LogWriter, background_stderr, failure_cause
@@ -33,6 +37,7 @@ from raftnode.daemon.tls_files import TlsFiles
 from raftnode.daemon.tls_watch import TlsWatch
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
+from raftnode.replica.admission import machine_conflict
 from raftnode.replica.events import EVENTS_PER_BOOT, EventLog
 from raftnode.replica.replica import Replica
 from raftnode.storage.data_dir import DataDir, DataDirError
@@ -48,7 +53,7 @@ from raftnode.storage.snapshots import SnapshotStore
 from raftnode.storage.wal import Wal
 from raftnode.storage.witnesses import is_without_data
 from raftnode.wire.address import parse_address
-from raftnode.wire.hello import PROTOCOL_VERSION, Hello
+from raftnode.wire.hello import PROTOCOL_VERSION, Hello, MachineTuple
 
 LOOK_SECONDS: Final = 1.0
 """How often a node looks whether its data is still in its data directory."""
@@ -75,7 +80,8 @@ def _run_node(data_path: Path, config: Path | None) -> int:
         stderr.notice = lambda count: log.text("warn", "log.lines_dropped", {"lines": count})
         try:
             with asyncio.Runner(loop_factory=new_event_loop) as runner:
-                return runner.run(_serve(data_dir, config, settings, log, standstill))
+                daemon = Daemon(data_dir, config, settings, log, standstill)
+                return _exit_code(runner.run(serve(data_dir, config, settings, log, daemon)))
         except DataDirLost as lost:
             raise lost_while_running(lost, data_dir.identity) from lost
         except SystemExit:
@@ -83,6 +89,50 @@ def _run_node(data_path: Path, config: Path | None) -> int:
             raise
         finally:
             data_dir.close()
+
+
+def _exit_code(failure: Exception | None) -> int:
+    if failure is None:
+        return 0
+    # systemd restarts the node after EXIT_REFUSED, not after EXIT_INTERNAL. With free space, this succeeds.
+    return EXIT_REFUSED if isinstance(failure, NoSpaceError) else EXIT_INTERNAL
+
+
+class Daemon:
+    """The `Host` of a key-value node that has a process to itself."""
+
+    machine_id: MachineTuple | None = None
+    runtime_type = Runtime
+    replica_type: Callable[..., Replica] = Replica
+    tls_directory: Path | None = None
+    _controls: Controls
+
+    def __init__(
+        self, data_dir: DataDir, config: Path, settings: NodeSettings, log: LogWriter, standstill: StandstillWatch
+    ) -> None:
+        self.machine = SessionMachine(KvMachine())
+        self._config, self._settings, self._log, self._standstill = config, settings, log, standstill
+        self._missing_ok = is_default(config, Path(data_dir.path))
+        self._supervisor = Supervisor(log)
+        prepare_open_files()
+
+    def stood_still(self, since: float) -> float:
+        return self._standstill.seconds_since(since)
+
+    def attach(self, runtime: Runtime, replica: Replica, on_settings: Callable[[NodeSettings], None]) -> SettingsSource:
+        self._controls = Controls(
+            runtime, self._config, self._settings, self._log, self._supervisor, on_settings, missing_ok=self._missing_ok
+        )
+        return self._controls
+
+    def before_loading(self) -> None:
+        tune_collector()
+
+    def loaded(self) -> None:
+        self._controls.take_signals()
+
+    async def serving(self, replica: Replica) -> None:
+        await self._supervisor.keep_informed(replica.summary)
 
 
 def is_default(config: Path, data_path: Path) -> bool:
@@ -106,10 +156,31 @@ def open_data_dir(path: Path) -> DataDir:
         ) from error
 
 
+def check_machine(data_dir: DataDir, own: MachineTuple | None) -> None:
+    """Raise CommandError if the directory is of another machine than this program's."""
+    found = data_dir.identity.machine
+    if reason := machine_conflict(own, found, "it"):
+        start = "run its node with raftnode run" if found is None else "start the program that has its machine"
+        advice = f"{start}, or use another directory"
+        raise ConflictError(f"cannot use the data directory {data_dir.path}", reason, advice, code="E_MACHINE")
+
+
+async def serve(
+    data_dir: DataDir, config: Path, settings: NodeSettings, log: LogWriter, host: Host
+) -> Exception | None:
+    """Run a node in this event loop, which nothing else may use. Return why it failed; None: it was stopped.
+
+    Raises CommandError if it cannot start, and DataDirLost.
+    """
+    with ExitStack() as opened:
+        return await _serve(data_dir, config, settings, log, host, opened)
+
+
 async def _serve(
-    data_dir: DataDir, config: Path, settings: NodeSettings, log: LogWriter, standstill: StandstillWatch
-) -> int:
-    identity = data_dir.identity
+    data_dir: DataDir, config: Path, settings: NodeSettings, log: LogWriter, host: Host, opened: ExitStack
+) -> Exception | None:
+    check_machine(data_dir, host.machine_id)
+    identity = replace(data_dir.identity, machine=host.machine_id)
     try:
         moves = read_moves(data_dir.path)
     except DataDirError as error:
@@ -130,13 +201,13 @@ async def _serve(
             data_dir=encodable(os.path.abspath(data_dir.path)),
             run=this_run,
             level=FEATURE_LEVEL,
+            machine=identity.machine,
         )
 
-    tls_files = TlsFiles(data_dir.path, identity.cluster_name, identity.node_name, config)
+    tls_files = TlsFiles(data_dir.path, identity.cluster_name, identity.node_name, config, host.tls_directory)
     security = await open_security(tls_files, settings, listen)
     rng = random.Random()
-    prepare_open_files()
-    runtime = Runtime(
+    runtime = host.runtime_type(
         node_id=identity.node_id,
         hello=hello,
         listen=listen,
@@ -148,6 +219,7 @@ async def _serve(
     if security.inherited:
         keep_past(tls_files.past, listen, log)
     wal, snapshots, boot = open_storage(data_dir, settings)
+    opened.callback(wal.abandon)
     log.line(
         "info",
         "node.starting",
@@ -185,12 +257,12 @@ async def _serve(
         with suppress(NoSpaceError):
             save_moves(data_dir, left)
 
-    replica = Replica(
+    replica = host.replica_type(
         identity=identity,
         settings=settings,
         storage=wal,
         snapshot_store=snapshots,
-        machine=SessionMachine(KvMachine()),
+        machine=host.machine,
         transport=runtime,
         events=events,
         known_instances=data_dir.known_instances(),
@@ -198,7 +270,7 @@ async def _serve(
         keep_level=data_dir.raise_level,
         clock=BOOT_CLOCK,
         wall_clock=time.time,
-        stood_still=standstill.seconds_since,
+        stood_still=host.stood_still,
         moves=moves,
         keep_moves=keep_moves,
         rng=rng,
@@ -207,7 +279,8 @@ async def _serve(
         reload_failures=lambda: [*controls.failures, *watch.failures, *http.failures],
         details=lambda log_lines: describe(log_lines),
     )
-    watch = TlsWatch(
+    opened.callback(replica.snapshots.abandon)
+    watch: TlsWatch = TlsWatch(
         security,
         tls_files,
         emit=lambda type, **data: events.emit(type, replica.node.current_term, **data),
@@ -220,15 +293,13 @@ async def _serve(
         replica.configure(found)
         http.configure(found.http_listen)
 
-    supervisor = Supervisor(log)
-    missing_ok = is_default(config, Path(data_dir.path))
-    controls = Controls(runtime, config, settings, log, supervisor, on_settings=configure, missing_ok=missing_ok)
-    describe = SelfDescription(
+    controls: SettingsSource = host.attach(runtime, replica, configure)
+    describe: SelfDescription = SelfDescription(
         data_dir=data_dir.path, config=config, controls=controls, log=log, replica=replica, runtime=runtime
     )
-    http = HttpServer(Probes(replica, describe), log)
+    http: HttpServer = HttpServer(Probes(replica, describe), log)
     await http.open(settings.http_listen)
-    tune_collector()
+    host.before_loading()
 
     async def follow_address() -> None:
         await runtime.serving.wait()
@@ -262,16 +333,16 @@ async def _serve(
                 return
             await asyncio.sleep(LOOK_SECONDS)
 
-    async def inform_supervisor() -> None:
+    async def inform_host() -> None:
         await runtime.serving.wait()
-        await supervisor.keep_informed(replica.summary)
+        await host.serving(replica)
 
-    presence = Presence(data_dir, wal)
+    presence: Presence = Presence(data_dir, wal)
     runtime.cause_of = presence.cause_of
-    tasks = (follow_address, check_address, watch_tls, watch_data, inform_supervisor)
+    tasks = (follow_address, check_address, watch_tls, watch_data, inform_host)
     beside = [asyncio.create_task(work()) for work in tasks]
     try:
-        await runtime.run(replica, on_started=controls.take_signals)
+        await runtime.run(replica, on_started=host.loaded)
     except Exception as error:
         # The runtime has logged the reason. Do not close the log, because no staged data may reach the disk now.
         events.keep(
@@ -279,15 +350,14 @@ async def _serve(
         )
         if isinstance(error, DataDirLost):
             raise
-        # systemd restarts the node after EXIT_REFUSED, not after EXIT_INTERNAL. With free space, this succeeds.
-        return EXIT_REFUSED if isinstance(error, NoSpaceError) else EXIT_INTERNAL
+        return error
     finally:
         for task in beside:
             task.cancel()
         http.close()
     wal.close()
     events.emit("node.stopped", replica.node.current_term)
-    return 0
+    return None
 
 
 def keep_past(past: PlainPast, listen: str, log: LogWriter) -> None:
@@ -311,11 +381,15 @@ def open_storage(data_dir: DataDir, settings: NodeSettings) -> tuple[Wal, Snapsh
     """Open the log and the snapshots, and count this start. Raises CommandError."""
     try:
         wal = Wal.open(data_dir.wal_path, segment_bytes=settings.segment_bytes)
-        snapshots = SnapshotStore(
-            data_dir.snapshots_path, keep=settings.snapshot_keep, cluster_id=data_dir.identity.cluster_id
-        )
-        data_dir.admit_snapshot(wal, snapshots)
-        return wal, snapshots, data_dir.next_boot()
+        try:
+            snapshots = SnapshotStore(
+                data_dir.snapshots_path, keep=settings.snapshot_keep, cluster_id=data_dir.identity.cluster_id
+            )
+            data_dir.admit_snapshot(wal, snapshots)
+            return wal, snapshots, data_dir.next_boot()
+        except BaseException:
+            wal.abandon()
+            raise
     except StorageError as error:
         raise InternalError(
             f"cannot open the log and the snapshots in {data_dir.path}",

@@ -32,13 +32,19 @@ class TlsFiles:
     """The `tls` directory of one node. Each call reads the files again."""
 
     def __init__(
-        self, data_dir: str | os.PathLike[str], cluster: str, node: str, settings_file: Path | None = None
+        self,
+        data_dir: str | os.PathLike[str],
+        cluster: str,
+        node: str,
+        settings_file: Path | None = None,
+        directory: Path | None = None,
     ) -> None:
         """`cluster` and `node` are the names that the node's certificate must have.
 
-        Advice names the `settings_file`; None: the file in the data directory.
+        Advice names the `settings_file`; None: the file in the data directory. The files are in `directory`; None: in
+        the data directory's `tls`.
         """
-        self.directory = Path(data_dir) / data_files.TLS
+        self.directory = directory or Path(data_dir) / data_files.TLS
         self.past = PlainPast(data_dir)
         self._settings_file = settings_file or Path(data_dir) / data_files.SETTINGS
         self.cluster, self.node = cluster, node

@@ -1,6 +1,8 @@
-"""Your own replicated object: a Raft node inside a Python program."""
+"""Your own replicated object: a Raft node inside a Python program. See raftnode-embedded(7)."""
 
 from raftnode.embedded.errors import CommandFailed, MachineFailed
 from raftnode.embedded.machine import Machine, command
+from raftnode.embedded.node import Node
+from raftnode.embedded.thread import NodeFailed
 
-__all__ = ["CommandFailed", "Machine", "MachineFailed", "command"]
+__all__ = ["CommandFailed", "Machine", "MachineFailed", "Node", "NodeFailed", "command"]

@@ -10,16 +10,19 @@ from raftnode.core.types import FEATURE_LEVEL, NodeId
 from raftnode.replica.members import member_context
 from raftnode.storage.data_dir import NodeIdentity, origin_of
 from raftnode.storage.filesystem import NoSpaceError
+from raftnode.wire.calls import MachineId, conflict
 from raftnode.wire.hello import (
     PROTOCOL_VERSION,
     REJECT_BUSY,
     REJECT_CLUSTER,
     REJECT_INSTANCE,
+    REJECT_MACHINE,
     REJECT_NODE,
     REJECT_REMOVED,
     REJECT_TLS_NAME,
     REJECT_VERSION,
     Hello,
+    MachineTuple,
     Rejected,
     Welcome,
 )
@@ -42,6 +45,8 @@ class Admission:
         """The feature level that other nodes must know."""
         self.known = dict(known_instances)
         """The instance id that each other node had at first."""
+        self.machines: dict[NodeId, MachineId] = {}
+        """The machine that each embedded member had when this node last connected to it."""
         self._remember = remember_instance
 
     def check_hello(
@@ -86,6 +91,7 @@ class Admission:
         is_member = hello.node_id in committed.members() or hello.node_id in latest.members()
         return (
             _check_name(hello.node_id, caller, committed, latest, has_leader=has_leader)
+            or self._check_machine(hello.node_id, hello.machine)
             or self._check_origin(hello.node_id, hello.instance_id)
             or self._check_instance(hello.node_id, hello.instance_id, remember=is_member)
             or self._welcome()
@@ -106,9 +112,19 @@ class Admission:
             return Rejected(REJECT_NODE, f"node {welcome.node_id} answers at the address of node {peer}")
         if welcome.level < self.level:
             return self._too_old(peer)
-        return self._check_origin(peer, welcome.instance_id) or self._check_instance(
-            peer, welcome.instance_id, remember=True
+        if welcome.machine is not None:
+            self.machines[peer] = MachineId(*welcome.machine)
+        return (
+            self._check_machine(peer, welcome.machine)
+            or self._check_origin(peer, welcome.instance_id)
+            or self._check_instance(peer, welcome.instance_id, remember=True)
         )
+
+    def _check_machine(self, node: NodeId, machine: MachineTuple | None) -> Rejected | None:
+        me = self._identity
+        reason = machine_conflict(me.machine, machine, f"node {node}")
+        # Both sides show the reason.
+        return None if reason is None else Rejected(REJECT_MACHINE, reason.replace("this program", me.node_name))
 
     def _too_old(self, node: NodeId) -> Rejected:
         return Rejected(
@@ -157,13 +173,26 @@ class Admission:
 
     def _welcome(self) -> Welcome:
         me = self._identity
-        return Welcome(PROTOCOL_VERSION, me.cluster_id, me.node_id, me.instance_id, me.node_name, level=FEATURE_LEVEL)
+        return Welcome(
+            PROTOCOL_VERSION,
+            me.cluster_id,
+            me.node_id,
+            me.instance_id,
+            me.node_name,
+            level=FEATURE_LEVEL,
+            machine=me.machine,
+        )
 
     def _other_cluster(self, cluster_id: str) -> Rejected:
         me = self._identity
         return Rejected(
             REJECT_CLUSTER, f"this is cluster {me.cluster_id} ({me.cluster_name}), not cluster {cluster_id or '(none)'}"
         )
+
+
+def machine_conflict(own: MachineTuple | None, other: MachineTuple | None, whose: str) -> str | None:
+    """Return why this program's machine and that of `whose` cannot work together, with both names; None: they can."""
+    return conflict(own and MachineId(*own), other and MachineId(*other), whose)
 
 
 def _describe(origin: str) -> str:

@@ -4,6 +4,7 @@ The work itself is in `snapshot_transfer.py`.
 """
 
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Final
 
 from msgspec.structs import replace
@@ -104,6 +105,14 @@ class Snapshots(Part):
         """Give up the snapshot that is being taken, and take no other: this node is stopping."""
         self._closed = True
         self.stop_taking()
+
+    def abandon(self) -> None:
+        """Close the files of unfinished snapshots, because this node has ended. Its process may go on."""
+        # The next start removes what a failed disk leaves behind.
+        with suppress(StorageError):
+            self.close()
+        with suppress(StorageError):
+            self._receiving.abort()
 
     @property
     def sending_to(self) -> tuple[NodeId, ...]:

@@ -95,6 +95,7 @@ class StatusReport(Part):
             cannot_dial_codes=dict(self._reach.dial_codes),
             copies=self._copies(),
             level=self._level(),
+            machine=identity.machine,
         )
 
     def _with_snapshot(self, member: MemberStatus) -> MemberStatus:

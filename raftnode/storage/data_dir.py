@@ -46,6 +46,8 @@ from raftnode.storage.watermark import FILE_NAME as WATERMARK
 FORMAT_VERSION: Final = 1
 FORMAT_LATER: Final = 2
 """The format of identity.json from feature level 2 on. Version 0.1.0 does not start on it."""
+FORMAT_EMBEDDED: Final = 3
+"""The format of identity.json with a machine. Earlier versions would run the key-value store on its log."""
 CAPACITIES: Final = ("voter", "learner", "observer")
 
 _CHECK_PATH: Final = "check the path, and whether its disk is mounted"
@@ -53,6 +55,9 @@ _NEW_MEMBER: Final = (
     "remove this node from the cluster and bring it back as a new member, under a new id and with an empty "
     "data directory"
 )
+
+StoredMachine = tuple[str, int, tuple[int, ...]]
+"""An embedded node's machine: its name, its version, and the shapes of the versions that the program can run."""
 
 
 class DataDirError(RaftError):
@@ -81,7 +86,7 @@ class DataDirDamaged(DataDirError):
 
 
 class NodeIdentity(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A node's identity. Only its feature level changes in its data directory.
+    """A node's identity. Only its feature level and its machine change in its data directory.
 
     `address` is the "host:port" at which others reach it. `configuration` is the cluster's first one; later ones are in
     the log or a snapshot. `instance_id` is random; after a restore it also names the snapshot, see `origin_of()`.
@@ -99,6 +104,8 @@ class NodeIdentity(msgspec.Struct, frozen=True, omit_defaults=True):
     created_at: str
     level: int = 1
     """The highest feature level that this node has promised to know. Format 1 has no such field."""
+    machine: StoredMachine | None = None
+    """The machine of the program that last ran here; None: the key-value store."""
 
 
 def origin_of(instance_id: str) -> str:
@@ -125,6 +132,7 @@ def format_data_dir(
     instance_id: str | None = None,
     origin: str = "",
     level: int = 1,
+    machine: StoredMachine | None = None,
     wall_clock: Callable[[], float] = time.time,
 ) -> NodeIdentity:
     """Make a node's data directory. Raises DataDirError if it already holds data.
@@ -137,7 +145,7 @@ def format_data_dir(
     fs, path = fs or RealFilesystem(), fspath(path)
     _check_unused(fs, path)
     identity = NodeIdentity(
-        FORMAT_VERSION if level == 1 else FORMAT_LATER,
+        _format_of(level, machine),
         cluster_id,
         cluster_name,
         node_id,
@@ -148,6 +156,7 @@ def format_data_dir(
         configuration,
         rfc3339(wall_clock()),
         level,
+        machine,
     )
     fs.make_directory(path)
     fs.make_directory(posixpath.join(path, data_files.SNAPSHOTS))
@@ -156,6 +165,12 @@ def format_data_dir(
     _write_document(fs, posixpath.join(path, data_files.WATERMARK_BOOT), 0)
     _write_document(fs, posixpath.join(path, data_files.IDENTITY), identity)
     return identity
+
+
+def _format_of(level: int, machine: StoredMachine | None) -> int:
+    if machine is not None:
+        return FORMAT_EMBEDDED
+    return FORMAT_VERSION if level == 1 else FORMAT_LATER
 
 
 def read_identity(path: StrPath, fs: Filesystem | None = None) -> NodeIdentity:
@@ -173,8 +188,8 @@ def read_identity(path: StrPath, fs: Filesystem | None = None) -> NodeIdentity:
         )
     content = _read_content(fs, path, data_files.IDENTITY)
     version = _decode(path, data_files.IDENTITY, content, _Version).format_version
-    if version not in (FORMAT_VERSION, FORMAT_LATER):
-        raise _too_new(path, f"has format {version}, and this program reads {FORMAT_VERSION} and {FORMAT_LATER}")
+    if version not in (FORMAT_VERSION, FORMAT_LATER, FORMAT_EMBEDDED):
+        raise _too_new(path, f"has format {version}, and this program reads {FORMAT_VERSION} to {FORMAT_EMBEDDED}")
     identity = _decode(path, data_files.IDENTITY, content, NodeIdentity)
     if identity.level > FEATURE_LEVEL:
         raise _too_new(path, f"has feature level {identity.level}, and this program knows {FEATURE_LEVEL}")
@@ -269,9 +284,18 @@ class DataDir:
     def raise_level(self, level: int) -> None:
         """Promise to know a feature level. Durable when this returns: an older version does not start here any more."""
         if level > self.identity.level:
-            identity = msgspec.structs.replace(self.identity, format_version=FORMAT_LATER, level=level)
-            _write_document(self._fs, posixpath.join(self.path, data_files.IDENTITY), identity)
-            self.identity = identity
+            self._rewrite(level, self.identity.machine)
+
+    def keep_machine(self, machine: StoredMachine) -> None:
+        """Record the machine of an embedded node. Durable when this returns."""
+        if machine != self.identity.machine:
+            self._rewrite(self.identity.level, machine)
+
+    def _rewrite(self, level: int, machine: StoredMachine | None) -> None:
+        version = _format_of(level, machine)
+        identity = msgspec.structs.replace(self.identity, format_version=version, level=level, machine=machine)
+        _write_document(self._fs, posixpath.join(self.path, data_files.IDENTITY), identity)
+        self.identity = identity
 
     def admit_snapshot(self, wal: Wal, snapshots: SnapshotStore) -> None:
         """Let the log end before the newest snapshot if version 0.1.0 may have stored that snapshot.

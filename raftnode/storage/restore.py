@@ -28,7 +28,7 @@ from raftnode.config import data_files
 from raftnode.core.errors import StorageError
 from raftnode.core.membership import make_configuration
 from raftnode.core.types import HardState
-from raftnode.storage.data_dir import DataDirError, NodeIdentity, format_data_dir
+from raftnode.storage.data_dir import DataDirError, NodeIdentity, StoredMachine, format_data_dir
 from raftnode.storage.filesystem import PART_SUFFIX, RealFilesystem, StrPath
 from raftnode.storage.snapshot_file import StoredSnapshot, read_chunks
 from raftnode.storage.snapshots import SnapshotStore
@@ -53,12 +53,15 @@ def restore_data_dir(
     voters: Mapping[int, bytes],
     skip_indexes: int = 0,
     level: int = 1,
+    machine: StoredMachine | None = None,
     progress: Callable[[int], None] = lambda size: None,
 ) -> tuple[NodeIdentity, StoredSnapshot]:
     """Make a new data directory from `source`; return its identity and its snapshot.
 
     `voters` are the new cluster's members, each with its context. The log continues `skip_indexes` after the snapshot's
-    index. `level` is the snapshot's feature level. `progress` is called with how many bytes of state were written.
+    index. `level` is the snapshot's feature level, and `machine` its machine. `progress` is called with how many bytes
+    of state were written.
+
     Raises DataDirError as `check_unused()` does, SnapshotDamaged, StorageError; then nothing is left behind.
     """
     fs, path = RealFilesystem(), posixpath.normpath(fspath(path))
@@ -82,6 +85,7 @@ def restore_data_dir(
             configuration=configuration,
             fs=fs,
             level=level,
+            machine=machine,
             origin=f"{index}-{source.term}-{source.checksum:08x}",
         )
         store = SnapshotStore(posixpath.join(part, data_files.SNAPSHOTS), fs, cluster_id=cluster_id)

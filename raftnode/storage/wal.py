@@ -472,6 +472,10 @@ class Wal(LogStorage):
             with suppress(StorageError):
                 self._end.remove_room(self._newest()[1].file)
                 self.save_watermark()
+        self.abandon()
+
+    def abandon(self) -> None:
+        """Close the files and write nothing more, as a crash would. Harmless when repeated."""
         self._failure = self._failure or StorageError("it was closed")
         self._watermark.close()
         self._close_segments()

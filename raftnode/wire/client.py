@@ -12,6 +12,7 @@ import msgspec
 
 from raftnode.core.types import INDEX_MAX, LogEntry, Number
 from raftnode.wire.frame import UNREADABLE, FrameError, beginning_of, decode_as
+from raftnode.wire.hello import MachineTuple
 from raftnode.wire.identity import Right
 
 
@@ -546,6 +547,8 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     """The members as which two processes run, because a data directory was copied: by id, with the hosts of both."""
     level: int = 1
     """The feature level of the cluster, as far as this node has applied the log."""
+    machine: MachineTuple | None = None
+    """The machine of a node that is embedded in a program; None: a daemon with the key-value store."""
 
 
 class LogEntryView(msgspec.Struct, frozen=True, array_like=True, gc=False):

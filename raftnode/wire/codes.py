@@ -14,7 +14,15 @@ from typing import Final
 
 from raftnode.core.causes import RoleCause as RoleCause
 from raftnode.wire.client import ErrorCode, EventRecord, Failed, NodeStatus
-from raftnode.wire.hello import DISTRUST, REJECT_CLUSTER, REJECT_INSTANCE, REJECT_NODE, REJECT_REMOVED, REJECT_VERSION
+from raftnode.wire.hello import (
+    DISTRUST,
+    REJECT_CLUSTER,
+    REJECT_INSTANCE,
+    REJECT_MACHINE,
+    REJECT_NODE,
+    REJECT_REMOVED,
+    REJECT_VERSION,
+)
 
 
 class Refusal(StrEnum):
@@ -99,7 +107,15 @@ def electors(event: EventRecord) -> set[int]:
     return {int(node) for node in re.findall(r"\d+", role_details(event))}
 
 
-_REFUSED_DIALS: Final = (*DISTRUST, REJECT_CLUSTER, REJECT_INSTANCE, REJECT_NODE, REJECT_REMOVED, REJECT_VERSION)
+_REFUSED_DIALS: Final = (
+    *DISTRUST,
+    REJECT_CLUSTER,
+    REJECT_INSTANCE,
+    REJECT_MACHINE,
+    REJECT_NODE,
+    REJECT_REMOVED,
+    REJECT_VERSION,
+)
 
 
 def dial_refusal(status: NodeStatus, member: int) -> str:

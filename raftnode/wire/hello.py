@@ -8,6 +8,9 @@ from raftnode.core.types import Number
 from raftnode.wire.frame import decode_as
 from raftnode.wire.version import PROTOCOL_VERSION as PROTOCOL_VERSION
 
+MachineTuple = tuple[str, Number, tuple[Number, ...]]
+"""The fields of a `raftnode.wire.calls.MachineId`. Clients must start fast, so they do not load that module."""
+
 
 class Hello(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=1):
     """The dialing side's first frame.
@@ -30,6 +33,8 @@ class Hello(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=1):
     """Random for each run of a node, so that others notice two processes with one identity."""
     level: int = 1
     """The newest feature level that a node knows."""
+    machine: MachineTuple | None = None
+    """The machine of an embedded node; None: the key-value store."""
 
 
 class Welcome(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=2):
@@ -46,6 +51,8 @@ class Welcome(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=2):
     version: str = ""
     level: int = 1
     """The newest feature level that the node knows."""
+    machine: MachineTuple | None = None
+    """The machine of an embedded node; None: the key-value store."""
 
 
 class Rejected(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=3):
@@ -67,6 +74,8 @@ REJECT_NODE: Final = "node"
 REJECT_INSTANCE: Final = "instance"
 """A known node id with another data directory: the node was wiped, and must come back under a new id."""
 REJECT_REMOVED: Final = "removed"
+REJECT_MACHINE: Final = "machine"
+"""The nodes have different machines, or no version of their machine in common."""
 REJECT_BUSY: Final = "busy"
 """The node cannot admit the other side now. Nodes of 0.1.0 send this to clients above their limit."""
 

@@ -119,9 +119,9 @@ def test_a_newer_format_asks_for_a_newer_program() -> None:
     """A later version's directory is not called damaged."""
     fs = SimulatedFilesystem()
     make(DIRECTORY, fs)
-    content = b'{"format_version":3,"something":"new"}'
+    content = b'{"format_version":4,"something":"new"}'
     fs.put(f"{DIRECTORY}/identity.json", b'{"checksum":"%08x","content":%s}\n' % (zlib.crc32(content), content))
-    with pytest.raises(DataDirError, match=r"format 3.*newer one"):
+    with pytest.raises(DataDirError, match=r"format 4.*newer one"):
         read_identity(DIRECTORY, fs)
 
 

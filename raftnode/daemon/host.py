@@ -1,0 +1,50 @@
+"""What a node needs from the program that it runs in: the daemon, or a program with an embedded node."""
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, Protocol
+
+from raftnode.config.settings import NodeSettings
+from raftnode.daemon.loop import Runtime
+from raftnode.machine.sessions.machine import SessionMachine
+from raftnode.replica.replica import Replica
+from raftnode.wire.hello import MachineTuple
+
+
+class SettingsSource(Protocol):
+    """The settings of a running node, and the file that they come from."""
+
+    settings: NodeSettings
+    """The settings in use."""
+    failures: list[str]
+    """Why the last settings that were read are not in use, with advice; empty: they are."""
+
+    def read_file(self) -> dict[str, Any]:
+        """Return what the settings file sets now, by key. Raises SettingsError."""
+
+
+class Host(Protocol):
+    """The program around a node. Only the host may change what belongs to the whole process, such as its signals."""
+
+    machine: SessionMachine
+    machine_id: MachineTuple | None
+    """None: the key-value store."""
+    runtime_type: type[Runtime]
+    replica_type: Callable[..., Replica]
+    tls_directory: Path | None
+    """The directory with the node's files for TLS; None: `tls` in the data directory."""
+
+    def stood_still(self, since: float) -> float:
+        """Return for how many seconds this process did not run since a time of BOOT_CLOCK."""
+
+    def attach(self, runtime: Runtime, replica: Replica, on_settings: Callable[[NodeSettings], None]) -> SettingsSource:
+        """Called once when the node's files and its port are open. `on_settings` takes settings that changed."""
+
+    def before_loading(self) -> None:
+        """Called last before the node loads its data."""
+
+    def loaded(self) -> None:
+        """Called when the node has loaded its data. `Runtime.stop()` works from now on."""
+
+    async def serving(self, replica: Replica) -> None:
+        """Runs as a task from the time that the node accepts connections until it ends."""

@@ -1,0 +1,243 @@
+"""Checks the arguments of a Node, and opens its data directory: formats it, joins a cluster, or checks whose it is."""
+
+import os
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final, Self
+
+from raftnode.config import data_files
+from raftnode.config.cluster_file import ClusterFile, ClusterNode, derived_id
+from raftnode.config.errors import ConflictError, UsageError
+from raftnode.config.settings import SETTINGS, NodeSettings, read_values, unknown
+from raftnode.core.errors import SerializationError
+from raftnode.daemon.join import JoinRequest, join
+from raftnode.daemon.run import check_machine, open_data_dir
+from raftnode.machine.protocol import StateMachine
+from raftnode.machine.sessions.machine import SessionMachine
+from raftnode.storage.data_dir import DataDir, format_data_dir, read_boots
+from raftnode.storage.format import existing_identity, formatting, leave_template
+from raftnode.storage.snapshots import SnapshotStore
+from raftnode.wire.address import normal_address, parse_address, parse_member_address, parse_node_name, split_endpoints
+from raftnode.wire.hello import MachineTuple
+from raftnode.wire.tls import Credentials, CredentialsError
+
+CLUSTER_NAME: Final = "embedded"
+
+
+@dataclass(frozen=True)
+class Opening:
+    """The arguments of a Node. The methods that read the disk raise CommandError."""
+
+    path: Path
+    machine: MachineTuple
+    name: str
+    founders: tuple[ClusterNode, ...]
+    endpoints: tuple[str, ...]
+    """Nodes of the cluster to join."""
+    address: str
+    observer: bool
+    cluster: str | None
+    values: Mapping[str, Any]
+    """The settings that the program gave, by dotted key."""
+    credentials: Path | None
+
+    @classmethod
+    def of(
+        cls,
+        data_dir: str | os.PathLike[str],
+        machine: MachineTuple,
+        *,
+        name: str,
+        members: Mapping[str, str] | None,
+        join: str | None,
+        address: str | None,
+        observer: bool,
+        cluster: str | None,
+        settings: Mapping[str, Mapping[str, object]] | None,
+        credentials: str | os.PathLike[str] | None,
+    ) -> Self:
+        """Raises ValueError and TypeError."""
+        _check("name", name, parse_node_name)
+        if join is None:
+            if observer or address is not None:
+                raise ValueError("observer= and address= need join=: members= has the voters of a new cluster")
+            endpoints: tuple[str, ...] = ()
+        else:
+            if members is not None or cluster is not None:
+                raise ValueError(
+                    "join= is for a running cluster, and members= and cluster= are for a new one: give one"
+                )
+            if address is None:
+                raise ValueError('join= needs address="host:port", at which the others reach this node')
+            _check("address", address, parse_member_address)
+            if not isinstance(join, str):
+                raise TypeError(f'join must be a str, "host:port,...", not {type(join).__name__}')
+            endpoints = tuple(split_endpoints([join]))
+            for endpoint in endpoints or ("",):
+                _check("an address in join", endpoint, parse_address)
+        if cluster is not None:
+            _check("cluster", cluster, parse_node_name)
+        return cls(
+            # The program may change its working directory later.
+            _absolute("data_dir", data_dir),
+            machine,
+            name,
+            () if members is None else _founders(name, members),
+            endpoints,
+            address or "",
+            observer,
+            cluster,
+            _values({} if settings is None else settings),
+            None if credentials is None else _absolute("credentials", credentials),
+        )
+
+    @property
+    def tls_directory(self) -> Path:
+        """The directory with the node's files for TLS, if it has any."""
+        return self.credentials or self.path / data_files.TLS
+
+    def read_settings(self) -> tuple[NodeSettings, dict[str, Any]]:
+        """Return the settings, and the values of those that node.toml or the program gives."""
+        file = self.path / data_files.SETTINGS
+        values = {**read_values(file), **self.values}
+        if self.credentials is not None and not values.get("tls.mode"):
+            # Otherwise a wrong path would mean a node without TLS.
+            values["tls.mode"] = "required"
+        return NodeSettings.from_values(Path(f"settings= with {file}") if self.values else file, values), values
+
+    def open(self, machine: StateMachine) -> DataDir:
+        """Return the locked data directory, which is made if there is none."""
+        if existing_identity(self.path) is None:
+            self._make()
+        data_dir = open_data_dir(self.path)
+        try:
+            self._check_owner(data_dir, machine)
+        except BaseException:
+            data_dir.close()
+            raise
+        return data_dir
+
+    def _make(self) -> None:
+        if self.endpoints:
+            request = JoinRequest(
+                self.endpoints,
+                self.name,
+                self.address,
+                self.path,
+                self.observer,
+                credentials=self.credentials,
+                machine=self.machine,
+            )
+            join(request)
+            return
+        if not self.founders:
+            raise UsageError(
+                f"there is no data directory {self.path}",
+                "the Node has neither members= nor join=",
+                "check the path; or give members= for a new cluster, or join= for a running one",
+            )
+        name = self.cluster or self._certified_cluster() or CLUSTER_NAME
+        cluster = ClusterFile(self.path, name, derived_id(name, self.founders), "", self.founders)
+        (own,) = cluster.pick([self.name])
+        with formatting(self.path):
+            if existing_identity(self.path) is None:
+                format_data_dir(
+                    self.path,
+                    cluster_id=cluster.id,
+                    cluster_name=cluster.name,
+                    node_id=own.id,
+                    node_name=own.name,
+                    address=own.address,
+                    capacity="voter",
+                    configuration=cluster.configuration(),
+                    machine=self.machine,
+                )
+                leave_template(self.path)
+
+    def _certified_cluster(self) -> str:
+        """Return the cluster's name in the node's certificate; empty: it has none."""
+        if self.credentials is None and not self.tls_directory.exists():
+            return ""
+        try:
+            owner = Credentials(self.tls_directory).owner
+        except CredentialsError as error:
+            advice = f"make them where the authority is: raftctl tls node {self.name}"
+            raise UsageError(f"cannot use the credentials in {self.tls_directory}", str(error), advice) from error
+        return "" if owner is None else owner.cluster
+
+    def _check_owner(self, data_dir: DataDir, machine: StateMachine) -> None:
+        identity = data_dir.identity
+        if identity.node_name != self.name:
+            raise ConflictError(
+                f"cannot use the data directory {self.path}",
+                f"it belongs to node {identity.node_name}, and this Node has the name {self.name}",
+                "give each node its own directory",
+            )
+        if identity.machine is None and self._may_adopt(data_dir, machine):
+            data_dir.keep_machine(self.machine)
+        check_machine(data_dir, self.machine)
+
+    def _may_adopt(self, data_dir: DataDir, machine: StateMachine) -> bool:
+        """Return whether a directory that raftctl made is still unused, or begins with a snapshot of this machine."""
+        store = SnapshotStore(data_dir.snapshots_path, cluster_id=data_dir.identity.cluster_id)
+        if (newest := store.latest()) is None:
+            return read_boots(data_dir.path) == 0
+        # The loader is never finished, so the machine does not change.
+        loader = SessionMachine(machine).loader()
+        try:
+            for chunk in store.chunks(newest):
+                loader.feed(chunk)
+        except SerializationError as error:
+            advice = "run the program that has its machine, or use another directory"
+            raise ConflictError(f"cannot use the data directory {self.path}", str(error), advice) from error
+        return True
+
+
+def _check(what: str, value: object, parse: Callable[[str], object]) -> None:
+    if not isinstance(value, str):
+        raise TypeError(f"{what} must be a str, not {type(value).__name__}")
+    try:
+        parse(value)
+    except ValueError as error:
+        raise ValueError(f"{what} is {value[:80]!r}, and {error}") from None
+
+
+def _absolute(what: str, path: str | os.PathLike[str]) -> Path:
+    if not isinstance(path, str | os.PathLike):
+        raise TypeError(f"{what} must be the path of a directory, not {type(path).__name__}")
+    if not os.fspath(path):
+        raise ValueError(f"{what} is empty: give the path of a directory")
+    return Path(os.path.abspath(os.path.expanduser(path)))
+
+
+def _founders(own: str, members: Mapping[str, str]) -> tuple[ClusterNode, ...]:
+    if not isinstance(members, Mapping):
+        raise TypeError(f'members must be a dict such as {{"a": "host:port"}}, not {type(members).__name__}')
+    owners: dict[object, str] = {}
+    for name, address in members.items():
+        _check("a name in members", name, parse_node_name)
+        _check(f"the address of {name}", address, parse_member_address)
+        if (other := owners.setdefault(normal_address(address), name)) != name:
+            raise ValueError(f"{other} and {name} have the same address, {address}")
+    if own not in members:
+        raise ValueError(f"members must contain this node, {own}; it has {', '.join(members) or 'no name'}")
+    # Sorted, so that every node gives the same ids.
+    return tuple(ClusterNode(number, name, members[name], None) for number, name in enumerate(sorted(members), 1))
+
+
+def _values(settings: Mapping[str, Mapping[str, object]]) -> dict[str, Any]:
+    if not isinstance(settings, Mapping) or not all(isinstance(table, Mapping) for table in settings.values()):
+        raise TypeError('settings must have sections as node.toml does, such as {"raft": {"priority": 0.5}}')
+    known = {setting.key: setting for setting in SETTINGS}
+    values: dict[str, Any] = {}
+    for section, table in settings.items():
+        for name, value in table.items():
+            key = f"{section}.{name}"
+            if key not in known:
+                raise ValueError(unknown("setting", key, known))
+            try:
+                values[key] = known[key].parse(value)
+            except ValueError as error:
+                raise ValueError(f"the setting {key} is {value!r}, and {error}") from None
+    return values

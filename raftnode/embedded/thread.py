@@ -1,0 +1,428 @@
+"""The thread in which an embedded node runs, with an event loop of its own.
+
+    the program's loop                         the node's thread
+    send(request)       -- one batch -->       a turn: sockets, the log, fsync, snapshots
+    runs the commands   <-- committed --       waits until they have run
+    gets the answers    <-- one batch --       the end of the turn
+
+So the program's loop never waits for a disk, and the machine changes only between two steps of the program's tasks.
+If the program blocks its loop, the node stops too, and the other nodes choose another leader.
+"""
+
+import asyncio
+import contextlib
+import logging
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Iterable, Mapping
+from functools import partial
+from heapq import heappop, heappush
+from itertools import count
+from pathlib import Path
+from typing import Any, Final, TypeVar
+
+from raftnode.config import data_files
+from raftnode.config.errors import CommandError
+from raftnode.config.settings import NodeSettings
+from raftnode.core.errors import RaftError
+from raftnode.core.types import EntryKind, LogEntry, NodeId
+from raftnode.daemon.host import SettingsSource
+from raftnode.daemon.log import LogWriter
+from raftnode.daemon.loop import Runtime, new_event_loop
+from raftnode.daemon.places import connections_possible
+from raftnode.daemon.run import serve
+from raftnode.daemon.standstill import StandstillWatch
+from raftnode.embedded.adapter import Adapter
+from raftnode.embedded.errors import MachineFailed
+from raftnode.embedded.opening import Opening
+from raftnode.machine.protocol import Loader, StateMachine
+from raftnode.machine.sessions.machine import Applied, SessionMachine
+from raftnode.replica.replica import Replica
+from raftnode.storage.data_dir import DataDir
+from raftnode.storage.filesystem import NoSpaceError
+from raftnode.storage.ownership import denials_explained
+from raftnode.wire.calls import MachineId
+from raftnode.wire.client import Answer, AnyRequest, NodeStatus
+from raftnode.wire.hello import MachineTuple
+
+LOGGER: Final = "raftnode.embedded"
+
+STATUS_SECONDS: Final = 0.05
+"""How old the figures of the status may be. A change of the leader or of the members shows at once."""
+
+LOOK_SECONDS: Final = 0.25
+"""How often a waiting node checks whether the program has closed its loop."""
+
+_LEVELS: Final = {"debug": logging.DEBUG, "info": logging.INFO, "warn": logging.WARNING, "error": logging.ERROR}
+
+_TLS_ADVICE: Final = (
+    "give credentials= with the node's certificate (raftctl tls init, then raftctl tls node NAME); "
+    'or, on a network that you trust, settings={"tls": {"mode": "off"}}'
+)
+
+T = TypeVar("T")
+
+
+class NodeFailed(RaftError):
+    """An embedded node cannot start, or has stopped because of an error. The text says why, and what to do."""
+
+
+class LocalCall:
+    """A request of the program to its own node. For the replica, it is a client that makes one request."""
+
+    __slots__ = ("answer", "future", "request")
+    caller = None
+
+    def __init__(self, request: AnyRequest, future: "asyncio.Future[Answer]") -> None:
+        self.request = request
+        self.future = future
+        self.answer: Answer
+
+    def __str__(self) -> str:
+        return "local"
+
+
+class NodeThread:
+    """Runs one node, and is its `Host`. The program's loop creates it, and calls the methods of the first section."""
+
+    _runtime: "_LocalRuntime"
+    _replica: "_ProgramReplica"
+    _data_dir: DataDir
+    status: NodeStatus
+    """The node's latest status. It exists once `started` is done."""
+
+    def __init__(self, opening: Opening, adapter: Adapter[Any]) -> None:
+        self._opening = opening
+        self._adapter = adapter
+        adapter.obstacle = self._obstacle
+        self.machine_id: MachineTuple | None = opening.machine
+        self._program = asyncio.get_running_loop()
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self.machine: SessionMachine = _ProgramMachine(adapter, self._in_program)
+        self.runtime_type: type[Runtime] = _LocalRuntime
+        self.replica_type: Callable[..., Replica] = _ProgramReplica
+        self.tls_directory = opening.credentials
+        self.log = _ProgramLog(opening.name, wall_clock=time.time)
+        self.settings = NodeSettings()
+        self.failures: list[str] = []
+        self._values: dict[str, Any] = {}
+        self._opened = contextlib.ExitStack()
+        self._standstill = StandstillWatch()
+        self.started: asyncio.Future[None] = self._program.create_future()
+        """Done when the node has applied all that its disk shows to be committed."""
+        self.ended: asyncio.Future[NodeFailed | None] = self._program.create_future()
+        """Done when the node has closed its files. The result is why it failed; None: it was stopped."""
+        self.shut_out = ""
+        """Why the other members refuse this node; empty: they do not."""
+        self.unanswered = 0
+        """How many local calls the node has not answered, including those whose callers gave up."""
+        self._unsent: list[LocalCall] = []
+        self._applied = 0
+        self._readers: list[tuple[int, int, asyncio.Future[None]]] = []
+        """A heap of the futures that wait for an entry to be applied."""
+        self._order = count()
+        self._starts_at: int | None = None
+        """The entry after which the node counts as started; None: it has started, or has not read its log yet."""
+        self._shown: tuple[object, ...] = ()
+        self._shows_later = False
+        self._stop = asyncio.Event()
+        self._must_stop = False
+        self._is_detached = False
+
+    # In the program's loop.
+
+    def start(self) -> None:
+        """Open the data directory, and run the node."""
+        # If the program exits without stopping the node, that is a crash for it, which loses nothing.
+        threading.Thread(target=self._run, name=f"raftnode {self._opening.name}", daemon=True).start()
+
+    def stop(self) -> None:
+        """Begin to stop. `ended` is done afterwards."""
+        self._must_stop = True
+        _soon(self._loop, self._stop.set)
+
+    def detach(self) -> None:
+        """Keep a node that does not stop from changing the machine any more."""
+        self._is_detached = True
+
+    def send(self, request: AnyRequest) -> "asyncio.Future[Answer]":
+        """Give the node a request, together with all others of this turn of the loop."""
+        call = LocalCall(request, self._program.create_future())
+        if not self._unsent:
+            self._program.call_soon(self._send_all)
+        self._unsent.append(call)
+        self.unanswered += 1
+        return call.future
+
+    def _send_all(self) -> None:
+        calls, self._unsent = self._unsent, []
+        _soon(self._loop, partial(self._runtime.local_requests, calls))
+
+    def applied(self, index: int) -> "asyncio.Future[None]":
+        """Return a future that is done when the machine has entry `index`, or when the node has ended."""
+        future = self._program.create_future()
+        # In this order: the node's thread sets `_applied` first, and then looks for readers.
+        heappush(self._readers, (index, next(self._order), future))
+        self._deliver(())
+        return future
+
+    def has_applied(self, index: int) -> bool:
+        """Return whether the machine has entry `index`."""
+        return self._applied >= index
+
+    def _deliver(self, calls: Iterable[LocalCall]) -> None:
+        for call in calls:
+            self.unanswered -= 1
+            if not call.future.done():
+                call.future.set_result(call.answer)
+        readers = self._readers
+        while readers and (readers[0][0] <= self._applied or readers[0][2].done() or self.ended.done()):
+            if not (future := heappop(readers)[2]).done():
+                future.set_result(None)
+
+    def _end(self, failure: NodeFailed | None) -> None:
+        self.ended.set_result(failure)
+        self._deliver(())
+
+    # In the node's thread.
+
+    def _run(self) -> None:
+        failure = None
+        try:
+            with denials_explained(str(self._opening.path)):
+                error = self._serve()
+        except BaseException as raised:
+            error = raised
+        if error is not None:
+            failure = NodeFailed(_explain(self._opening.name, error))
+            failure.__cause__ = error
+        _soon(self._program, partial(self._end, failure))
+
+    def _serve(self) -> BaseException | None:
+        self.settings, self._values = self._opening.read_settings()
+        self.log.configure(self.settings.log_level, self.settings.log_format)
+        with (
+            contextlib.closing(self._opening.open(self._adapter)) as data_dir,
+            self._standstill,
+            asyncio.Runner(loop_factory=new_event_loop) as runner,
+        ):
+            self._data_dir, self._loop = data_dir, runner.get_loop()
+            return runner.run(self._serve_in_loop(data_dir))
+
+    async def _serve_in_loop(self, data_dir: DataDir) -> Exception | None:
+        with self._opened:
+            return await serve(data_dir, Path(data_dir.path, data_files.SETTINGS), self.settings, self.log, self)
+
+    def stood_still(self, since: float) -> float:
+        return self._standstill.seconds_since(since)
+
+    def attach(self, runtime: Runtime, replica: Replica, on_settings: Callable[[NodeSettings], None]) -> SettingsSource:
+        assert isinstance(runtime, _LocalRuntime)
+        assert isinstance(replica, _ProgramReplica)
+        self._runtime, self._replica = runtime, replica
+        self._opened.callback(runtime.close_port)
+        runtime.after_turn = self._after_turn
+        # The other half of the descriptors is the program's.
+        runtime.set_limits(self.settings, max(connections_possible() // 2, 1))
+        return self
+
+    def read_file(self) -> dict[str, Any]:
+        """Return the settings of the start. SIGHUP belongs to the program, so the node never reads them again."""
+        return self._values
+
+    def before_loading(self) -> None:
+        """Nothing: the garbage collector belongs to the program."""
+
+    def loaded(self) -> None:
+        self._starts_at = self._replica.node.commit_index
+
+    async def serving(self, replica: Replica) -> None:
+        if not self._must_stop:
+            await self._stop.wait()
+        self._runtime.stop()
+
+    def _obstacle(self, version: int) -> str | None:
+        """Return why the cluster must not switch to this version of the machine: a member could not go on."""
+        replica = self._replica
+        for member in replica.directory.others():
+            name, known = replica.directory.name_of(member), replica.machine_of(member)
+            if known is not None and not known.version - len(known.shapes) < version <= known.version:
+                return f"{name} has {known}, and this call needs version {version}: start the new program there first"
+            # A new cluster works with a majority, so its first call does not wait for the others.
+            if known is None and self._adapter.version:
+                return f"{name} has not been up since {self._opening.name} started: start it, or remove it"
+        return None
+
+    def _note_start(self) -> None:
+        # Only now, because a program that cannot read the log must leave the directory as it was.
+        with contextlib.suppress(NoSpaceError):  # The next start tries again.
+            self._data_dir.keep_machine(self._opening.machine)
+        self._show()
+        _soon(self._program, partial(self.started.set_result, None))
+
+    def _after_turn(self, answered: list[LocalCall]) -> None:
+        """Give the program what a turn has changed: first the status, then the answers."""
+        node = self._replica.node
+        if self._starts_at is not None and node.last_applied >= self._starts_at:
+            self._starts_at = None
+            self._note_start()
+        if self._shown != self._essentials():
+            self._show()
+        elif not self._shows_later:
+            self._shows_later = True
+            asyncio.get_running_loop().call_later(STATUS_SECONDS, self._show_figures)
+        has_moved = self._applied != node.last_applied
+        self._applied = node.last_applied
+        if answered or (has_moved and self._readers):
+            _soon(self._program, partial(self._deliver, answered))
+
+    def _essentials(self) -> tuple[object, ...]:
+        replica, node = self._replica, self._replica.node
+        return node.role, node.leader_id, node.configuration, replica.snapshots.newest, replica.directory.shut_out
+
+    def _show_figures(self) -> None:
+        self._shows_later = False
+        if self._runtime.is_running:
+            self._show()
+
+    def _show(self) -> None:
+        self._shown = self._essentials()
+        self.shut_out = self._replica.directory.shut_out
+        self.status = self._replica.status(None)
+
+    def _in_program(self, work: Callable[[], T]) -> T:
+        """Run `work` in the program's loop, and wait for its result."""
+        results: list[T] = []
+        errors: list[Exception] = []
+        done = threading.Lock()
+        done.acquire()
+
+        def run() -> None:
+            try:
+                if not self._is_detached:
+                    results.append(work())
+            except Exception as error:
+                errors.append(error)
+            finally:
+                # Also after a KeyboardInterrupt, which goes on to the program. The node then fails.
+                done.release()
+
+        _soon(self._program, run)
+        while not done.acquire(timeout=LOOK_SECONDS):
+            if self._program.is_closed():
+                raise NodeFailed("the program closed its event loop before it stopped the node")
+        if not results:
+            raise errors[0] if errors else NodeFailed("the program was interrupted while the machine changed")
+        return results[0]
+
+
+def _soon(loop: asyncio.AbstractEventLoop | None, work: Callable[[], object]) -> None:
+    """Let another thread's loop call `work`, unless that loop is closed: then nothing waits for the work."""
+    if loop is not None:
+        with contextlib.suppress(RuntimeError):
+            loop.call_soon_threadsafe(work)
+
+
+def _explain(name: str, error: BaseException) -> str:
+    if isinstance(error, CommandError):
+        advice = _TLS_ADVICE if error.code == "E_TLS_MISSING" else error.next_step
+        return f"{error.what}: {'; '.join((error.why, *error.details, advice))}"
+    if isinstance(error, MachineFailed):
+        return f"node {name} has stopped: {error}"
+    reason = str(error) if isinstance(error, RaftError) else repr(error)
+    return f"node {name} has stopped: {reason}; it acknowledged nothing since: remove the cause, and start it again"
+
+
+class _LocalRuntime(Runtime):
+    """A runtime that also takes the program's calls, without a socket."""
+
+    after_turn: Callable[[list[LocalCall]], None]
+
+    def __init__(self, **arguments: Any) -> None:
+        super().__init__(**arguments)
+        self._answered: list[LocalCall] = []
+        self.answer, self.has_room = self._answer, self._has_room
+
+    @property
+    def is_running(self) -> bool:
+        """Whether the replica may still be used."""
+        return not self._stopped
+
+    def close_port(self) -> None:
+        """Close the port, also if the node could not start."""
+        self._stop_listening()
+
+    def local_requests(self, calls: list[LocalCall]) -> None:
+        """Queue the program's requests for the next turn."""
+        for call in calls:
+            self._replica.receive_client(call, call.request)
+        self._schedule_turn()
+
+    def _answer(self, client: Any, answer: Answer) -> None:
+        if type(client) is LocalCall:
+            client.answer = answer
+            self._answered.append(client)
+        else:
+            client.answer(answer)
+
+    def _has_room(self, client: Any) -> bool:
+        return type(client) is LocalCall or bool(client.has_room())
+
+    def _flush(self) -> None:
+        super()._flush()
+        answered, self._answered = self._answered, []
+        self._call(lambda: self.after_turn(answered))
+
+
+class _ProgramMachine(SessionMachine):
+    """Sessions around a program's machine, which changes only in the program's loop."""
+
+    def __init__(self, inner: StateMachine, in_program: Callable[[Callable[[], Any]], Any]) -> None:
+        super().__init__(inner)
+        self._in_program = in_program
+        self._outcomes: deque[Applied] = deque()
+
+    def apply_ahead(self, entries: list[LogEntry]) -> None:
+        """Apply the commands among these entries at once. `apply()` then returns their outcomes, in order."""
+        if commands := [entry for entry in entries if entry.kind is EntryKind.COMMAND]:
+            apply = super().apply
+            self._outcomes += self._in_program(lambda: [apply(entry.index, entry.data) for entry in commands])
+
+    def apply(self, index: int, data: bytes) -> Applied:
+        return self._outcomes.popleft()
+
+    def loader(self) -> Any:
+        return _ProgramLoader(super().loader(), self._in_program)
+
+
+class _ProgramLoader:
+    """Reads a snapshot in the node's thread, and replaces the state in the program's loop."""
+
+    def __init__(self, loader: Loader, in_program: Callable[[Callable[[], None]], None]) -> None:
+        self.feed = loader.feed
+        self.finish = partial(in_program, loader.finish)
+
+
+class _ProgramReplica(Replica):
+    """A replica that changes threads once for many entries, not for each one."""
+
+    machine: _ProgramMachine
+
+    def machine_of(self, member: NodeId) -> MachineId | None:
+        """Return the machine that a member had when this node last connected to it; None: it never has."""
+        return self._admission.machines.get(member)
+
+    def _apply_part(self, entries: list[LogEntry]) -> None:
+        self.machine.apply_ahead(entries)
+        super()._apply_part(entries)
+
+
+class _ProgramLog(LogWriter):
+    """Gives the node's lines to the logger LOGGER, if the program has set up logging."""
+
+    def write(self, level: str, event: str, fields: Mapping[str, object]) -> None:
+        logger = logging.getLogger(LOGGER)
+        # Without a handler, `logging` would print warnings to standard error.
+        if logger.hasHandlers():
+            logger.log(_LEVELS[level], "%s", self.text(level, event, fields).rstrip())

@@ -1,0 +1,123 @@
+"""Several embedded nodes in one event loop. They wait for real elections, so they run with the tests of processes."""
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from raftnode.client import NotDone, Refused
+from raftnode.embedded import NodeFailed
+from tests.embedded.nodes import Counters, CountersWithSum, Registers, address, cluster, until
+
+
+def test_every_node_takes_calls_and_each_is_applied_once_while_leaders_change(tmp_path: Path) -> None:
+    async def main() -> None:
+        async with cluster(tmp_path) as nodes:
+            totals: list[int] = []
+            over = False
+
+            async def count(name: str) -> None:
+                while not over:
+                    totals.append(await nodes[name].apply(Counters.add, "x"))
+
+            callers = asyncio.gather(*map(count, "abc" * 10))
+            for name in "abcab":
+                goal = len(totals) + 50
+                await until(lambda goal=goal: len(totals) >= goal)
+                await nodes["a"].transfer_leadership(name)
+                assert nodes["a"].leader == name
+            over = True
+            await callers
+            assert sorted(totals) == list(range(1, len(totals) + 1))
+            for writer, reader in ("ab", "bc", "ca"):
+                total = await nodes[writer].apply(Counters.add, "x")
+                await nodes[reader].refresh()
+                assert nodes[reader].machine.values == {"x": total}
+
+    asyncio.run(main())
+
+
+def test_members_join_from_a_snapshot_and_are_removed(tmp_path: Path) -> None:
+    async def main() -> None:
+        async with cluster(tmp_path, "a", snapshot={"trailing_entries": 0}) as nodes:
+            a, there, own = nodes["a"], nodes.members["a"], address()
+            await a.apply(Counters.add, "x")
+            await a.snapshot()
+            with pytest.raises(NodeFailed, match=r"Counters version 1.*Registers version 1"):
+                await nodes.start("b", Registers(), join=there, address=own)
+            with pytest.raises(Refused, match="has not caught up"):
+                await a.add_member("b", own, timeout=0.05)
+            machine = Counters()
+            _, b = await asyncio.gather(a.add_member("b", own), nodes.start("b", machine, join=there, address=own))
+            c = await nodes.start("c", Counters(), join=there, address=address(), observer=True)
+            assert await c.apply(Counters.add, "x") == 2
+            await b.refresh()
+            assert (b.machine is machine, b.machine.values, b.status().snapshot_index > 0) == (True, {"x": 2}, True)
+            assert [member.kind for member in b.status().members] == ["voter", "voter", "observer"]
+            await b.remove_member("c")
+            assert [member.name for member in b.status().members] == ["a", "b"]
+            with pytest.raises(Refused, match="no member 'c'"):
+                await b.remove_member("c")
+            await until(lambda: "removed" in c.status().no_leader_reason)
+            with pytest.raises(NotDone, match="c was removed"):
+                await c.apply(Counters.add, "x")
+
+    asyncio.run(main())
+
+
+def test_a_member_with_another_machine_is_refused_and_can_come_back(tmp_path: Path) -> None:
+    async def main() -> None:
+        async with cluster(tmp_path, "") as nodes:
+            nodes.members = {"a": address(), "b": address()}
+            a, b = await nodes.start("a", Counters()), await nodes.start("b", Registers())
+            for node in (a, b):
+                await until(lambda node=node: node.status().cannot_dial)
+                assert list(node.status().cannot_dial_codes.values()) == ["machine"]
+            (reason,) = a.status().cannot_dial.values()
+            assert "node 1 has the machine Counters version 1, and b has the machine Registers version 1" in reason
+            await nodes.stop("b")
+            (tmp_path / "b").rename(tmp_path / "wrong")
+            await nodes.start("b", Counters())
+            assert await a.apply(Counters.add, "x") == 1
+
+    asyncio.run(main())
+
+
+def test_two_versions_run_side_by_side_until_the_upgrade(tmp_path: Path) -> None:
+    async def main() -> None:
+        async with cluster(tmp_path) as nodes:
+
+            async def restart(name: str, machine: Counters | CountersWithSum) -> None:
+                await nodes.stop(name)
+                await (await nodes.start(name, machine)).refresh()
+
+            await nodes["a"].apply(Counters.add, "x")
+            await restart("a", CountersWithSum())
+            for leader in "ab":
+                await nodes["c"].transfer_leadership(leader)
+                await nodes["a"].apply(CountersWithSum.add, "x")
+                await nodes["b"].apply(Counters.add, "x")
+                for too_early in (CountersWithSum.upgrade, CountersWithSum.clear):
+                    with pytest.raises(Refused, match="version"):
+                        await nodes["a"].apply(too_early)
+            await nodes["a"].refresh()
+            assert nodes["a"].machine == CountersWithSum({"x": 5}, 5)
+            await nodes["a"].snapshot()
+
+            await restart("a", Counters())
+            assert nodes["a"].machine.values == {"x": 5}, "until the upgrade, a node can go back"
+            for name in "abc":
+                await restart(name, CountersWithSum())
+            while True:
+                try:
+                    assert await nodes["b"].apply(CountersWithSum.upgrade) == 2
+                    break
+                except Refused:
+                    # The leader learns of the last restart when it has connected again.
+                    await asyncio.sleep(0.05)
+            await nodes["c"].apply(CountersWithSum.add, "y")
+            for node in nodes.running.values():
+                await node.refresh()
+                assert node.machine == CountersWithSum({"x": 5, "y": 1}, 6)
+
+    asyncio.run(main())
