@@ -88,6 +88,10 @@ RULES = (
     Rule("raftnode.testing", _own("testing", "core"), forbidden=OUTSIDE_WORLD | {"time"}),
     # It holds storages with files against their contract.
     Rule("raftnode.testing.files", _own("testing", "core"), forbidden=OUTSIDE_WORLD - {"os", "pathlib", "tempfile"}),
+    # Programs that embed only the core need not load a whole node.
+    Rule("raftnode.testing.machines", frozenset(), lazily=_own("testing")),
+    Rule("raftnode.testing.machine_calls", _own("embedded")),
+    Rule("raftnode.testing.machine_trials", _own("testing", "embedded", "machine", "wire", "core")),
     # Real nodes, for tests of services and of this project.
     Rule("raftnode.testing.nodes", _own("client", "config", "storage", "wire"), forbidden=EVENT_LOOP | {"threading"}),
     Rule("raftnode.testing.proxy", _own("wire"), forbidden=frozenset({"threading"})),

@@ -61,12 +61,13 @@ def open_log(data_dir: str) -> Iterator[OfflineLog]:
     """Read a data directory's log. Raises UsageError if it is not a data directory."""
     with storage_errors():
         from raftnode.storage.inspect import DataDirReader
+        from raftnode.wire.calls import describe_call, read_call
         from raftnode.wire.describe import describe_entries
         from raftnode.wire.entries import describe_data
         from raftnode.wire.kv import describe_command
 
         def describe(data: bytes) -> str:
-            return describe_data(data, describe_command)
+            return describe_data(data, lambda each: describe_call(each) if read_call(each) else describe_command(each))
 
         with DataDirReader(data_dir) as look:
 
@@ -261,6 +262,7 @@ def _rebuild(data_dir: str, uncommitted: bool, damaged: bool, progress: Callable
                 "include them: --entries all",
                 code="E_EMPTY",
             )
+        _check_has_keys(data_dir, reader, extent.base, to)
         machine = SessionMachine(KvMachine())
         covers = replay(reader, extent, to, machine, lambda index: progress(index, to))
         identity = found.identity
@@ -275,3 +277,24 @@ def _rebuild(data_dir: str, uncommitted: bool, damaged: bool, progress: Callable
             last_index=extent.last.index,
             damage=damage,
         )
+
+
+def _check_has_keys(data_dir: str, reader: Any, base: Any, to: int) -> None:
+    """Refuse the directory of an embedded machine, because the key-value store would ignore its commands."""
+    from raftctl.inspect.log_entries import call_of
+    from raftctl.inspect.snapshot_contents import read_machine
+    from raftnode.storage.filesystem import RealFilesystem
+    from raftnode.storage.snapshot_file import read_chunks
+
+    if base is not None and read_machine(read_chunks(base, RealFilesystem())):
+        instead = f"or copy its newest snapshot, which ends at entry {base.index}: {base.path}"
+    elif base is None and any(entry.is_command and call_of(entry.data) for entry in reader.entries(1, to)):
+        instead = "or copy the whole directory while the program is stopped"
+    else:
+        return
+    raise RefusedError(
+        f"cannot build a snapshot from {data_dir}",
+        "it belongs to an embedded machine, and only its own program can run the commands in the log",
+        f"start the program and leave out --data-dir, {instead}",
+        code="E_MACHINE",
+    )

@@ -13,6 +13,7 @@ from typing import Any, Final, Literal, NamedTuple
 
 from raftctl.output.text import bytes_field
 from raftnode.config.errors import ConditionFalse
+from raftnode.wire.calls import Call, read_call
 from raftnode.wire.client import LogEntryView
 from raftnode.wire.entries import OpenEntry, author_of, decode_entry
 from raftnode.wire.frame import FrameError
@@ -93,7 +94,17 @@ def operation_of(data: bytes) -> str:
             return OPEN_SESSION
         return OPERATIONS[type(decode_command(entry.command))]
     except FrameError:
-        return OTHER
+        call = call_of(data)
+        return call.command if call is not None and call.command.isidentifier() else OTHER
+
+
+def call_of(data: bytes) -> Call | None:
+    """Return the call of an embedded machine in a COMMAND entry with this data; None: it has none."""
+    try:
+        entry = decode_entry(data)
+    except FrameError:
+        return None
+    return None if isinstance(entry, OpenEntry) else read_call(entry.command)
 
 
 def data_field(view: LogEntryView) -> dict[str, str | None]:

@@ -1,9 +1,11 @@
-"""Reads a snapshot of the key-value store as a stream: counts, and sizes by key prefix."""
+"""Reads a snapshot as a stream: counts, and sizes by key prefix. Of an embedded machine, only its name and size."""
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 
+from raftnode.config.errors import RefusedError
+from raftnode.wire.calls import MachineHeader, PieceReader, begins_machine
 from raftnode.wire.frame import FrameDecoder, FrameError
 from raftnode.wire.kv import KeyValue
 from raftnode.wire.snapshot import (
@@ -58,6 +60,10 @@ class Contents:
     """How many keys have a time to live."""
     total: Weight = field(default_factory=Weight)
     prefixes: dict[bytes, Weight] = field(default_factory=dict)
+    machine: MachineHeader | None = None
+    """The embedded machine whose state it holds instead of keys."""
+    state_bytes: int = 0
+    """The size of that state."""
 
 
 class UnknownPartFormat(FrameError):
@@ -69,10 +75,10 @@ def read_contents(
 ) -> Contents:
     """Return the contents of a snapshot's chunks; `progress` is called with the number of bytes read.
 
-    Raises FrameError if they are incomplete, or not a snapshot of the key-value store.
+    Raises FrameError if they are incomplete, or neither of the key-value store nor of an embedded machine.
     """
     contents = Contents()
-    store = _StoreReader(contents, depth, separator)
+    store: _StoreReader | _MachineReader = _StoreReader(contents, depth, separator)
     parts = _parts(chunks, progress)
     header = next(parts, None)
     if not isinstance(header, SessionHeader):
@@ -85,6 +91,8 @@ def read_contents(
             case RecordBatch(records=records) if not inner and not ended:
                 _count(contents, records)
             case InnerChunk(data=data) if not ended:
+                if not inner and begins_machine(data):
+                    store = _MachineReader(contents)
                 inner += 1
                 store.feed(data)
             case SessionEnd(chunk_count=count) if count == inner:
@@ -107,6 +115,20 @@ def read_level(chunks: Iterable[bytes]) -> int:
         if isinstance(header := next(store_parts(chunks), None), KvHeader):
             return header.level
     return 1
+
+
+def read_machine(chunks: Iterable[bytes]) -> MachineHeader | None:
+    """Return the embedded machine of a snapshot, from its beginning; None: it has none."""
+    with suppress(FrameError):
+        first = next((part.data for part in _parts(chunks, lambda size: None) if isinstance(part, InnerChunk)), b"")
+        return begins_machine(first)
+    return None
+
+
+def keys_needed(file: str, machine: MachineHeader, advice: str) -> RefusedError:
+    """Return the error of a command that needs keys, for the snapshot of an embedded machine."""
+    reason = f"it holds the embedded machine {machine}, whose state only its own program can read"
+    return RefusedError(f"{file} has no keys", reason, advice, code="E_MACHINE")
 
 
 def read_ttls(chunks: Iterable[bytes]) -> Iterator[tuple[bytes, int]]:
@@ -166,6 +188,20 @@ def _count(contents: Contents, records: list[Record]) -> None:
             contents.result_bytes += len(record.result)
         else:
             contents.sessions += 1
+
+
+class _MachineReader:
+    """Reads an embedded machine's part."""
+
+    def __init__(self, contents: Contents) -> None:
+        self._contents = contents
+        self._pieces = PieceReader()
+
+    def feed(self, data: bytes) -> None:
+        self._contents.state_bytes += sum(map(len, self._pieces.feed(data)))
+
+    def finish(self) -> None:
+        self._contents.machine = self._pieces.finish()
 
 
 class _StoreReader:

@@ -18,17 +18,21 @@ from typing import Any, Final, Generic, NoReturn, TypeVar
 
 import msgspec
 
-from raftnode.core.errors import SerializationError
-from raftnode.embedded.errors import CommandFailed, MachineFailed, Raised, is_local, pack_error, unpack_error
+from raftnode.embedded.errors import (
+    CommandFailed,
+    MachineFailed,
+    Raised,
+    is_local,
+    pack_error,
+    unpack_error,
+)
 from raftnode.embedded.machine import Machine
 from raftnode.embedded.signature import Signature
+from raftnode.embedded.snapshot import Dump, StateLoader, piece_chunks
 from raftnode.embedded.values import UNFIT, encode
 from raftnode.embedded.version import Version, version_of
-from raftnode.machine.pieces import PieceLoader, piece_chunks
 from raftnode.machine.protocol import CommandRefused, Loader, MachineWatch
-from raftnode.storage.snapshot_file import SnapshotDamaged
-from raftnode.wire.calls import UPGRADE, Call, MachineHeader, MachineId, conflict, describe_call, read_call
-from raftnode.wire.snapshot import decode_kv_part
+from raftnode.wire.calls import UPGRADE, Call, MachineHeader, MachineId, describe_call, read_call
 
 M = TypeVar("M", bound=Machine)
 R = TypeVar("R")
@@ -58,6 +62,7 @@ class Adapter(Generic[M]):
         if list(machine.dump()) != list(newest.cls().dump()):
             title = newest.cls.__name__
             raise ValueError(f"all nodes must begin with the same state: pass a new {title}() with constant defaults")
+        self.cls = type(machine)
         self._versions = {each.number: each for each in newest.history()}
         self.id = MachineId(newest.name, newest.number, tuple(each.shape for each in newest.history()))
         self.obstacle: Callable[[int], str | None] = lambda version: None
@@ -69,7 +74,7 @@ class Adapter(Generic[M]):
         """It is `_machine` if it has the newest version."""
         self._is_shown = True
         """Whether `_machine` shows the present state."""
-        self._dumps: list[weakref.ref[_Dump]] = []
+        self._dumps: list[weakref.ref[Dump]] = []
         """The dumps that read `_state` itself."""
         self._failure = ""
 
@@ -272,12 +277,12 @@ class Adapter(Generic[M]):
     # Snapshots and digests.
 
     def snapshot(self) -> Generator[bytes, None, None]:
-        """Return the state at this call in chunks. Reading them raises SnapshotDamaged if it cannot be saved."""
+        """Return the state at this call in chunks. Reading them raises StateNotSaved if it cannot be saved."""
         if self._failure:
             raise MachineFailed(self._failure)
         if self._version is None:
             return piece_chunks(MachineHeader(self.id.name, 0, 0), ())
-        dump = _Dump(self._version, self._state)
+        dump = Dump(self._version, self._state)
         if dump.reads_state:
             self._dumps = [*(each for each in self._dumps if each()), weakref.ref(dump)]
         return piece_chunks(self._version.header, dump)
@@ -290,7 +295,7 @@ class Adapter(Generic[M]):
 
     def loader(self) -> Loader:
         """Return a Loader. It refuses a snapshot of another machine or version, and names both."""
-        return _Loader(self.id, self._versions, self._install)
+        return StateLoader(self.id, self._versions, self._install)
 
     def digest(self) -> bytes:
         """Return a hash of the whole state."""
@@ -317,85 +322,3 @@ class Adapter(Generic[M]):
 
 def _unfit_result(name: str, error: Exception) -> str:
     return f"{name} was applied, but its result does not fit its annotation: {error}"
-
-
-class _Dump:
-    """The pieces of a state. If it `reads_state`, call `read_ahead()` before the state changes."""
-
-    def __init__(self, version: Version, state: Machine) -> None:
-        self._title = str(version.header)
-        self._error: Exception | None = None
-        self._pieces: Iterator[bytes] = iter(())
-        self.reads_state = False
-        try:
-            copy = state.frozen_copy() if version.has_own_dump else None
-            self.reads_state = version.has_own_dump and copy is None
-            self._pieces = iter((state if copy is None else copy).dump())
-        except Exception as error:
-            self._error = error
-
-    def read_ahead(self) -> None:
-        try:
-            self._pieces = iter([_as_bytes(piece) for piece in self._pieces])
-        except Exception as error:
-            self._error = error
-
-    def __iter__(self) -> Iterator[bytes]:
-        try:
-            while self._error is None:
-                yield _as_bytes(next(self._pieces))
-        except StopIteration:
-            return
-        except Exception as error:
-            self._error = error
-        reason = f"{type(self._error).__name__}: {self._error}"
-        # With this error, a node keeps its log, reports the reason and goes on.
-        raise SnapshotDamaged(f"the state of {self._title} cannot be saved: {reason}") from self._error
-
-
-def _as_bytes(piece: bytes) -> bytes:
-    return piece if type(piece) is bytes else memoryview(piece).tobytes()
-
-
-class _Loader(PieceLoader):
-    def __init__(
-        self, own: MachineId, versions: Mapping[int, Version], install: Callable[[Version | None, Machine], None]
-    ) -> None:
-        super().__init__()
-        self._own = own
-        self._versions = versions
-        self._install = install
-        self._state = versions[own.version].cls()
-
-    def finish(self) -> None:
-        super().finish()
-        assert self.header is not None, "a whole snapshot has a header"
-        self._install(self._versions.get(self.header.version), self._state)
-
-    def _take(self, body: bytes) -> None:
-        if self.header is None and _is_of_keys(body):
-            raise SerializationError(conflict(self._own, None, "the snapshot"))
-        super()._take(body)
-
-    def _begin(self, header: MachineHeader) -> None:
-        if not header.version and header.name == self._own.name:
-            return
-        if reason := conflict(self._own, MachineId(header.name, header.version, (header.shape,)), "the snapshot"):
-            raise SerializationError(reason)
-        self._state = self._versions[header.version].cls()
-
-    def _load(self, piece: bytes) -> None:
-        try:
-            self._state.load(piece)
-        except Exception as error:
-            if is_local(error) and not isinstance(error, RecursionError):
-                raise MachineFailed(f"{self.header} ran into {error!r} while it loaded a snapshot") from error
-            raise SerializationError(f"{self.header} cannot load a piece of the snapshot: {error!r}") from error
-
-
-def _is_of_keys(body: bytes) -> bool:
-    try:
-        decode_kv_part(body)
-    except SerializationError:
-        return False
-    return True

@@ -9,6 +9,7 @@ from typing import Any, Final
 import msgspec
 
 from raftnode.core.errors import RaftError, StorageError
+from raftnode.storage.snapshot_file import SnapshotDamaged
 
 TEXT_LENGTH_MAX: Final = 4096
 _ITEMS_MAX: Final = 64
@@ -21,6 +22,15 @@ class CommandFailed(RaftError):
 
 class MachineFailed(StorageError):
     """This node's machine cannot follow the log. The node stops, so that its state does not differ from the others'."""
+
+
+class StateNotSaved(SnapshotDamaged):
+    """A snapshot would not give the state back. The node keeps its log, reports the reason and goes on."""
+
+    def __init__(self, machine: str, reason: str) -> None:
+        super().__init__(machine, 0, reason)
+        self.advice = "the log keeps everything and grows until the state is corrected"
+        self.args = (f"the state of {machine} cannot be saved: {reason}; {self.advice}",)
 
 
 def is_local(error: BaseException) -> bool:

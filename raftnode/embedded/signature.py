@@ -35,7 +35,7 @@ class Signature:
         hints = typing.get_type_hints(method, include_extras=True)
         self.result = Codec(hints["return"], f"the result of {title}")
         self.parameters = {each.name: Codec(hints[each.name], f"{title}: {each.name}") for each in parameters}
-        self._positional = [each.name for each in parameters if each.kind is not each.KEYWORD_ONLY]
+        self.positional = [each.name for each in parameters if each.kind is not each.KEYWORD_ONLY]
         self._named = [each.name for each in parameters if each.kind is each.KEYWORD_ONLY]
         defaults = {
             each.name: self._argument(each.name, each.default) for each in parameters if each.default is not each.empty
@@ -43,7 +43,7 @@ class Signature:
         self._required = len(parameters) - len(defaults)
         self._needs_names = any(name not in defaults for name in self._named)
         declared = [(name, codec.shape, defaults.get(name)) for name, codec in self.parameters.items()]
-        self.shape = shape_of(declared, self.result.shape)
+        self.shape: int = shape_of(declared, self.result.shape)
         fields: list[Any] = []
         for place, (name, codec) in enumerate(self.parameters.items()):
             # Each call gets a new default, because the command may store or change it.
@@ -60,12 +60,12 @@ class Signature:
 
     def encode(self, version: int, args: Sequence[object], kwargs: Mapping[str, object]) -> bytes:
         """Return a call for the log. Raises TypeError if the arguments do not fit."""
-        if kwargs or self._needs_names or not self._required <= len(args) <= len(self._positional):
+        if kwargs or self._needs_names or not self._required <= len(args) <= len(self.positional):
             try:
                 self._signature.bind(None, *args, **kwargs)
             except TypeError as error:
                 raise TypeError(f"{self._title}: {error}") from None
-        given = (*zip(self._positional, args, strict=False), *kwargs.items())
+        given = (*zip(self.positional, args, strict=False), *kwargs.items())
         arguments = {name: msgspec.Raw(self._argument(name, value)) for name, value in given}
         return encode((self.name, version, self.shape, len(args), arguments))
 
@@ -74,7 +74,7 @@ class Signature:
         values = msgspec.structs.astuple(arguments)
         if not self._named:
             return self.method(machine, *values)
-        count = len(self._positional)
+        count = len(self.positional)
         return self.method(machine, *values[:count], **dict(zip(self._named, values[count:], strict=True)))
 
     def _argument(self, name: str, value: object) -> bytes:

@@ -161,6 +161,9 @@ def difference(one: Any, other: Any, *, exact: bool = False, any_sequence: bool 
         pairs = [(f"[{place}]", *items) for place, items in enumerate(zip(one, other, strict=True))]
     elif same_type and (names := attributes(one)):
         pairs = [(f".{name}", getattr(one, name), getattr(other, name)) for name in names]
+    elif exact and repr(one) == object.__repr__(one):
+        # The object of a machine with its own dump(). Its text has only its address.
+        pairs = [("", one.__getstate__(), other.__getstate__())]
     else:
         # A datetime equals the same moment in another zone, and 0.0 equals -0.0.
         by_text = exact and not isinstance(one, set | frozenset | enum.Enum)

@@ -23,19 +23,22 @@ class Version:
     def __init__(self, cls: type[Machine]) -> None:
         self.cls = cls
         declared = vars(cls)
-        self.previous = version_of(declared["machine_previous"]) if "machine_previous" in declared else None
+        self.previous: Version | None = (
+            version_of(declared["machine_previous"]) if "machine_previous" in declared else None
+        )
         self.name: str = declared.get("machine_name", self.previous.name if self.previous else cls.__name__)
         self.number: int = declared.get("machine_version", self.previous.number + 1 if self.previous else 1)
         self.has_own_dump = cls.dump is not Machine.dump
         self._check_class()
         try:
-            self.commands = {name: Signature(name, method) for name, method in commands_of(cls).items()}
+            commands = {name: Signature(name, method) for name, method in commands_of(cls).items()}
             fields = self._fields()
         except NameError as error:
             raise TypeError(f"{cls.__name__} has an annotation that its module does not define: {error}") from None
         if self.previous:
             self._check_previous(self.previous)
-        self.shape = shape_of(fields, [(signature.name, signature.shape) for signature in self.commands.values()])
+        self.commands = commands
+        self.shape: int = shape_of(fields, [(name, each.shape) for name, each in commands.items()])
         self.header = MachineHeader(self.name, self.number, self.shape)
         self._by_type: dict[type, Signature] = {each.call_type: each for each in self.commands.values()}
         self._decode = msgspec.msgpack.Decoder(reduce(operator.or_, self._by_type, type(None))).decode

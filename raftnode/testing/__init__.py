@@ -11,6 +11,8 @@
 `check_log_storage()` checks your own storage against everything that `LogStorage` promises. For one that keeps its data
 in files, `check_file_storage()` also checks that it fsyncs them: of these tools, only this one uses real files.
 
+`check_machine()` looks for commands of a `raftnode.embedded.Machine` that are not deterministic. It starts processes.
+
 `raftnode.testing.pytest` has real nodes, for tests of a service that uses `raftnode.client`.
 """
 
@@ -18,6 +20,7 @@ from raftnode.testing.clock import Clock, Event
 from raftnode.testing.conformance import check_log_storage
 from raftnode.testing.disk import Disk
 from raftnode.testing.files import check_file_storage
+from raftnode.testing.machines import check_machine
 from raftnode.testing.network import Letter, Network, Packet
 from raftnode.testing.process import Process
 from raftnode.testing.stage import Stage
@@ -33,4 +36,5 @@ __all__ = [
     "Stage",
     "check_file_storage",
     "check_log_storage",
+    "check_machine",
 ]

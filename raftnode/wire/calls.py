@@ -14,7 +14,8 @@ import msgspec
 
 from raftnode.core.types import Number
 from raftnode.wire.counted import counted
-from raftnode.wire.frame import UNREADABLE, decode_as
+from raftnode.wire.frame import HEADER_BYTES, UNREADABLE, FrameDecoder, FrameError, decode_as
+from raftnode.wire.snapshot import decode_kv_part
 
 UPGRADE: Final = "upgrade"
 """The command that switches a cluster to the version of the call. Its only argument is the machine's name."""
@@ -150,6 +151,67 @@ MachinePart = MachineHeader | MachinePiece | MachineEnd
 _parts: Final[msgspec.msgpack.Decoder[MachinePart]] = msgspec.msgpack.Decoder(MachinePart)
 
 
-def decode_machine_part(body: bytes) -> MachinePart:
-    """Return a frame of an embedded machine's part of a snapshot. Raises SerializationError."""
-    return decode_as(_parts, body, "a snapshot of an embedded machine")
+def begins_machine(chunk: bytes) -> MachineHeader | None:
+    """Return the header if this is the first chunk of an embedded machine's part of a snapshot."""
+    try:
+        part = _parts.decode(chunk[HEADER_BYTES : HEADER_BYTES + int.from_bytes(chunk[:HEADER_BYTES])])
+    except UNREADABLE:
+        return None
+    return part if isinstance(part, MachineHeader) else None
+
+
+class PieceReader:
+    """Reads an embedded machine's part of a snapshot, which may be cut at any byte."""
+
+    def __init__(self) -> None:
+        self.header: MachineHeader | None = None
+        self._frames = FrameDecoder()
+        self._parts: list[bytes] = []
+        self._count = 0
+        self._has_ended = False
+
+    def feed(self, chunk: bytes) -> list[bytes]:
+        """Return the pieces that are whole now. Raises FrameError."""
+        return [piece for body in self._frames.feed(chunk) if (piece := self._take(body)) is not None]
+
+    def finish(self) -> MachineHeader:
+        """Return the header. Raises FrameError unless the snapshot is whole."""
+        if self.header is None or not self._has_ended or self._frames.pending_bytes:
+            raise FrameError(f"a machine's snapshot has no proper end after {counted(self._count, 'piece')}")
+        return self.header
+
+    def _take(self, body: bytes) -> bytes | None:
+        if self.header is None and _is_of_keys(body):
+            raise OfKeyValueStore("it is a snapshot of the key-value store")
+        part = decode_as(_parts, body, "a snapshot of an embedded machine")
+        if self._has_ended:
+            raise FrameError("a machine's snapshot goes on after its end")
+        if self.header is None and isinstance(part, MachineHeader):
+            self.header = part
+        elif self.header is None or isinstance(part, MachineHeader):
+            raise FrameError("a machine's snapshot does not begin with its only header")
+        elif isinstance(part, MachineEnd):
+            if self._parts or part.piece_count != self._count:
+                raise FrameError(f"a machine's snapshot of {part.piece_count} pieces holds {self._count}")
+            self._has_ended = True
+        elif not self.header.version:
+            raise FrameError("a machine's snapshot has a state without a version")
+        else:
+            self._parts.append(part.data)
+            if not part.continued:
+                piece, self._parts = b"".join(self._parts), []
+                self._count += 1
+                return piece
+        return None
+
+
+class OfKeyValueStore(FrameError):
+    """A snapshot belongs to the key-value store."""
+
+
+def _is_of_keys(body: bytes) -> bool:
+    try:
+        decode_kv_part(body)
+    except FrameError:
+        return False
+    return True

@@ -19,7 +19,7 @@ from raftctl.commands.snapshot.nodes import (
     view_with_time_left,
 )
 from raftctl.inspect.data_dir import DATA_DIR, members_record
-from raftctl.inspect.snapshot_contents import Weight
+from raftctl.inspect.snapshot_contents import Contents, Weight
 from raftctl.output.progress import reported
 from raftctl.output.report import Column, Report, table_rows
 from raftctl.output.text import bytes_field, escape_key, escape_text, format_bytes
@@ -228,6 +228,18 @@ def inspect(
     if not separator:
         raise UsageError("--separator cannot be empty", "a key has no such parts", "leave it out for '/'")
     stored, sha256, contents = read_snapshot(ctx, file, data_dir, depth=depth, separator=separator)
+    if contents.machine is not None:
+        record = {
+            **head_record(stored),
+            "sha256": sha256,
+            "configuration": members_record(stored.configuration),
+            "machine": _machine_record(contents),
+            "sessions": contents.sessions,
+            "results": contents.results,
+            "result_bytes": contents.result_bytes,
+        }
+        ctx.output.emit(Report("snapshot.inspect", record, _title(record, _machine_text(contents))))
+        return
     heaviest = sorted(contents.prefixes.items(), key=lambda item: (-item[1].total_bytes, item[0]))
     others = Weight()
     for _, weight in heaviest[limit:]:
@@ -251,11 +263,12 @@ def inspect(
     rows = [[escape_key(p) or "(no prefix)", *_weight_row(w)] for p, w in heaviest[:limit]]
     if heaviest[limit:]:
         rows.append([f"({len(heaviest[limit:])} others)", *_weight_row(others)])
+    expiring = f" ({contents.expiring} with a TTL)" if contents.expiring else ""
     ctx.output.emit(
         Report(
             "snapshot.inspect",
             record,
-            _title(record),
+            _title(record, f"{counted(contents.total.keys, 'key')}{expiring}, revision {contents.revision}"),
             [Column(c) for c in ("PREFIX", "KEYS", "BYTES", "KEY BYTES", "VALUE BYTES")],
             [*rows, ["(all)", *_weight_row(contents.total)]],
             names=[escape_key(p) for p, _ in heaviest[:limit]],
@@ -263,12 +276,20 @@ def inspect(
     )
 
 
-def _title(record: dict[str, Any]) -> str:
+def _machine_record(contents: Contents) -> dict[str, Any]:
+    assert contents.machine is not None, "the snapshot is that of an embedded machine"
+    return {"name": contents.machine.name, "version": contents.machine.version or None, "bytes": contents.state_bytes}
+
+
+def _machine_text(contents: Contents) -> str:
+    return f"machine {contents.machine} with {format_bytes(contents.state_bytes)} of state"
+
+
+def _title(record: dict[str, Any], state: str) -> str:
     voters = ", ".join(
         f"{m['name'] or m['id']} at {m['address']}" if m["address"] else str(m["id"])
         for m in record["configuration"]["voters"]
     )
-    expiring = f" ({record['expiring']} with a TTL)" if record["expiring"] else ""
     return "\n".join(
         (
             f"snapshot {escape_text(record['file'])}",
@@ -276,8 +297,7 @@ def _title(record: dict[str, Any]) -> str:
             f"  cluster    {escape_text(record['cluster_id'] or 'not recorded')}; voters {escape_text(voters)}",
             f"  size       {format_bytes(record['size_bytes'])} ({record['size_bytes']} bytes), format "
             f"{record['format_version']}",
-            f"  contents   {counted(record['keys'], 'key')}{expiring}, revision {record['revision']}, "
-            f"{counted(record['sessions'], 'session')}",
+            f"  contents   {state}, {counted(record['sessions'], 'session')}",
         )
     )
 
@@ -309,15 +329,16 @@ def verify(ctx: CommandContext, file: Annotated[str, FILE]) -> None:
         "ok": True,
         **head_record(stored),
         "sha256": sha256,
-        "keys": contents.total.keys,
+        **({"machine": _machine_record(contents)} if contents.machine else {"keys": contents.total.keys}),
         "sessions": contents.sessions,
     }
+    state = _machine_text(contents) if contents.machine else counted(contents.total.keys, "key")
     ctx.output.emit(
         Report(
             "snapshot.verify",
             record,
             f"{escape_text(file)}  whole: index {record['index']}, term {record['term']}, "
-            f"{format_bytes(record['size_bytes'])}, {counted(record['keys'], 'key')}\nsha256 {sha256}",
+            f"{format_bytes(record['size_bytes'])}, {state}\nsha256 {sha256}",
             names=["whole"],
         )
     )

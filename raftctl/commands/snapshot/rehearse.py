@@ -25,7 +25,7 @@ from raftctl.commands.cluster.securing import issue_all, new_pki
 from raftctl.commands.snapshot.files import head_record, opened, sha256_of
 from raftctl.commands.snapshot.restoring import level_of, restore_node
 from raftctl.inspect.comparison import KeyPage, KeysFound, first_surplus, item_text, page_query, read_page
-from raftctl.inspect.snapshot_contents import read_ttls
+from raftctl.inspect.snapshot_contents import keys_needed, read_machine, read_ttls
 from raftctl.local.cluster_files import local_credentials
 from raftctl.local.credentials import load_credentials
 from raftctl.local.processes import Child, raftnode_command, start_node, wait_for_answers, wait_for_leader
@@ -177,6 +177,11 @@ def rehearse(
 
     Example: raftctl snapshot rehearse backup.snap
     """
+    with opened(file, None) as (_, chunks):
+        if machine := read_machine(chunks):
+            raise keys_needed(
+                file, machine, "make a directory with raftctl snapshot restore, and start the program on it"
+            )
     with (
         tell_if_interrupted(lambda: LEFT),
         opened(file, None) as (stored, chunks),

@@ -1,0 +1,188 @@
+"""check_machine() finds each planted fault with a short sequence, and passes a correct machine."""
+
+import dataclasses
+import datetime
+import decimal
+import enum
+import logging
+import random
+import time
+import uuid
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from typing import Annotated, ClassVar, Literal, NamedTuple, Self, TypedDict
+
+import msgspec
+import pytest
+
+from raftnode.embedded import Machine, command
+from raftnode.testing import check_machine
+from tests.embedded.test_machine import Two
+
+SEEN: set[str] = set()
+
+
+def machine_with(body: Callable[..., object]) -> type[Machine]:
+    class Planted(Machine):
+        cache: ClassVar[list[str]] = []
+        text: str = ""
+        total: float = 0.0
+        names: set[str] = set()
+        lists: dict[str, list[int]] = {}
+
+        @command
+        def harmless(self, name: str) -> None:
+            self.names.add(name)
+
+        @command
+        def planted(self, name: str) -> int:
+            return body(self, name) or 0
+
+    return Planted
+
+
+def text(make: Callable[[Machine], object]) -> Callable[..., None]:
+    return lambda self, name: setattr(self, "text", str(make(self)))
+
+
+KEPT: list[object] = []
+FAULTS = {
+    "seconds": (text(lambda _: int(time.time())), "calls time", 1),
+    "date": (text(lambda _: datetime.date.today()), "calls date.today", 1),
+    "rare chance": (text(lambda _: random.random() < 1e-9), "calls Random.random", 1),
+    "uuid": (text(lambda _: uuid.uuid4()), "two runs differ", 1),
+    "id": (text(lambda self: KEPT.append(self) or id(self)), "two runs differ", 1),
+    "set order": (text(lambda self: next(iter(self.names), "")), "order of a set|saved and loaded", 3),
+    "class state": (lambda self, name: self.cache.append(name), "changes Planted.cache", 1),
+    "no field": (lambda self, name: setattr(self, "other", 1), "declare it as a field", 1),
+    "int for float": (lambda self, name: setattr(self, "total", 1), r"Planted.total is the int 1", 1),
+    "tuple": (lambda self, name: self.lists.update(a=(1,)), "the field lists", 1),
+    "defaultdict": (lambda self, name: setattr(self, "lists", defaultdict(list)), "defaultdict", 1),
+    "alias": (lambda self, name: self.lists.update(dict.fromkeys("ab", [1])), "one object", 1),  # noqa: RUF024
+    "result": (lambda self, name: "text", "does not fit its annotation", 1),
+    "recursion": (lambda self, name: self.planted(name), "RecursionError", 1),
+}
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+def test_a_planted_fault_is_found_with_the_shortest_sequence(fault: str) -> None:
+    body, words, length = FAULTS[fault]
+    with pytest.raises(AssertionError, match=words) as raised:
+        check_machine(machine_with(body), steps=8)
+    commands = str(raised.value).split("(seed=0):\n")[1].splitlines()
+    assert (len(commands), commands[-1].split()[0]) == (length, "planted")
+
+
+def test_a_global_is_found_and_restored() -> None:
+    class Once(Machine):
+        @command
+        def first(self, name: str) -> bool:
+            return name not in SEEN and not SEEN.add(name)
+
+    with pytest.raises(AssertionError, match="changes SEEN"):
+        check_machine(Once)
+    assert not SEEN
+
+
+def test_a_copy_that_shares_the_state_and_a_dump_that_forgets_are_found() -> None:
+    class Shared(Machine):
+        items: list[bytes] = []
+
+        @command
+        def put(self, item: bytes) -> None:
+            self.items.append(item)
+
+        def dump(self) -> Iterator[bytes]:
+            yield from self.items
+
+        def load(self, piece: bytes) -> None:
+            self.items.append(piece)
+
+        def frozen_copy(self) -> Self:
+            return self
+
+    class Forgets(Shared):
+        def dump(self) -> Iterator[bytes]:
+            return iter(self.items[:1])
+
+    with pytest.raises(AssertionError, match="frozen_copy"):
+        check_machine(Shared)
+    with pytest.raises(AssertionError, match=r"Forgets\.items has the length 2, but 1"):
+        check_machine(Forgets)
+
+
+def test_a_migration_is_checked_too() -> None:
+    class Three(Two):
+        machine_previous = Two
+
+        def migrate(self, previous: Two) -> None:
+            self.calls = random.randrange(2**60)
+
+    check_machine(Two, runs=4, steps=6, processes=False)
+    with pytest.raises(AssertionError, match=r"Three\.calls|two runs differ"):
+        check_machine(Three, steps=6)
+
+
+def test_examples_reach_what_random_arguments_do_not() -> None:
+    class Bank(Machine):
+        @command
+        def open(self, account: Annotated[str, msgspec.Meta(pattern=r"^DE\d\d$")]) -> float:
+            return time.time()
+
+    with pytest.raises(TypeError, match="examples="):
+        check_machine(Bank)
+    with pytest.raises(AssertionError, match='open "DE02"'):
+        check_machine(Bank, examples=[(Bank.open, "DE02")])
+
+
+class Color(enum.Enum):
+    RED = "red"
+
+
+class Point(NamedTuple):
+    x: int
+    y: float
+
+
+class Options(TypedDict):
+    mode: Literal["a", "b"]
+
+
+@dataclasses.dataclass(frozen=True)
+class Label:
+    names: frozenset[str]
+
+
+class Tree(msgspec.Struct, tag=True, rename="camel"):
+    sub_trees: list["Tree"]
+    label: Label | None
+
+
+Times = tuple[datetime.datetime, datetime.date, datetime.time, datetime.timedelta]
+
+
+class Correct(Machine):
+    trees: list[Tree] = []
+    labels: set[Label] = set()
+    points: dict[Point, tuple[Color, Options, Times]] = {}
+    money: dict[uuid.UUID, decimal.Decimal] = {}
+
+    @command
+    def plant(self, tree: Tree, label: Label) -> set[Label]:
+        logging.getLogger(__name__).warning("a log record has a time")
+        self.trees[:] = [tree]
+        self.labels.add(label)
+        return self.labels
+
+    @command
+    def mark(self, point: Point, color: Color, *, options: Options, times: Times) -> None:
+        self.points[point] = (color, options, times)
+
+    @command
+    def pay(self, who: uuid.UUID, amount: decimal.Decimal, count: Annotated[int, msgspec.Meta(gt=5000)]) -> float:
+        self.money[who] = self.money.get(who, amount) / amount
+        return random.Random(count).random()
+
+
+def test_a_correct_machine_with_every_kind_of_type_passes() -> None:
+    check_machine(Correct, runs=2, steps=8, processes=False)
