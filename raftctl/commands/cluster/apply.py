@@ -9,14 +9,13 @@ from raftctl.cli.options import YES, require_yes
 from raftctl.cluster import Cluster
 from raftctl.commands.member.catch_up import certificate_hint, change_when_caught_up
 from raftctl.commands.member.changes import (
+    change_of,
     hand_over,
     listen_lines,
     make_move,
     moving,
-    removal,
     removal_question,
     silent_members,
-    turning,
     wait_for_heir,
     wait_for_move,
 )
@@ -279,30 +278,22 @@ def _can_join(view: View, step: Step) -> bool:
 def _take(ctx: CommandContext, cluster: Cluster, file: ClusterFile, view: View, step: Step, *, yes: bool) -> None:
     """Take a step, and wait until it holds on every member that answers."""
     member = find_one_member(view, step.member)
-    match step.action:
-        case Action.TRANSFER:
-            assert view.leader is not None, "the view is the leader's"
-            leader_id, term, _ = hand_over(cluster, view.leader, member.id)
-            wait_for_heir(ctx, cluster, leader_id, term, member.name)
-            return
-        case Action.UPDATE:
-            _move(ctx, cluster, view, member, step.address)
-            return
-        case Action.PROMOTE:
-            change = turning(ctx, cluster, member, MemberAction.PROMOTE)
-            node = by_member_name(file.nodes, view)[member.name]
-            directory = data_dir_of(file, node)
-            change_when_caught_up(change, view, member, ctx.again(), added=False, data_dir=directory)
-        case Action.DEMOTE:
-            change = turning(ctx, cluster, member, MemberAction.DEMOTE)
-            change.make(view)
-        case Action.REMOVE:
-            change = removal(ctx, cluster, member)
+    if step.action is Action.TRANSFER:
+        assert view.leader is not None, "the view is the leader's"
+        leader_id, term, _ = hand_over(cluster, view.leader, member.id)
+        wait_for_heir(ctx, cluster, leader_id, term, member.name)
+    elif step.action is Action.UPDATE:
+        _move(ctx, cluster, view, member, step.address)
+    else:
+        change = change_of(ctx, cluster, member, MemberAction(step.action.value))
+        if step.action is Action.REMOVE:
             change.is_wanted(removal_question(view, member), yes=yes, dry_run=False)
+        if step.action is Action.PROMOTE:
+            directory = data_dir_of(file, by_member_name(file.nodes, view)[member.name])
+            change_when_caught_up(change, view, member, ctx.again(), added=False, data_dir=directory)
+        else:
             change.make(view)
-        case _:
-            raise AssertionError(f"{step} is not taken from here")
-    change.wait_everywhere()
+        change.wait_everywhere()
 
 
 def _move(ctx: CommandContext, cluster: Cluster, view: View, member: Member, address: str) -> None:

@@ -237,11 +237,6 @@ def _go_on(name: str, again: str) -> str:
     return f"repeat the command to go on: {again}; or remove the learner: raftctl member remove {quote(name)}"
 
 
-def is_kind(view: View, node_id: int, kind: str) -> bool:
-    """Return whether the member is of this kind, and no membership change is half done."""
-    return not view.joint and any(m.id == node_id and m.kind == kind for m in view.members)
-
-
 def progress_text(view: View, member: Member) -> str:
     """Return how far a learner is."""
     if member.snapshot_bytes:

@@ -7,7 +7,7 @@ from raftctl.cli.command import Arg
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import require_yes
 from raftctl.cluster import Cluster
-from raftctl.commands.member.catch_up import check_stranger, is_kind
+from raftctl.commands.member.catch_up import check_stranger
 from raftctl.commands.member.membership import ALL_CHECKS, Checks, MemberChange, emit_change, wait_everywhere
 from raftctl.output.text import with_article
 from raftctl.view.cluster_view import Member, View, build_view, find_one_member
@@ -31,29 +31,39 @@ MEMBER: Final = Arg("MEMBER", "The member's name, id or address.")
 
 KIND_AFTER: Final = {MemberAction.PROMOTE: "voter", MemberAction.DEMOTE: "learner"}
 
+_CHANGE_NAMES: Final = {
+    MemberAction.PROMOTE: "the promotion",
+    MemberAction.DEMOTE: "the demotion",
+    MemberAction.REMOVE: "the removal",
+    MemberAction.DRAIN: "the drain",
+    MemberAction.UNDRAIN: "the end of the drain",
+    MemberAction.UPDATE: "the new address",
+}
 
-def turning(
-    ctx: CommandContext, cluster: Cluster, member: Member, action: MemberAction, checks: Checks = ALL_CHECKS
+
+def change_of(
+    ctx: CommandContext,
+    cluster: Cluster,
+    member: Member,
+    action: MemberAction,
+    checks: Checks = ALL_CHECKS,
+    address: str = "",
 ) -> MemberChange:
-    """Return the change that promotes a learner or demotes a voter."""
-    what = f"the {'promotion' if action is MemberAction.PROMOTE else 'demotion'} of {member.name}"
+    """Return the change that applies `action` to an existing member. `address` is the new address for UPDATE."""
 
-    def is_turned(now: View) -> bool:
-        return is_kind(now, member.id, KIND_AFTER[action])
+    def holds(view: View) -> bool:
+        now = next((m for m in view.members if m.id == member.id), None)
+        if now is None:
+            return action is MemberAction.REMOVE and not view.joint
+        if action is MemberAction.UPDATE:
+            return now.address == address
+        if action in (MemberAction.DRAIN, MemberAction.UNDRAIN):
+            return now.drained == (action is MemberAction.DRAIN)
+        return now.kind == KIND_AFTER.get(action) and not view.joint
 
-    operation = MemberOperation(action, node_id=member.id)
-    return MemberChange(ctx, cluster, f"member.{action.value}", member.name, what, [operation], is_turned, checks)
-
-
-def removal(ctx: CommandContext, cluster: Cluster, member: Member, checks: Checks = ALL_CHECKS) -> MemberChange:
-    """Return the change that removes a member."""
-
-    def is_gone(now: View) -> bool:
-        return not now.joint and all(m.id != member.id for m in now.members)
-
-    operation = MemberOperation(MemberAction.REMOVE, node_id=member.id)
-    what = f"the removal of {member.name}"
-    return MemberChange(ctx, cluster, "member.remove", member.name, what, [operation], is_gone, checks)
+    what = f"{_CHANGE_NAMES[action]} of {member.name}"
+    operation = MemberOperation(action, node_id=member.id, address=address)
+    return MemberChange(ctx, cluster, f"member.{action.value}", member.name, what, [operation], holds, checks)
 
 
 def removal_question(view: View, member: Member) -> str:
@@ -87,7 +97,7 @@ def turn(
             f"to {action.value} a member at the cost of the quorum needs --yes without a terminal",
             "see what it would do with --dry-run; then give --yes",
         )
-        change = turning(ctx, cluster, found, action, checks)
+        change = change_of(ctx, cluster, found, action, checks)
         question = f"{action.value} {found.name} (id {found.id}) of cluster {view.name}"
         try:
             if not change.is_wanted(question, yes=yes, dry_run=dry_run):
@@ -171,14 +181,7 @@ def moving(
             )
     if check and member.address != address:
         check_stranger(view, address, ctx.trust, member.id)
-
-    def is_there(now: View) -> bool:
-        return any(m.id == member.id and m.address == address for m in now.members)
-
-    operation = MemberOperation(MemberAction.UPDATE, node_id=member.id, address=address)
-    return MemberChange(
-        ctx, cluster, "member.update", member.name, f"the new address of {member.name}", [operation], is_there
-    )
+    return change_of(ctx, cluster, member, MemberAction.UPDATE, address=address)
 
 
 def make_move(change: MemberChange, view: View, member: Member) -> bool:

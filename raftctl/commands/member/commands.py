@@ -8,9 +8,9 @@ from raftctl.cli.options import YES, require_yes
 from raftctl.cluster import Cluster
 from raftctl.commands.member.changes import (
     MEMBER,
+    change_of,
     evaluate_stop,
     hand_over,
-    removal,
     removal_question,
     turn,
     wait_for_heir,
@@ -21,7 +21,6 @@ from raftctl.commands.member.membership import (
     FORCE,
     WAIT,
     Checks,
-    MemberChange,
     emit_change,
     say_how_to_revoke,
     wait_everywhere,
@@ -32,7 +31,7 @@ from raftctl.view.cluster_view import FULL, Member, View, build_view, find_membe
 from raftctl.view.take import ROUND_S, as_leader_sees, take_view, view_with_leader
 from raftnode.config.errors import RefusedError
 from raftnode.config.text import printable, quote
-from raftnode.wire.client import GetStatus, MemberAction, MemberOperation, NodeStatus
+from raftnode.wire.client import GetStatus, MemberAction, NodeStatus
 
 
 @command("member list", connects=True, from_bundle=True, timeout=2.0)
@@ -161,7 +160,7 @@ def remove(
             "removing a member needs --yes when there is no terminal to confirm on",
             "see what it would do with --dry-run; then give --yes",
         )
-        change = removal(ctx, cluster, found, Checks(force, accept_quorum_loss))
+        change = change_of(ctx, cluster, found, MemberAction.REMOVE, Checks(force, accept_quorum_loss))
         leads = "; it leads, so another voter takes over" if found.role == "leader" else ""
         if not change.is_wanted(removal_question(view, found), yes=yes, dry_run=dry_run, besides=leads):
             return
@@ -265,13 +264,11 @@ def drain(
     with ctx.cluster() as cluster:
         view = as_leader_sees(cluster)
         found = find_one_member(view, member)
-
-        def is_drained(now: View) -> bool:
-            return any(m.id == found.id and m.drained for m in now.members)
+        change = change_of(ctx, cluster, found, MemberAction.DRAIN)
 
         def knows(status: NodeStatus) -> bool:
             # A node of 0.1.0 keeps it and cannot show it.
-            return status.tls is None or is_drained(build_view([status]))
+            return status.tls is None or change.holds(build_view([status]))
 
         def still_needed(now: View) -> str:
             """Return why the member cannot be stopped yet; empty if it can."""
@@ -280,10 +277,6 @@ def drain(
             stop = evaluate_stop(now, find_one_member(now, str(found.id)))
             return "" if stop.allowed else stop.arithmetic
 
-        operation = MemberOperation(MemberAction.DRAIN, node_id=found.id)
-        change = MemberChange(
-            ctx, cluster, "member.drain", found.name, f"the drain of {found.name}", [operation], is_drained
-        )
         try:
             if not change.is_wanted("", yes=True, dry_run=dry_run):
                 return
@@ -319,13 +312,7 @@ def undrain(
     with ctx.cluster() as cluster:
         view = as_leader_sees(cluster)
         found = find_one_member(view, member)
-
-        def is_back(now: View) -> bool:
-            return any(m.id == found.id and not m.drained for m in now.members)
-
-        operation = MemberOperation(MemberAction.UNDRAIN, node_id=found.id)
-        what = f"the end of the drain of {found.name}"
-        change = MemberChange(ctx, cluster, "member.undrain", found.name, what, [operation], is_back)
+        change = change_of(ctx, cluster, found, MemberAction.UNDRAIN)
         if not change.is_wanted("", yes=True, dry_run=dry_run):
             return
         _, changed = change.make(view)
