@@ -8,7 +8,7 @@ from raftctl.cli.context import CommandContext
 from raftctl.cli.options import require_yes
 from raftctl.cluster import Cluster
 from raftctl.commands.member.catch_up import check_stranger
-from raftctl.commands.member.membership import ALL_CHECKS, Checks, MemberChange, emit_change, wait_everywhere
+from raftctl.commands.member.membership import ALL_CHECKS, Checks, MemberChange, wait_everywhere
 from raftctl.output.text import with_article
 from raftctl.view.cluster_view import Member, View, build_view, find_one_member
 from raftctl.view.take import LEADER_S, POLL_S, as_leader_sees
@@ -108,9 +108,7 @@ def turn(
             raise RefusedError(error.what, error.why, f"promote it as soon as it has caught up: {waits}") from error
         if wait:
             change.wait_everywhere()
-    emit_change(
-        ctx, change.schema, found.name, changed=changed, text=f"{found.name} is a {kind}", id=found.id, kind=kind
-    )
+    change.emit(changed, f"{found.name} is a {kind}", id=found.id, kind=kind)
 
 
 LOOK: Final = "see who leads: raftctl status"

@@ -167,7 +167,7 @@ def remove(
         _, changed = change.make(view)
         if wait:
             change.wait_everywhere()
-    emit_change(ctx, "member.remove", found.name, changed=changed, text=f"{found.name} is not a member", id=found.id)
+    change.emit(changed, f"{found.name} is not a member", id=found.id)
     say_how_to_revoke(ctx, found.name)
 
 
@@ -293,7 +293,7 @@ def drain(
         if wait:
             now = wait_everywhere(ctx, cluster, knows, change.what, still_needed)
             text += f" and can be stopped: {evaluate_stop(now, find_one_member(now, str(found.id))).arithmetic}"
-    emit_change(ctx, change.schema, found.name, changed=changed, text=text, id=found.id, drained=True)
+    change.emit(changed, text, id=found.id, drained=True)
     ctx.note(f"when it is back: raftctl member undrain {quote(found.name)}")
 
 
@@ -318,9 +318,7 @@ def undrain(
         _, changed = change.make(view)
         if wait:
             change.wait_everywhere()
-    emit_change(
-        ctx, change.schema, found.name, changed=changed, text=f"{found.name} is not drained", id=found.id, drained=False
-    )
+    change.emit(changed, f"{found.name} is not drained", id=found.id, drained=False)
 
 
 @command("member can-stop", connects=True, timeout=10.0)

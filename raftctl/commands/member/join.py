@@ -1,6 +1,6 @@
 """raftctl member add and replace: a new member joins."""
 
-from typing import Annotated, Any
+from typing import Annotated
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
@@ -18,7 +18,6 @@ from raftctl.commands.member.catch_up import (
 from raftctl.commands.member.membership import (
     DRY_RUN,
     MemberChange,
-    emit_change,
     say_how_to_revoke,
     say_if_access_differs,
 )
@@ -104,16 +103,8 @@ def add(
             changed = change_when_caught_up(last, view, member, again, added=added) or added
         if wait:
             view = last.wait_everywhere()
-    emit_change(
-        ctx,
-        "member.add",
-        name,
-        changed=changed,
-        text=f"{name} at {member.address} is {with_article(kind)}",
-        id=member.id,
-        kind=kind,
-        address=member.address,
-    )
+    text = f"{name} at {member.address} is {with_article(kind)}"
+    last.emit(changed, text, id=member.id, kind=kind, address=member.address)
     say_if_access_differs(ctx, view)
 
 
@@ -200,51 +191,30 @@ def replace(
                 view = view_with_leader(cluster)
                 member = added_member(view, new, address)
                 if member.kind != "voter" and not member.promotable:
-                    _emit_begun(ctx, view, member, leaver, again, added=added)
+                    _emit_begun(last, view, member, leaver, again, added=added)
                     return
                 _, changed = last.make(view)
         if wait:
             view = last.wait_everywhere()
-    emit_change(
-        ctx,
-        "member.replace",
-        new,
-        changed=changed or added,
-        text=f"{new} at {member.address} is a voter" + (f" in place of {leaver.name}" if leaver is not None else ""),
-        id=member.id,
-        address=member.address,
-        replaced=_named(leaver),
-        done=True,
-    )
+    text = f"{new} at {member.address} is a voter" + (f" in place of {leaver.name}" if leaver is not None else "")
+    replaced = None if leaver is None else {"id": leaver.id, "name": leaver.name}
+    last.emit(changed or added, text, id=member.id, address=member.address, replaced=replaced, done=True)
     say_if_access_differs(ctx, view)
     if leaver is not None:
         say_how_to_revoke(ctx, leaver.name)
 
 
 def _emit_begun(
-    ctx: CommandContext, view: View, member: Member, leaver: Member | None, again: str, *, added: bool
+    change: MemberChange, view: View, member: Member, leaver: Member | None, again: str, *, added: bool
 ) -> None:
-    """Say how far it is, and how to follow it and go on."""
+    """Print the new member's progress, and how to follow it and continue."""
+    ctx = change.ctx
     stays = f"; {leaver.name} stays a voter until it has caught up" if leaver is not None else ""
     if not member.up:
         ctx.note(*start_hint(ctx, view, member.name, member.address, added=added))
-    emit_change(
-        ctx,
-        "member.replace",
-        member.name,
-        changed=added,
-        text=f"{progress_text(view, member)}{stays}",
-        id=member.id,
-        address=member.address,
-        replaced=None,
-        done=False,
-        next=ctx.to_paste(again),
-    )
+    text = f"{progress_text(view, member)}{stays}"
+    change.emit(added, text, id=member.id, address=member.address, replaced=None, done=False, next=ctx.to_paste(again))
     ctx.note(f"follow it: raftctl status --watch; go on when its lag is small: {again}")
-
-
-def _named(leaver: Member | None) -> dict[str, Any] | None:
-    return None if leaver is None else {"id": leaver.id, "name": leaver.name}
 
 
 def _leaver(view: View, old: str, present: Member | None) -> Member | None:

@@ -139,6 +139,10 @@ class MemberChange(NamedTuple):
             f"{self.what} may have been made, or may still be", f"last known: {lost.why}", LOOK
         ) from lost
 
+    def emit(self, changed: bool, text: str, **more: Any) -> None:
+        """Print the result of the change, with `more` fields in JSON."""
+        emit_change(self.ctx, self.schema, self.member, changed=changed, text=text, **more)
+
     def wait_everywhere(self) -> View:
         """Wait until every member that answers has the change; see the function `wait_everywhere`."""
         return wait_everywhere(self.ctx, self.cluster, lambda status: self.holds(build_view([status])), self.what)

@@ -14,7 +14,7 @@ from raftctl.commands.member.changes import (
     moving,
     wait_for_move,
 )
-from raftctl.commands.member.membership import DRY_RUN, WAIT, emit_change
+from raftctl.commands.member.membership import DRY_RUN, WAIT
 from raftctl.inspect.data_dir import members_record, storage_errors
 from raftctl.local.contexts import check_member_address
 from raftctl.output.report import Report
@@ -148,12 +148,9 @@ def update(
         moved = found._replace(address=address)
         if not answers:
             ctx.note(*listen_lines(moved))
-    emit_change(
-        ctx,
-        "member.update",
-        found.name,
-        changed=changed,
-        text=f"{found.name} is at {address}",
+    change.emit(
+        changed,
+        f"{found.name} is at {address}",
         id=found.id,
         address=address,
         previous_address=found.address,
