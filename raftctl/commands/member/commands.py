@@ -188,20 +188,8 @@ def transfer(
         assert view.leader is not None, "the view is the leader's"
         before = view.leader
         target = find_one_member(view, member) if member is not None else None
-        if target is not None and target.kind != "voter":
-            raise RefusedError(
-                f"{target.name} is {with_article(target.kind)}",
-                "only a voter can lead",
-                f"promote it first: raftctl member promote {quote(target.name)}"
-                if target.kind == "learner"
-                else "see who is a voter: raftctl member list",
-            )
-        if target is not None and target.drained and target.id != before.node_id:
-            raise RefusedError(
-                f"{target.name} is drained",
-                "a drained member cannot become the leader",
-                f"undrain it first: raftctl member undrain {quote(target.name)}",
-            )
+        if target is not None:
+            _check_can_lead(target, before)
         names = {m.id: m.name for m in view.members}
         if target is not None and target.id == before.node_id:
             leader_id, term, changed = target.id, before.term, False
@@ -214,15 +202,8 @@ def transfer(
                 raise
         name = names.get(leader_id, str(leader_id))
         if dry_run:
-            emit_change(
-                ctx,
-                "member.transfer",
-                name,
-                changed=changed,
-                text=f"would change: {'true' if changed else 'false'}; {name} {'would lead' if changed else 'leads'}",
-                leader_id=leader_id,
-                term=term,
-            )
+            text = f"would change: {'true' if changed else 'false'}; {name} {'would lead' if changed else 'leads'}"
+            emit_change(ctx, "member.transfer", name, changed=changed, text=text, leader_id=leader_id, term=term)
             return
         if wait and changed:
             seen = wait_for_heir(ctx, cluster, leader_id, term, name)
@@ -233,16 +214,8 @@ def transfer(
             f"{name} was elected in term {term}",
             f"try again: raftctl member transfer {quote(target.name)}",
         )
-    emit_change(
-        ctx,
-        "member.transfer",
-        name,
-        changed=changed,
-        text=f"{name} leads in term {term}",
-        leader_id=leader_id,
-        term=term,
-        dry_run=False,
-    )
+    text = f"{name} leads in term {term}"
+    emit_change(ctx, "member.transfer", name, changed=changed, text=text, leader_id=leader_id, term=term, dry_run=False)
 
 
 @command("member drain", connects=True, timeout=30.0)
@@ -349,6 +322,24 @@ def can_stop(ctx: CommandContext, member: Annotated[str, MEMBER]) -> None:
     ctx.output.emit(Report("member.can_stop", data, printable(text), names=[name] * stop.allowed))
     if not stop.allowed:
         raise RefusedError(verdict, stop.arithmetic, stop.next_step, code="E_QUORUM")
+
+
+def _check_can_lead(member: Member, leader: NodeStatus) -> None:
+    """Raise RefusedError if a member is not a voter, or is drained and does not lead already."""
+    if member.kind != "voter":
+        raise RefusedError(
+            f"{member.name} is {with_article(member.kind)}",
+            "only a voter can lead",
+            f"promote it first: raftctl member promote {quote(member.name)}"
+            if member.kind == "learner"
+            else "see who is a voter: raftctl member list",
+        )
+    if member.drained and member.id != leader.node_id:
+        raise RefusedError(
+            f"{member.name} is drained",
+            "a drained member cannot become the leader",
+            f"undrain it first: raftctl member undrain {quote(member.name)}",
+        )
 
 
 def _check_room(cluster: Cluster, member: Member) -> None:
