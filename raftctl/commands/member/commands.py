@@ -1,6 +1,6 @@
 """The commands that list the members, and change an existing member."""
 
-from typing import Annotated
+from typing import Annotated, Final
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
@@ -25,13 +25,19 @@ from raftctl.commands.member.membership import (
     say_how_to_revoke,
     wait_everywhere,
 )
-from raftctl.output.report import Column, Report
-from raftctl.output.text import escape_text, with_article
+from raftctl.output.report import Column, Report, list_report, table_rows
+from raftctl.output.text import with_article
 from raftctl.view.cluster_view import FULL, Member, View, build_view, find_member, find_one_member
 from raftctl.view.take import ROUND_S, as_leader_sees, take_view, view_with_leader
 from raftnode.config.errors import RefusedError
 from raftnode.config.text import printable, quote
 from raftnode.wire.client import GetStatus, MemberAction, NodeStatus
+
+COLUMNS: Final = (
+    *map(Column, ("NAME", "ID", "KIND", "ADDRESS", "STATE")),
+    Column("INSTANCE", wide=True),
+    Column("VERSION", wide=True),
+)
 
 
 @command("member list", connects=True, from_bundle=True, timeout=2.0)
@@ -42,40 +48,14 @@ def list_members(ctx: CommandContext) -> None:
     """
     with ctx.cluster() as cluster:
         view = take_view(cluster)
-    ctx.output.emit(
-        Report(
-            "member.list",
-            {
-                "cluster": {"id": view.cluster_id, "name": view.name},
-                "joint": view.joint,
-                "members": [m.record() for m in view.members],
-            },
-            columns=[
-                Column("NAME"),
-                Column("ID"),
-                Column("KIND"),
-                Column("ADDRESS"),
-                Column("STATE"),
-                Column("INSTANCE", True),
-                Column("VERSION", True),
-            ],
-            rows=[
-                [
-                    escape_text(m.name),
-                    str(m.id),
-                    m.kind,
-                    escape_text(m.address),
-                    m.state_text,
-                    m.status.instance_id if m.status else None,
-                    m.status.version if m.status else None,
-                ]
-                for m in view.members
-            ],
-            items="members",
-            item_schema="member",
-            names=[m.name for m in view.members],
-        )
-    )
+    members = [m.record() for m in view.members]
+    data = {"cluster": {"id": view.cluster_id, "name": view.name}, "joint": view.joint, "members": members}
+    shown = [
+        {**record, "state": m.state_text, "instance": m.status.instance_id if m.status else None}
+        for m, record in zip(view.members, members, strict=True)
+    ]
+    report = list_report("member.list", data, "members", "member", COLUMNS, name="name")
+    ctx.output.emit(report._replace(rows=table_rows(COLUMNS, shown)))
 
 
 @command("member promote", connects=True, timeout=30.0)
