@@ -5,14 +5,13 @@ from typing import Any, Final, NamedTuple
 
 from raftctl.cli.command import Arg
 from raftctl.cli.context import CommandContext
-from raftctl.cli.options import require_yes
 from raftctl.cluster import Cluster
 from raftctl.commands.member.catch_up import check_stranger
 from raftctl.commands.member.membership import ALL_CHECKS, Checks, MemberChange, wait_everywhere
 from raftctl.output.text import with_article
-from raftctl.view.cluster_view import Member, View, build_view, find_one_member
+from raftctl.view.cluster_view import Member, View, build_view
 from raftctl.view.take import LEADER_S, POLL_S, as_leader_sees
-from raftnode.config.errors import CommandError, NoLeaderError, NotCaughtUpError, RefusedError, UnknownOutcomeError
+from raftnode.config.errors import CommandError, NoLeaderError, RefusedError, UnknownOutcomeError
 from raftnode.config.interrupts import tell_if_interrupted
 from raftnode.config.text import quote
 from raftnode.wire.address import same_address
@@ -69,46 +68,6 @@ def change_of(
 def removal_question(view: View, member: Member) -> str:
     """Return the question to ask before a removal."""
     return f"remove {member.name} (id {member.id}, {member.role}) from cluster {view.name}"
-
-
-def turn(
-    ctx: CommandContext,
-    which: str,
-    action: MemberAction,
-    checks: Checks,
-    *,
-    yes: bool,
-    dry_run: bool,
-    wait: bool,
-) -> None:
-    kind = KIND_AFTER[action]
-    with ctx.cluster() as cluster:
-        view = as_leader_sees(cluster)
-        found = find_one_member(view, which)
-        if found.kind == "observer":
-            raise RefusedError(
-                f"{found.name} is an observer",
-                "an observer never has a vote",
-                f"remove it and add it again: raftctl member remove {quote(found.name)}",
-            )
-        yes = yes or not checks.accept_quorum_loss or found.kind == kind
-        require_yes(
-            yes or dry_run,
-            f"to {action.value} a member at the cost of the quorum needs --yes without a terminal",
-            "see what it would do with --dry-run; then give --yes",
-        )
-        change = change_of(ctx, cluster, found, action, checks)
-        question = f"{action.value} {found.name} (id {found.id}) of cluster {view.name}"
-        try:
-            if not change.is_wanted(question, yes=yes, dry_run=dry_run):
-                return
-            _, changed = change.make(view)
-        except NotCaughtUpError as error:
-            waits = f"raftctl member add {quote(found.name)} --address {quote(found.address)}"
-            raise RefusedError(error.what, error.why, f"promote it as soon as it has caught up: {waits}") from error
-        if wait:
-            change.wait_everywhere()
-    change.emit(changed, f"{found.name} is a {kind}", id=found.id, kind=kind)
 
 
 LOOK: Final = "see who leads: raftctl status"

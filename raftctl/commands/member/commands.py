@@ -7,12 +7,12 @@ from raftctl.cli.context import CommandContext
 from raftctl.cli.options import YES, require_yes
 from raftctl.cluster import Cluster
 from raftctl.commands.member.changes import (
+    KIND_AFTER,
     MEMBER,
     change_of,
     evaluate_stop,
     hand_over,
     removal_question,
-    turn,
     wait_for_heir,
 )
 from raftctl.commands.member.membership import (
@@ -29,7 +29,7 @@ from raftctl.output.report import Column, Report, list_report, table_rows
 from raftctl.output.text import with_article
 from raftctl.view.cluster_view import FULL, Member, View, build_view, find_member, find_one_member
 from raftctl.view.take import ROUND_S, as_leader_sees, take_view, view_with_leader
-from raftnode.config.errors import RefusedError
+from raftnode.config.errors import NotCaughtUpError, RefusedError
 from raftnode.config.text import printable, quote
 from raftnode.wire.client import GetStatus, MemberAction, NodeStatus
 
@@ -73,15 +73,7 @@ def promote(
 
     Example: raftctl member promote n4
     """
-    turn(
-        ctx,
-        member,
-        MemberAction.PROMOTE,
-        Checks(force, accept_quorum_loss),
-        yes=yes,
-        dry_run=dry_run,
-        wait=wait,
-    )
+    _turn(ctx, member, MemberAction.PROMOTE, Checks(force, accept_quorum_loss), yes=yes, dry_run=dry_run, wait=wait)
 
 
 @command("member demote", connects=True, timeout=30.0)
@@ -99,15 +91,41 @@ def demote(
 
     Example: raftctl member demote n3 --dry-run
     """
-    turn(
-        ctx,
-        member,
-        MemberAction.DEMOTE,
-        Checks(force, accept_quorum_loss),
-        yes=yes,
-        dry_run=dry_run,
-        wait=wait,
-    )
+    _turn(ctx, member, MemberAction.DEMOTE, Checks(force, accept_quorum_loss), yes=yes, dry_run=dry_run, wait=wait)
+
+
+def _turn(
+    ctx: CommandContext, which: str, action: MemberAction, checks: Checks, *, yes: bool, dry_run: bool, wait: bool
+) -> None:
+    """Promote a learner or demote a voter."""
+    kind = KIND_AFTER[action]
+    with ctx.cluster() as cluster:
+        view = as_leader_sees(cluster)
+        found = find_one_member(view, which)
+        if found.kind == "observer":
+            raise RefusedError(
+                f"{found.name} is an observer",
+                "an observer never has a vote",
+                f"remove it and add it again: raftctl member remove {quote(found.name)}",
+            )
+        yes = yes or not checks.accept_quorum_loss or found.kind == kind
+        require_yes(
+            yes or dry_run,
+            f"to {action.value} a member at the cost of the quorum needs --yes without a terminal",
+            "see what it would do with --dry-run; then give --yes",
+        )
+        change = change_of(ctx, cluster, found, action, checks)
+        question = f"{action.value} {found.name} (id {found.id}) of cluster {view.name}"
+        try:
+            if not change.is_wanted(question, yes=yes, dry_run=dry_run):
+                return
+            _, changed = change.make(view)
+        except NotCaughtUpError as error:
+            waits = f"raftctl member add {quote(found.name)} --address {quote(found.address)}"
+            raise RefusedError(error.what, error.why, f"promote it as soon as it has caught up: {waits}") from error
+        if wait:
+            change.wait_everywhere()
+    change.emit(changed, f"{found.name} is a {kind}", id=found.id, kind=kind)
 
 
 @command("member remove", connects=True, timeout=30.0)
