@@ -76,12 +76,12 @@ def added_member(view: View, name: str, address: str) -> Member:
     """Return the member that was just added. Raises ConflictError if it has been removed since."""
     member = existing(view, name, address)
     if member is None:
-        raise ConflictError(
-            f"{name} was removed at once",
-            "someone else changed the membership",
-            "see who is a member: raftctl member list",
-        )
+        raise _removed(f"{name} was removed at once")
     return member
+
+
+def _removed(what: str) -> ConflictError:
+    return ConflictError(what, "someone else changed the membership", "see who is a member: raftctl member list")
 
 
 def check_newcomer(view: View, name: str, address: str, trust: "Trust | None") -> None:
@@ -102,23 +102,17 @@ def check_stranger(view: View, address: str, trust: "Trust | None", member: int 
     It may be a node of another cluster, a removed node, or another member. `trust` is used to connect to it.
     """
     asked = ask_all([address], GetStatus(0), Deadline(STRANGER_S), trust=trust)
+    next_step = "give the address at which the node will listen"
     if asked.denial is not None:
-        raise RefusedError(
-            f"another node answers at {address}",
-            asked.denial.reason,
-            "give the address at which the node will listen",
-        )
+        raise RefusedError(f"another node answers at {address}", asked.denial.reason, next_step)
     answer = asked.answers.get(address)
     if answer is None:
         return
     there = answer.status
     listens = f"node {there.node_name} of cluster {there.cluster_name} ({there.cluster_id}) listens there"
     if there.cluster_id != view.cluster_id:
-        raise RefusedError(
-            f"another cluster answers at {address}",
-            f"{listens}; this is cluster {view.name} ({view.cluster_id})",
-            "give the address at which the node will listen",
-        )
+        why = f"{listens}; this is cluster {view.name} ({view.cluster_id})"
+        raise RefusedError(f"another cluster answers at {address}", why, next_step)
     if all(m.id != there.node_id for m in view.members):
         raise RefusedError(
             f"a node that is no longer a member still runs at {address}",
@@ -126,9 +120,7 @@ def check_stranger(view: View, address: str, trust: "Trust | None", member: int 
             "stop it, and move its data out of the data directory before the new node gets that",
         )
     if there.node_id != member and any(m.id == there.node_id and m.address != address for m in view.members):
-        raise RefusedError(
-            f"a member answers at {address} already", listens, "give the address at which the node will listen"
-        )
+        raise RefusedError(f"a member answers at {address} already", listens, next_step)
 
 
 def change_when_caught_up(
@@ -226,11 +218,7 @@ def _look_again(cluster: Cluster, member: Member) -> tuple[View, Member] | None:
     for found in view.members:
         if found.id == member.id:
             return view, found
-    raise ConflictError(
-        f"{member.name} was removed while it was catching up",
-        "someone else changed the membership",
-        "see who is a member: raftctl member list",
-    )
+    raise _removed(f"{member.name} was removed while it was catching up")
 
 
 def _go_on(name: str, again: str) -> str:
@@ -268,11 +256,5 @@ def start_hint(
     certificate = certificate_hint(ctx, name)
     if added:
         return [f"{name} does not answer yet; on its machine run:", join, start, *certificate]
-    return [
-        f"{name} does not answer yet; start it on its machine:",
-        start,
-        "or, where it has not joined yet:",
-        join,
-        start,
-        *certificate,
-    ]
+    first = f"{name} does not answer yet; start it on its machine:"
+    return [first, start, "or, where it has not joined yet:", join, start, *certificate]

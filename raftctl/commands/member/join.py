@@ -1,5 +1,6 @@
 """raftctl member add and replace: a new member joins."""
 
+from functools import partial
 from typing import Annotated
 
 from raftctl.cli.command import Arg, Opt, command
@@ -163,10 +164,7 @@ def replace(
             """Return the change in which the new member gets its vote, and the old one goes."""
             leaves = [] if leaver is None else [MemberOperation(MemberAction.REMOVE, node_id=leaver.id)]
             what = f"the exchange of {old} for {new}"
-
-            def is_done(now: View) -> bool:
-                return _done(now, new, leaver)
-
+            is_done = partial(_done, new=new, leaver=leaver)
             return MemberChange(ctx, cluster, "member.replace", new, what, [joins, *leaves], is_done, waits=True)
 
         asked = exchange(
