@@ -1,6 +1,7 @@
 """raftctl member update: change an address, even if so many members have moved that there is no leader."""
 
 from collections.abc import Sequence
+from contextlib import closing
 from typing import Annotated, Any, Final
 
 from raftctl.cli.command import Opt, command
@@ -25,49 +26,38 @@ from raftnode.config.errors import NotFound, RefusedError
 from raftnode.wire.address import same_address
 
 
-def update_offline(
-    ctx: CommandContext, data_dirs: Sequence[str], which: str, address: str, *, dry_run: bool = False
-) -> None:
+def _update_offline(ctx: CommandContext, data_dirs: Sequence[str], which: str, address: str, *, dry_run: bool) -> None:
     """Write a member's new address into each data directory. Raises CommandError."""
-    each = [_tell(ctx, data_dir, which, address, dry_run=dry_run) for data_dir in dict.fromkeys(data_dirs)]
-    told, lines = zip(*each, strict=True)
-    changes = any(record["would_change" if dry_run else "changed"] for record in told)
-    record, _ = ctx.changed(changes, directories=told)
-    ctx.output.emit(
-        Report(
-            "member.update.offline",
-            record,
-            "\n".join(lines),
-            items="directories",
-            names=[record["data_dir"] for record in told],
-        )
-    )
+    each = [_write_address(ctx, data_dir, which, address, dry_run=dry_run) for data_dir in dict.fromkeys(data_dirs)]
+    records, lines = zip(*each, strict=True)
+    changes = any(record["would_change" if dry_run else "changed"] for record in records)
+    names = [record["data_dir"] for record in records]
+    record, _ = ctx.changed(changes, directories=records)
+    ctx.output.emit(Report("member.update.offline", record, "\n".join(lines), items="directories", names=names))
 
 
-def _tell(ctx: CommandContext, data_dir: str, which: str, address: str, *, dry_run: bool) -> tuple[dict[str, Any], str]:
-    """Write it into one data directory. Return what that changed, as JSON and as a line."""
+def _write_address(
+    ctx: CommandContext, data_dir: str, which: str, address: str, *, dry_run: bool
+) -> tuple[dict[str, Any], str]:
+    """Write the address into one data directory. Return the result, as JSON and as a line."""
     from raftnode.storage.data_dir import DataDir
     from raftnode.storage.moves import Move, current_address, read_moves, save_moves
 
-    with storage_errors():
-        # This takes the lock: a running node has already read the addresses.
-        opened = DataDir.open(data_dir)
-        try:
-            members, moves = _members(opened), read_moves(data_dir)
-            member = _find(members, which, data_dir)
-            now = {m["id"]: current_address(moves, m["id"], m["address"]) for m in members}
-            for other in members:
-                if other is not member and same_address(now[other["id"]], address):
-                    raise RefusedError(
-                        f"the address {address} is taken",
-                        f"{other['name']} (id {other['id']}) has it according to {data_dir}",
-                        f"give another one; or move {other['name']} first",
-                    )
-            changed = now[member["id"]] != address
-            if changed and not dry_run:
-                save_moves(opened, {**moves, member["id"]: Move(member["address"], address)})
-        finally:
-            opened.close()
+    # Opening takes the lock: a running node has already read the addresses.
+    with storage_errors(), closing(DataDir.open(data_dir)) as opened:
+        members, moves = _members(opened), read_moves(data_dir)
+        member = _find(members, which, data_dir)
+        now = {m["id"]: current_address(moves, m["id"], m["address"]) for m in members}
+        for other in members:
+            if other is not member and same_address(now[other["id"]], address):
+                raise RefusedError(
+                    f"the address {address} is taken",
+                    f"{other['name']} (id {other['id']}) has it according to {data_dir}",
+                    f"give another one; or move {other['name']} first",
+                )
+        changed = now[member["id"]] != address
+        if changed and not dry_run:
+            save_moves(opened, {**moves, member["id"]: Move(member["address"], address)})
     text = escape_text(f"{data_dir}: {member['name']} is at {address}")
     record, line = ctx.changed(changed, text, text)
     known = {"data_dir": data_dir, "member": member["name"], "id": member["id"]}
@@ -135,7 +125,7 @@ def update(
     """
     check_member_address(address)
     if data_dir:
-        update_offline(ctx, data_dir, member, address, dry_run=dry_run)
+        _update_offline(ctx, data_dir, member, address, dry_run=dry_run)
         return
     with ctx.cluster() as cluster:
         view = as_leader_sees(cluster)
