@@ -31,6 +31,7 @@ from raftnode.config.errors import CommandError, RefusedError, UnknownOutcomeErr
 from raftnode.config.text import printable, quote
 from raftnode.wire.address import same_address
 from raftnode.wire.client import ChangeMembers, MemberAction, MemberOperation, MembersChanged
+from raftnode.wire.counted import counted
 
 
 def open_cluster_file(ctx: CommandContext, path: str) -> ClusterFile:
@@ -106,10 +107,9 @@ def plan_record(ctx: CommandContext, file: ClusterFile, view: View, steps: Seque
 def plan_text(ctx: CommandContext, file: ClusterFile, view: View, steps: Sequence[Step]) -> str:
     """Return the steps for people, each with its commands on lines of their own, to be pasted."""
     path, name = escape_text(str(file.path)), escape_text(view.name)
-    count = f"{len(steps)} step{'' if len(steps) == 1 else 's'}"
     lines = [f"cluster {name} fits {path}"]
     if steps:
-        lines = [f"cluster {name} has {steps[0].before}; {count} to the members in {path}"]
+        lines = [f"cluster {name} has {steps[0].before}; {counted(len(steps), 'step')} to the members in {path}"]
     for number, step in enumerate(steps, 1):
         lines += ["", printable(f"{number}. {step}{arithmetic(step)}")]
         if not step.is_safe:
@@ -172,16 +172,9 @@ def plan(ctx: CommandContext, *, cluster_file: Annotated[str, CLUSTER_FILE] = "c
     with ctx.cluster() as cluster:
         view = settled_view(ctx, cluster, file)
     steps = plan_steps(file.nodes, view)
-    ctx.output.emit(
-        Report(
-            "cluster.plan",
-            plan_record(ctx, file, view, steps),
-            plan_text(ctx, file, view, steps),
-            items="steps",
-            item_schema="cluster.step",
-            names=[str(step) for step in steps],
-        )
-    )
+    record, text = plan_record(ctx, file, view, steps), plan_text(ctx, file, view, steps)
+    names = [str(step) for step in steps]
+    ctx.output.emit(Report("cluster.plan", record, text, items="steps", item_schema="cluster.step", names=names))
 
 
 @command("cluster apply", connects=True, from_file=True, timeout=300.0)
@@ -252,7 +245,7 @@ def _check(ctx: CommandContext, file: ClusterFile, view: View, steps: Sequence[S
         joins = [s for s in steps if s.action is Action.JOIN and _can_join(view, s)]
         error = UnknownOutcomeError(
             f"{', '.join(s.member for s in joins)} must be started first",
-            f"{len(steps)} step{'' if len(steps) == 1 else 's'} left, and a new node is started on its own machine",
+            f"{counted(len(steps), 'step')} left, and a new node is started on its own machine",
             f"then repeat: {again}",
             code="E_NOT_JOINED",
         )
@@ -301,21 +294,20 @@ def _move(ctx: CommandContext, cluster: Cluster, view: View, member: Member, add
 
     Members move one at a time: if several were out of reach, the next leader might not reach a quorum.
     """
-
-    def fail_if_silent(members: Sequence[Member]) -> None:
-        for silent in members[:1]:
-            what, why, *lines, then = listen_lines(silent)
-            error = UnknownOutcomeError(what, why, f"{then}, and repeat: {ctx.again()}", code="E_NOT_MOVED")
-            error.details = lines
-            raise error
-
     silent = silent_members(cluster, [m for m in view.members if m.kind == "voter"])
-    if member not in silent:
-        fail_if_silent(silent)
+    if silent and member not in silent:
+        raise _not_moved(ctx, silent[0])
     change = moving(ctx, cluster, view, member, address)
     make_move(change, view, member)
     if not wait_for_move(change, member, address):
-        fail_if_silent([member._replace(address=address)])
+        raise _not_moved(ctx, member._replace(address=address))
+
+
+def _not_moved(ctx: CommandContext, member: Member) -> UnknownOutcomeError:
+    what, why, *lines, then = listen_lines(member)
+    error = UnknownOutcomeError(what, why, f"{then}, and repeat: {ctx.again()}", code="E_NOT_MOVED")
+    error.details = lines
+    return error
 
 
 def _emit_evaluation(
