@@ -11,7 +11,7 @@ from raftctl.output.text import escape_text
 from raftctl.view.cluster_view import FOREIGN, Member, View
 from raftctl.view.problems import replaced_problems
 from raftctl.view.take import view_with_leader
-from raftnode.config.errors import CommandError, ConditionFalse, NoLeaderError, Unreachable
+from raftnode.config.errors import ConditionFalse, NoLeaderError, Unreachable
 from raftnode.config.text import quote
 from raftnode.wire.client import NodeStatus
 from raftnode.wire.counted import counted
@@ -68,9 +68,7 @@ def verify(ctx: CommandContext) -> None:
         comparison.compare_keys()
     verdicts = {m.name: _verdict(m.name, comparison) for m in view.members}
     ctx.output.emit(_report(view, target, comparison, verdicts))
-    error = _error(view, comparison, verdicts)
-    if error is not None:
-        raise error
+    _check_equal(view, comparison, verdicts)
 
 
 def _settle(ctx: CommandContext, cluster: Cluster) -> tuple[View, int]:
@@ -79,14 +77,12 @@ def _settle(ctx: CommandContext, cluster: Cluster) -> tuple[View, int]:
     assert view.leader is not None, "view_with_leader returns a view with a leader"
     target = view.leader.commit_index
     report = ctx.progress()
-    while True:
-        waiting = [text for m in view.members if (text := _unsettled(view, m, target))]
-        if not waiting:
-            return view, target
+    while waiting := [text for m in view.members if (text := _unsettled(view, m, target))]:
         report(f"still waiting: {'; '.join(waiting)}")
         if not cluster.deadline.pause(POLL_S):
-            return view, target
+            break
         view = view_with_leader(cluster)
+    return view, target
 
 
 def _with_own_names(view: View) -> View:
@@ -125,14 +121,9 @@ def _state_differences(view: View, member: Member) -> list[Difference]:
         text = f"{member.name} is in term {status.term}, {leader.node_name} leads in term {leader.term}"
         found.append(Difference("term", (member.name,), text))
     if _membership(status) != _membership(leader):
-        found.append(
-            Difference(
-                "configuration",
-                (member.name,),
-                f"{member.name} knows other members than "
-                f"{leader.node_name}: see raftctl member list -e {quote(member.address)}",
-            )
-        )
+        look = f"raftctl member list -e {quote(member.address)}"
+        text = f"{member.name} knows other members than {leader.node_name}: see {look}"
+        found.append(Difference("configuration", (member.name,), text))
     elif _entries_differ(status, leader):
         text = (
             f"{member.name} has the configuration of entry {status.configuration_index}, {leader.node_name} "
@@ -230,18 +221,11 @@ def _report(view: View, target: int, comparison: Comparison, verdicts: dict[str,
             f"  keys  {keys.count}"
             + (f" at entry {keys.index}, sha256 {keys_sha256}" if keys_sha256 else ", read while they changed"),
         ]
-    return Report(
-        "cluster.verify",
-        record,
-        "\n".join(lines),
-        COLUMNS,
-        table_rows(COLUMNS, members),
-        names=[verdict],
-    )
+    return Report("cluster.verify", record, "\n".join(lines), COLUMNS, table_rows(COLUMNS, members), names=[verdict])
 
 
 def _member_record(member: Member, verdict: str, reason: str) -> dict[str, Any]:
-    status = member.status
+    of_status = ("term", "commit_index", "applied_index", "configuration_index", "instance_id")
     return {
         "id": member.id,
         "name": member.name,
@@ -249,15 +233,12 @@ def _member_record(member: Member, verdict: str, reason: str) -> dict[str, Any]:
         "role": member.role,
         "verdict": verdict,
         "unchecked_because": reason or None,
-        "term": status.term if status else None,
-        "commit_index": status.commit_index if status else None,
-        "applied_index": status.applied_index if status else None,
-        "configuration_index": status.configuration_index if status else None,
-        "instance_id": status.instance_id if status else None,
+        **{name: getattr(member.status, name) if member.status else None for name in of_status},
     }
 
 
-def _error(view: View, comparison: Comparison, verdicts: dict[str, str]) -> CommandError | None:
+def _check_equal(view: View, comparison: Comparison, verdicts: dict[str, str]) -> None:
+    """Raise CommandError if a member differs or could not be checked."""
     unchecked = [f"{s.name}: {s.unchecked}" for s in comparison.sides if s.unchecked]
     if comparison.differences:
         difference = comparison.differences[-1]
@@ -266,38 +247,32 @@ def _error(view: View, comparison: Comparison, verdicts: dict[str, str]) -> Comm
         if difference.undecided:
             what = f"{', '.join(difference.members)} do not agree, and nothing shows which of them is right"
         told = [d.text for d in comparison.differences] + [f"not checked: {text}" for text in unchecked]
-        return ConditionFalse(
-            what,
-            "; ".join(told),
-            _next_step(view, difference),
-            code="E_DIFFERENT",
-        )
+        raise ConditionFalse(what, "; ".join(told), _next_step(view, difference), code="E_DIFFERENT")
     if unchecked:
         names = [n for n, v in verdicts.items() if v == UNCHECKED]
         kind = Unreachable if view.voters_up >= view.quorum else NoLeaderError
-        return kind(
+        raise kind(
             f"not every member could be checked: {', '.join(names)}",
             "; ".join(unchecked),
             "see who is up: raftctl status; then repeat: raftctl cluster verify",
             code="E_UNCHECKED",
         )
-    return None
 
 
 def _next_step(view: View, difference: Difference) -> str:
     """Return the first thing that an operator should do about a difference."""
     if replaced := replaced_problems([m.status for m in view.members if m.status is not None]):
         return replaced[0].text
-    # Prefer to take away a member that does not lead.
-    name = min(difference.members, key=lambda name: _is_leader(view, name))
-    member = next(m for m in view.members if m.name == name)
-    voter = member.kind == "voter"
+    # Prefer to replace a member that does not lead.
+    named = {m.name: m for m in view.members}
+    member = min((named[name] for name in difference.members), key=lambda m: m.role == "leader")
+    name = member.name
     new = (
         f"raftctl member replace {quote(name)} NEW --address HOST:PORT --yes"
-        if voter
+        if member.kind == "voter"
         else f"raftctl member remove {quote(name)} --yes; then, with an empty data directory: raftnode join --help"
     )
-    if _is_leader(view, name):
+    if member.role == "leader":
         new = f"raftctl member transfer; then {new}"
     look = ""
     if difference.what == "log":
@@ -318,7 +293,3 @@ def _next_step(view: View, difference: Difference) -> str:
             return f"stop the node that is not a member: raftctl member list -o wide; or: {new}"
         case _:
             return f"it may still catch up: raftctl wait --lag '<1'; see raftctl events list --node {quote(name)}"
-
-
-def _is_leader(view: View, name: str) -> bool:
-    return any(m.name == name and m.role == "leader" for m in view.members)
