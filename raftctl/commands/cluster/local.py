@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from operator import itemgetter
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 from raftctl.cli.command import CREDENTIALS, Opt, command
 from raftctl.cli.context import CommandContext
@@ -22,6 +22,7 @@ from raftctl.local.cluster_files import (
     local_credentials,
     nodes_here,
 )
+from raftctl.local.credentials import load_credentials
 from raftctl.local.processes import (
     POLL_S,
     Child,
@@ -37,6 +38,7 @@ from raftctl.local.processes import (
 from raftctl.output.output import note
 from raftctl.output.report import Column, Report, list_report
 from raftnode.client.transport import Deadline
+from raftnode.client.trust import Trust
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.errors import (
@@ -53,9 +55,6 @@ from raftnode.config.lost_data import AS_NEW_MEMBER, MOUNT, format_command
 from raftnode.config.text import quote
 from raftnode.wire.address import same_address
 from raftnode.wire.files import expand_home
-
-if TYPE_CHECKING:
-    from raftnode.client.trust import Trust
 
 
 @command("cluster up", timed=True, timeout=30.0)
@@ -144,15 +143,9 @@ def up(
     if report is None:
         ctx.output.emit(Report("cluster.up", result, title, names=started))
         return
+    result["status"] = dict(report.data)
     ctx.output.emit(
-        Report(
-            "cluster.up",
-            {**result, "status": dict(report.data)},
-            f"{title}\n{report.title}",
-            report.columns,
-            report.rows,
-            names=started,
-        )
+        Report("cluster.up", result, f"{title}\n{report.title}", report.columns, report.rows, names=started)
     )
     _say_who_moved(ctx, file, report)
     used = f" RAFTCTL_CREDENTIALS={quote(os.path.abspath(credentials))}" if credentials else ""
@@ -244,10 +237,8 @@ def _offer_other_credentials(error: NotAllowedError, file: ClusterFile, used: st
         error.next_step = f"use those beside the cluster file: --credentials {quote(beside)}; or {error.next_step}"
 
 
-def _load_trust(credentials: str, *, needed: bool) -> "Trust | None":
+def _load_trust(credentials: str, *, needed: bool) -> Trust | None:
     """Return what connections to the nodes need. If they are not `needed`, a node that answers nothing is fine."""
-    from raftctl.local.credentials import load_credentials
-
     try:
         return load_credentials(credentials, expand_home(os.environ.get("RAFTCTL_TOKEN_FILE", "")))
     except CommandError:

@@ -34,10 +34,10 @@ from raftnode.config.text import did_you_mean, nearest, quote
 from raftnode.config.values import rfc3339
 from raftnode.wire.address import parse_node_name
 from raftnode.wire.identity import NODE, Caller, Identity, parse_serial
+from raftnode.wire.tls import Certificate
 
 if TYPE_CHECKING:
     from raftctl.authority.pki import Pki
-    from raftnode.wire.tls import Certificate
 
 
 @command("tls node", connects=True)
@@ -235,7 +235,7 @@ def renew(
 
 
 def _without_member(
-    ctx: CommandContext, authority: "Pki", chosen: "Sequence[Certificate]", cluster_file: str
+    ctx: CommandContext, authority: "Pki", chosen: Sequence[Certificate], cluster_file: str
 ) -> list[str]:
     """Return the nodes among the holders that are not members; none if the members are not known."""
     nodes = [found.identity.name for found in chosen if found.identity.kind == NODE]
@@ -321,14 +321,14 @@ def _revokes(entries: Sequence[tuple[str, str]], caller: Caller) -> bool:
     return caller.identity.name.lower() in names or ("serial", caller.serial) in entries
 
 
-def _node_of(authority: "Pki", entries: Sequence[tuple[str, str]]) -> "Certificate | None":
+def _node_of(authority: "Pki", entries: Sequence[tuple[str, str]]) -> Certificate | None:
     """Return the present certificate of a node, if it is among these entries of access.toml."""
     nodes = (found for found in authority.current.values() if found.identity.kind == NODE)
     return next((found for found in nodes if ("serial", found.serial) in entries), None)
 
 
 def _warn_if_member(
-    ctx: CommandContext, revoked: "Certificate", places: NodeMachines, cluster_file: str, pki: str | None
+    ctx: CommandContext, revoked: Certificate, places: NodeMachines, cluster_file: str, pki: str | None
 ) -> None:
     """Warn that the others will cut off a member whose present certificate is revoked."""
     name = revoked.identity.name

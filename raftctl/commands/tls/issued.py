@@ -16,10 +16,10 @@ from raftnode.config.text import quote
 from raftnode.config.values import rfc3339
 from raftnode.wire.address import parse_node_name
 from raftnode.wire.identity import CLIENT, NODE, ROLES, Identity, Right, check_prefixes
+from raftnode.wire.tls import Certificate
 
 if TYPE_CHECKING:
     from raftctl.authority.pki import Pki
-    from raftnode.wire.tls import Certificate
 
 DIRECTORY: Final = Opt(
     "--pki", "The directory of the authority; without it, the directory pki beside the cluster file.", "DIR"
@@ -141,7 +141,7 @@ def check_new_client(pki: "Pki", name: str, *, needs_directory: bool = True) -> 
         pki.check_name(name)
 
 
-def _check(pki: "Pki", identity: Identity, current: "Certificate | None", *, replaces: bool) -> None:
+def _check(pki: "Pki", identity: Identity, current: Certificate | None, *, replaces: bool) -> None:
     """Raise CommandError if this identity cannot get a certificate, or `current` belongs to another one."""
     name = identity.name
     if identity.kind == CLIENT:
@@ -168,7 +168,7 @@ def grants(identity: Identity) -> str:
     return ", ".join(identity.roles) + (f" within {within}" if within else "")
 
 
-def certificate_record(certificate: "Certificate") -> dict[str, object]:
+def certificate_record(certificate: Certificate) -> dict[str, object]:
     """Return a certificate as JSON."""
     identity = certificate.identity
     return {
@@ -182,7 +182,7 @@ def certificate_record(certificate: "Certificate") -> dict[str, object]:
     }
 
 
-def _emit(ctx: CommandContext, pki: "Pki", found: "Sequence[Certificate]", new: Sequence[str]) -> None:
+def _emit(ctx: CommandContext, pki: "Pki", found: Sequence[Certificate], new: Sequence[str]) -> None:
     places = {c.serial: str(pki.directory / c.identity.name) for c in found}
     certificates = [
         certificate_record(c) | {"changed": c.identity.name in new, "directory": places[c.serial]} for c in found

@@ -8,9 +8,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from raftctl.cli.context import CommandContext
+from raftctl.cluster import Cluster
 from raftctl.inspect.rescue import HOST
 from raftctl.local.cluster_files import NOBODY, holder_of, load_cluster_file
 from raftctl.view.take import ROUND_S, UNKNOWN_DIR, ask_details, known_directories, take_view
+from raftnode.client.errors import ConnectionDenied
+from raftnode.client.fanout import Answers
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.errors import CommandError, NotAllowedError
@@ -18,12 +21,12 @@ from raftnode.config.machine import machine_id
 from raftnode.config.text import quote, quote_path
 from raftnode.wire.address import is_loopback, parse_address
 from raftnode.wire.client import GetStatus, TlsStatus
+from raftnode.wire.hello import DENIED_CERTIFICATE, DENIED_NAME
+from raftnode.wire.identity import CLIENT, Caller, Right
+from raftnode.wire.tls import CredentialsError
 
 if TYPE_CHECKING:
     from raftctl.authority.pki import Pki
-    from raftctl.cluster import Cluster
-    from raftnode.client.fanout import Answers
-    from raftnode.wire.identity import Caller
 
 
 @dataclass(frozen=True)
@@ -118,11 +121,8 @@ def own_cluster_file(ctx: CommandContext, pki: "Pki", cluster_file: str) -> Clus
     return file
 
 
-def own_caller(ctx: CommandContext, pki: "Pki") -> "Caller | None":
+def own_caller(ctx: CommandContext, pki: "Pki") -> Caller | None:
     """Return the owner of the credentials that this command uses; None: there are none, or they are unusable."""
-    from raftnode.wire.identity import Caller
-    from raftnode.wire.tls import CredentialsError
-
     with suppress(CommandError, CredentialsError):
         if (trust := ctx.trust) is None:
             return None
@@ -160,7 +160,7 @@ def find_places(ctx: CommandContext, pki: "Pki", file: ClusterFile | None) -> No
     return places
 
 
-def _ask_who_refuses(ctx: CommandContext, cluster: "Cluster", file: ClusterFile | None) -> dict[str, NodeMachine]:
+def _ask_who_refuses(ctx: CommandContext, cluster: Cluster, file: ClusterFile | None) -> dict[str, NodeMachine]:
     """Return the places of the asked nodes if some refuse this command because it was revoked; else none.
 
     The cluster file may have old addresses, and nodes that are not members.
@@ -176,11 +176,8 @@ def _ask_who_refuses(ctx: CommandContext, cluster: "Cluster", file: ClusterFile 
     return found
 
 
-def _refusing(asked: "Answers[Any]") -> set[str]:
+def _refusing(asked: Answers[Any]) -> set[str]:
     """Return the addresses of the nodes that refuse this command because its certificate or name was revoked."""
-    from raftnode.client.errors import ConnectionDenied
-    from raftnode.wire.hello import DENIED_CERTIFICATE, DENIED_NAME
-
     return {
         address
         for address, failure in asked.failures.items()
@@ -188,7 +185,7 @@ def _refusing(asked: "Answers[Any]") -> set[str]:
     }
 
 
-def _ask(cluster: "Cluster", pki: "Pki", file: ClusterFile | None) -> dict[str, NodeMachine]:
+def _ask(cluster: Cluster, pki: "Pki", file: ClusterFile | None) -> dict[str, NodeMachine]:
     """Return the places of the members, as far as they are known. Raises CommandError."""
     view = take_view(cluster, ROUND_S)
     if view.name != pki.cluster:
@@ -225,8 +222,6 @@ def _credentials(pki: "Pki", *, revoked: bool = False) -> str:
 
     `revoked`: accept a client whose certificate is no longer valid.
     """
-    from raftnode.wire.identity import CLIENT, Right
-
     clients = [
         name
         for name, found in pki.current.items()

@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Annotated, Any
 
+from raftctl.authority.opening import open_pki
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.commands.tls.issued import certificate_record, grants
@@ -60,8 +61,6 @@ def status(
     Example: raftctl tls status
     """
     if pki is not None:
-        from raftctl.authority.opening import open_pki
-
         authority = open_pki(pki)
         ctx.output.emit(issued_report(authority, time.time()))
         if warning := authority.access.warning:
