@@ -49,6 +49,8 @@ class Pki:
         self.authorities_file = self.directory / CA_FILE
         self.key_file = self.directory / KEY_FILE
         self.access_file = self.directory / ACCESS_FILE
+        self.option = f"--pki {quote(self.directory)}"
+        """The option that names this directory in a command."""
         self._damaged: dict[Path, str] = {}
         """The files of certificates that could not be read, and why."""
 
@@ -77,8 +79,7 @@ class Pki:
             raise RefusedError(
                 f"the authority in {self.directory} has expired",
                 "no node accepts what it signs",
-                f"replace it while the nodes still accept each other: raftctl tls init --rotate trust --pki "
-                f"{quote(str(self.directory))}",
+                f"replace it while the nodes still accept each other: raftctl tls init --rotate trust {self.option}",
                 code="E_TLS_EXPIRED",
             )
         return signer
@@ -114,20 +115,15 @@ class Pki:
         if not found:
             return None
         path = next(iter(found))
-        where = quote(str(self.directory))
         advice = f"restore it, or move {path.parent} out of {self.directory}, then: "
         if path.parent.name == ISSUED:
-            advice = f"restore it; its name is the serial number: raftctl tls revoke {quote(path.stem)} --pki {where}"
+            advice = f"restore it; its name is the serial number: raftctl tls revoke {quote(path.stem)} {self.option}"
         elif path.stem == CLIENT:
-            advice += f"raftctl tls client {quote(path.parent.name)} --role ROLE --pki {where}"
+            advice += f"raftctl tls client {quote(path.parent.name)} --role ROLE {self.option}"
         else:
-            advice += f"raftctl tls node {quote(path.parent.name)} --pki {where}"
-        return ConditionFalse(
-            f"cannot use {', '.join(map(str, found))}",
-            "; ".join(dict.fromkeys(found.values())),
-            advice,
-            code="E_DAMAGED",
-        )
+            advice += f"raftctl tls node {quote(path.parent.name)} {self.option}"
+        reasons = "; ".join(dict.fromkeys(found.values()))
+        return ConditionFalse(f"cannot use {', '.join(map(str, found))}", reasons, advice, code="E_DAMAGED")
 
     @cached_property
     def access(self) -> AccessList:
@@ -314,7 +310,7 @@ class Rotation:
             raise RefusedError(
                 "the last change of the authority is not over",
                 f"{pki.authorities_file} still has the former one",
-                f"end it: raftctl tls init --rotate forget --pki {quote(str(pki.directory))}",
+                f"end it: raftctl tls init --rotate forget {pki.option}",
             )
         if dry_run:
             return changed
@@ -334,7 +330,7 @@ class Rotation:
             raise UsageError(
                 "there is no other authority to sign with",
                 f"{pki.authorities_file} has one certificate",
-                f"make it first: raftctl tls init --rotate trust --pki {quote(str(pki.directory))}",
+                f"make it first: raftctl tls init --rotate trust {pki.option}",
             )
         if not dry_run:
             os.replace(self._next_key, pki.key_file)
@@ -348,7 +344,7 @@ class Rotation:
             raise RefusedError(
                 "the next authority does not sign yet",
                 "only the one that signs would be trusted, and the next one would be lost",
-                f"go on with it: raftctl tls init --rotate sign --pki {quote(str(pki.directory))}",
+                f"go on with it: raftctl tls init --rotate sign {pki.option}",
             )
         own = signer.certificate.issuer
         late = [name for name, found in pki.current.items() if found.issuer != own and pki.is_valid(found)]
@@ -356,13 +352,12 @@ class Rotation:
             raise damage
         if late:
             # `renew --all` would leave out nodes that are not members.
-            where = quote(str(pki.directory))
             raise RefusedError(
                 "the former authority is still needed",
                 f"it signed the certificates of {', '.join(late)}",
-                f"renew them: raftctl tls renew {' '.join(map(quote, late))} --pki {where}; "
+                f"renew them: raftctl tls renew {' '.join(map(quote, late))} {pki.option}; "
                 "if one of them is gone for good, revoke it instead: "
-                f"raftctl tls revoke {quote(late[0]) if len(late) == 1 else 'NAME'} --pki {where}",
+                f"raftctl tls revoke {quote(late[0]) if len(late) == 1 else 'NAME'} {pki.option}",
             )
         changed = len(pki.authorities) > 1
         if dry_run:

@@ -201,7 +201,6 @@ def renew(
         )
     authority = find_pki(cluster_file, pki)
     authority.check_exists()
-    where = quote(str(authority.directory))
     current = authority.current
     damage = authority.damage(*names)
     if missing := [name for name in names if name not in current and authority.damage(name) is None]:
@@ -218,14 +217,11 @@ def renew(
     ]
     if every and (gone := _without_member(ctx, authority, chosen, cluster_file)):
         chosen = [found for found in chosen if found.identity.name not in gone]
-        names_gone = " ".join(map(quote, gone))
+        names_gone, option = " ".join(map(quote, gone)), authority.option
         ctx.note(
             f"left out, because no member has that name: {', '.join(gone)}",
-            f"if such a node is to join, renew its certificate by name: raftctl tls renew {names_gone} --pki {where}",
-            *(
-                f"if {name} is gone for good, revoke it: raftctl tls revoke {quote(name)} --pki {where}"
-                for name in gone
-            ),
+            f"if such a node is to join, renew its certificate by name: raftctl tls renew {names_gone} {option}",
+            *(f"if {name} is gone for good, revoke it: raftctl tls revoke {quote(name)} {option}" for name in gone),
         )
     wanted = [(c.identity, days or max(1, int((c.not_after - c.not_before) // DAY_S))) for c in chosen]
     if wanted or damage is None:
@@ -279,7 +275,7 @@ def revoke(
             if not (value in access.revoked_serials if key == "serial" else access.names(value))
         ]
         if own is not None and _revokes(entries, own):
-            make = f"raftctl tls client NAME --role admin --pki {quote(str(authority.directory))}"
+            make = f"raftctl tls client NAME --role admin {authority.option}"
             ctx.note(
                 f"warning: you are {own.identity.name}: nodes that get the new access.toml refuse you; make yourself "
                 f"other credentials before you copy it: {make}"
@@ -430,5 +426,5 @@ def _entries(authority: "Pki", which: str) -> list[tuple[str, str]]:
     raise NotFound(
         f"there is no client, node or certificate {which!r}",
         f"{authority.directory} has issued none",
-        f"{question}see all: raftctl tls status --pki {quote(str(authority.directory))}",
+        f"{question}see all: raftctl tls status {authority.option}",
     )

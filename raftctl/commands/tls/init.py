@@ -10,7 +10,6 @@ from raftctl.commands.tls.places import find_cluster_file
 from raftctl.local.cluster_files import CLUSTER_FILE
 from raftctl.output.report import Report
 from raftnode.config.errors import RefusedError, UsageError
-from raftnode.config.text import quote
 from raftnode.config.values import rfc3339
 from raftnode.wire.address import parse_node_name
 
@@ -63,11 +62,10 @@ def init(
             authority.create(cluster)
     _emit(ctx, authority, changes=is_new)
     if is_new and not dry_run:
-        where = quote(str(authority.directory))
         ctx.note(
             f"{authority.directory}/ca.key can sign for everything: keep it on this machine, and keep a copy offline",
-            f"make the nodes' certificates: raftctl tls node NAME... --pki {where}",
-            f"and the clients': raftctl tls client NAME --role ROLE --pki {where}",
+            f"make the nodes' certificates: raftctl tls node NAME... {authority.option}",
+            f"and the clients': raftctl tls client NAME --role ROLE {authority.option}",
         )
 
 
@@ -92,14 +90,13 @@ def _rotate(ctx: CommandContext, authority: "Pki", step: str, *, dry_run: bool) 
 
     authority.check_exists()
     rotation = Rotation(authority)
-    where = quote(str(authority.directory))
     with nullcontext() if dry_run else authority.changing():
         change, next_step = {
             "trust": (
                 rotation.trust,
-                f"copy each ca.crt to its node or client, then: raftctl tls init --rotate sign --pki {where}",
+                f"copy each ca.crt to its node or client, then: raftctl tls init --rotate sign {authority.option}",
             ),
-            "sign": (rotation.sign, f"renew all certificates: raftctl tls renew --all --pki {where}"),
+            "sign": (rotation.sign, f"renew all certificates: raftctl tls renew --all {authority.option}"),
             "forget": (rotation.forget, "copy each ca.crt to its node or client"),
         }[step]
         changed = change(dry_run=dry_run)

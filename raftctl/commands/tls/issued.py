@@ -110,7 +110,7 @@ def issue(
     _say_what_to_copy(ctx, pki, [identity for identity, _ in wanted], cluster_file)
     for name in names if replaces else ():
         if (old := former[name]) is not None:
-            revoke = f"raftctl tls revoke {old.serial} --pki {quote(str(pki.directory))}"
+            revoke = f"raftctl tls revoke {old.serial} {pki.option}"
             ctx.note(f"the former certificate is valid until {rfc3339(old.not_after)[:10]}; to end it now: {revoke}")
 
 
