@@ -48,6 +48,7 @@ class Pki:
         self.directory = Path(directory)
         self.authorities_file = self.directory / CA_FILE
         self.key_file = self.directory / KEY_FILE
+        self.next_key_file = self.directory / NEXT_KEY_FILE
         self.access_file = self.directory / ACCESS_FILE
         self.option = f"--pki {quote(self.directory)}"
         """The option that names this directory in a command."""
@@ -294,86 +295,80 @@ def _unusable(path: Path, reason: str) -> UsageError:
     )
 
 
-class Rotation:
-    """The steps, in this order: trust, sign, forget. Each may be repeated. They raise CommandError."""
+# The steps that replace the authority, in their order. Each may be repeated. They raise CommandError.
 
-    def __init__(self, pki: Pki) -> None:
-        self._pki = pki
-        self._next_key = pki.directory / NEXT_KEY_FILE
 
-    def trust(self, *, dry_run: bool) -> bool:
-        """Make the authority that will sign next, and trust both. Returns whether this changed anything."""
-        pki = self._pki
-        bundle = pki.read(pki.authorities_file)
-        changed = self._next is None
-        if changed and len(pki.authorities) > 1:
-            raise RefusedError(
-                "the last change of the authority is not over",
-                f"{pki.authorities_file} still has the former one",
-                f"end it: raftctl tls init --rotate forget {pki.option}",
-            )
-        if dry_run:
-            return changed
-        if changed:
-            pair = certificates.make_authority(pki.cluster)
-            pki.write(self._next_key, pair.key)
-            pki.write(pki.authorities_file, bundle.rstrip() + b"\n" + pair.certificate)
-        pki.spread(pki.authorities_file, CA_FILE)
+def trust(pki: Pki, *, dry_run: bool) -> bool:
+    """Make the authority that will sign next, and trust both. Return whether this changed anything."""
+    bundle = pki.read(pki.authorities_file)
+    changed = _next_signer(pki) is None
+    if changed and len(pki.authorities) > 1:
+        raise RefusedError(
+            "the last change of the authority is not over",
+            f"{pki.authorities_file} still has the former one",
+            f"end it: raftctl tls init --rotate forget {pki.option}",
+        )
+    if dry_run:
         return changed
+    if changed:
+        pair = certificates.make_authority(pki.cluster)
+        pki.write(pki.next_key_file, pair.key)
+        pki.write(pki.authorities_file, bundle.rstrip() + b"\n" + pair.certificate)
+    pki.spread(pki.authorities_file, CA_FILE)
+    return changed
 
-    def sign(self, *, dry_run: bool) -> bool:
-        """Sign with the next authority from now on. Returns whether this changed anything."""
-        pki = self._pki
-        if self._next is None:
-            if len(pki.authorities) > 1:
-                return False
-            raise UsageError(
-                "there is no other authority to sign with",
-                f"{pki.authorities_file} has one certificate",
-                f"make it first: raftctl tls init --rotate trust {pki.option}",
-            )
-        if not dry_run:
-            os.replace(self._next_key, pki.key_file)
-        return True
 
-    def forget(self, *, dry_run: bool) -> bool:
-        """Trust only the authority that signs now. Returns whether this changed anything."""
-        pki = self._pki
-        signer = pki.signer
-        if self._next is not None:
-            raise RefusedError(
-                "the next authority does not sign yet",
-                "only the one that signs would be trusted, and the next one would be lost",
-                f"go on with it: raftctl tls init --rotate sign {pki.option}",
-            )
-        own = signer.certificate.issuer
-        late = [name for name, found in pki.current.items() if found.issuer != own and pki.is_valid(found)]
-        if damage := pki.damage():
-            raise damage
-        if late:
-            # `renew --all` would leave out nodes that are not members.
-            raise RefusedError(
-                "the former authority is still needed",
-                f"it signed the certificates of {', '.join(late)}",
-                f"renew them: raftctl tls renew {' '.join(map(quote, late))} {pki.option}; "
-                "if one of them is gone for good, revoke it instead: "
-                f"raftctl tls revoke {quote(late[0]) if len(late) == 1 else 'NAME'} {pki.option}",
-            )
-        changed = len(pki.authorities) > 1
-        if dry_run:
-            return changed
-        if changed:
-            pki.write(pki.authorities_file, signer.pem)
-        pki.spread(pki.authorities_file, CA_FILE)
+def sign(pki: Pki, *, dry_run: bool) -> bool:
+    """Sign with the next authority from now on. Return whether this changed anything."""
+    if _next_signer(pki) is None:
+        if len(pki.authorities) > 1:
+            return False
+        raise UsageError(
+            "there is no other authority to sign with",
+            f"{pki.authorities_file} has one certificate",
+            f"make it first: raftctl tls init --rotate trust {pki.option}",
+        )
+    if not dry_run:
+        os.replace(pki.next_key_file, pki.key_file)
+    return True
+
+
+def forget(pki: Pki, *, dry_run: bool) -> bool:
+    """Trust only the authority that signs now. Return whether this changed anything."""
+    signer = pki.signer
+    if _next_signer(pki) is not None:
+        raise RefusedError(
+            "the next authority does not sign yet",
+            "only the one that signs would be trusted, and the next one would be lost",
+            f"go on with it: raftctl tls init --rotate sign {pki.option}",
+        )
+    own = signer.certificate.issuer
+    late = [name for name, found in pki.current.items() if found.issuer != own and pki.is_valid(found)]
+    if damage := pki.damage():
+        raise damage
+    if late:
+        # `renew --all` would leave out nodes that are not members.
+        raise RefusedError(
+            "the former authority is still needed",
+            f"it signed the certificates of {', '.join(late)}",
+            f"renew them: raftctl tls renew {' '.join(map(quote, late))} {pki.option}; "
+            "if one of them is gone for good, revoke it instead: "
+            f"raftctl tls revoke {quote(late[0]) if len(late) == 1 else 'NAME'} {pki.option}",
+        )
+    changed = len(pki.authorities) > 1
+    if dry_run:
         return changed
+    if changed:
+        pki.write(pki.authorities_file, signer.pem)
+    pki.spread(pki.authorities_file, CA_FILE)
+    return changed
 
-    @property
-    def _next(self) -> Signer | None:
-        """The authority that will sign next. A key without a certificate is left from a killed command, and ignored."""
-        pki = self._pki
-        if not self._next_key.exists():
-            return None
-        try:
-            return certificates.Signer(pki.read(pki.authorities_file), pki.read(self._next_key))
-        except ValueError:
-            return None
+
+def _next_signer(pki: Pki) -> Signer | None:
+    """Return the authority that will sign next. Ignore a key without a certificate: a killed command left it."""
+    if not pki.next_key_file.exists():
+        return None
+    try:
+        return certificates.Signer(pki.read(pki.authorities_file), pki.read(pki.next_key_file))
+    except ValueError:
+        return None

@@ -86,20 +86,17 @@ def _cluster_name(ctx: CommandContext, cluster_file: str, name: str | None, auth
 
 def _rotate(ctx: CommandContext, authority: "Pki", step: str, *, dry_run: bool) -> None:
     # This import needs the package `cryptography`, which is there if the authority was found.
-    from raftctl.authority.pki import Rotation
+    from raftctl.authority.pki import forget, sign, trust
 
     authority.check_exists()
-    rotation = Rotation(authority)
+    option = authority.option
+    change, next_step = {
+        "trust": (trust, f"copy each ca.crt to its node or client, then: raftctl tls init --rotate sign {option}"),
+        "sign": (sign, f"renew all certificates: raftctl tls renew --all {option}"),
+        "forget": (forget, "copy each ca.crt to its node or client"),
+    }[step]
     with nullcontext() if dry_run else authority.changing():
-        change, next_step = {
-            "trust": (
-                rotation.trust,
-                f"copy each ca.crt to its node or client, then: raftctl tls init --rotate sign {authority.option}",
-            ),
-            "sign": (rotation.sign, f"renew all certificates: raftctl tls renew --all {authority.option}"),
-            "forget": (rotation.forget, "copy each ca.crt to its node or client"),
-        }[step]
-        changed = change(dry_run=dry_run)
+        changed = change(authority, dry_run=dry_run)
     _emit(ctx, authority, changes=changed)
     ctx.note(next_step)
 
