@@ -103,10 +103,13 @@ def issue(
             for identity, days in new:
                 current[identity.name] = pki.issue(identity, days, signer)
     names = [identity.name for identity, _ in new]
+    schema = ctx.command.path.replace(" ", ".")
     if dry_run:
-        _emit_dry_run(ctx, names)
+        would = f"would issue certificates for {', '.join(names)}" if names else "each has a certificate already"
+        record, line = ctx.changed(bool(names), would=would)
+        ctx.output.emit(Report(schema, {**record, "names": names}, line, names=names))
         return
-    _emit(ctx, pki, [current[identity.name] for identity, _ in wanted], names)
+    ctx.output.emit(_issued_report(ctx, schema, pki, [current[identity.name] for identity, _ in wanted], names))
     _say_what_to_copy(ctx, pki, [identity for identity, _ in wanted], cluster_file)
     for name in names if replaces else ():
         if (old := former[name]) is not None:
@@ -182,46 +185,19 @@ def certificate_record(certificate: Certificate) -> dict[str, object]:
     }
 
 
-def _emit(ctx: CommandContext, pki: "Pki", found: Sequence[Certificate], new: Sequence[str]) -> None:
-    places = {c.serial: str(pki.directory / c.identity.name) for c in found}
-    certificates = [
-        certificate_record(c) | {"changed": c.identity.name in new, "directory": places[c.serial]} for c in found
-    ]
-    ctx.output.emit(
-        Report(
-            _schema(ctx),
-            *ctx.changed(bool(new), certificates=certificates),
-            [
-                Column("NAME"),
-                Column("MAY"),
-                Column("UNTIL"),
-                Column("NEW"),
-                Column("DIRECTORY"),
-                Column("SERIAL", True),
-            ],
-            [
-                [
-                    c.identity.name,
-                    grants(c.identity),
-                    rfc3339(c.not_after)[:10],
-                    "yes" if c.identity.name in new else "no",
-                    places[c.serial],
-                    c.serial,
-                ]
-                for c in found
-            ],
-            items="certificates",
-            item_schema="tls.certificate",
-            names=[c.identity.name for c in found],
-        )
-    )
+COLUMNS: Final = (*map(Column, ("NAME", "MAY", "UNTIL", "NEW", "DIRECTORY")), Column("SERIAL", wide=True))
 
 
-def _emit_dry_run(ctx: CommandContext, names: Sequence[str]) -> None:
-    would = f"would issue certificates for {', '.join(names)}" if names else "each has a certificate already"
-    record, line = ctx.changed(bool(names), would=would)
-    ctx.output.emit(Report(_schema(ctx), {**record, "names": list(names)}, line, names=names))
-
-
-def _schema(ctx: CommandContext) -> str:
-    return ctx.command.path.replace(" ", ".")
+def _issued_report(
+    ctx: CommandContext, schema: str, pki: "Pki", found: Sequence[Certificate], new: Sequence[str]
+) -> Report:
+    """Return the report of the certificates `found`, of which those of the holders `new` were just issued."""
+    names = [certificate.identity.name for certificate in found]
+    records, rows = [], []
+    for name, certificate in zip(names, found, strict=True):
+        directory, until = str(pki.directory / name), rfc3339(certificate.not_after)[:10]
+        records.append(certificate_record(certificate) | {"changed": name in new, "directory": directory})
+        is_new = "yes" if name in new else "no"
+        rows.append([name, grants(certificate.identity), until, is_new, directory, certificate.serial])
+    record, line = ctx.changed(bool(new), certificates=records)
+    return Report(schema, record, line, COLUMNS, rows, "certificates", "tls.certificate", names)
