@@ -20,21 +20,17 @@ from raftctl.view.certificates import (
 from raftctl.view.cluster_view import View
 from raftctl.view.take import take_view
 from raftnode.config.values import rfc3339
+from raftnode.wire.client import TlsStatus
 from raftnode.wire.counted import counted
 
 if TYPE_CHECKING:
     from raftctl.authority.pki import Pki
 
 DAY_S = 86400.0
-FIELDS = (
-    "mode",
-    "until",
-    "plain_links",
-    "clients",
-    "plain_clients",
-    "last_plain",
-    "access",
-    "authority_until",
+COLUMNS = (
+    *map(Column, ("NAME", "MODE", "UNTIL", "LINKS", "CLIENTS", "PLAIN")),
+    Column("LAST PLAIN", is_time=True),
+    Column("ACCESS"),
 )
 
 
@@ -71,8 +67,7 @@ def status(
     with ctx.cluster() as cluster:
         view, now = take_view(cluster), cluster.now
     present = present_access(ctx.authority)
-    report = nodes_report(view, present)
-    ctx.output.emit(report)
+    ctx.output.emit(nodes_report(view, present))
     statuses = [member.status for member in view.members if member.status is not None]
     for problem in (*certificate_problems(statuses, now), *reload_problems(statuses)):
         ctx.note(problem.text)
@@ -93,39 +88,30 @@ def nodes_report(view: View, present: str = "") -> Report:
     nodes: list[dict[str, Any]] = []
     for member in view.members:
         tls = found.get(member.id)
+        differs = tls is not None and [tls.access] != usual
         known = {"id": member.id, "name": member.name, "answers": member.id in found}
-        if tls is None:
-            nodes.append(known | dict.fromkeys(FIELDS) | {"access_differs": False})
-            continue
-        nodes.append(
-            known
-            | {
-                "mode": tls.mode,
-                "until": tls.until or None,
-                "plain_links": [names.get(peer, str(peer)) for peer in tls.plain_peers],
-                "clients": tls.clients,
-                "plain_clients": tls.plain_clients,
-                "last_plain": tls.last_plain or None,
-                "access": tls.access or None,
-                "authority_until": tls.authority_until or None,
-                "access_differs": [tls.access] != usual,
-            }
-        )
+        nodes.append({**known, **_tls_record(tls, names), "access_differs": differs})
     complete = all(node["mode"] in ("required", "optional") and not is_plain(node) for node in nodes)
-    return Report(
-        "tls.status",
-        {"cluster": {"id": view.cluster_id, "name": view.name}, "complete": complete, "nodes": nodes},
-        f"cluster {view.name}  {_summary(nodes, complete=complete)}",
-        [
-            *(Column(title) for title in ("NAME", "MODE", "UNTIL", "LINKS", "CLIENTS", "PLAIN")),
-            Column("LAST PLAIN", is_time=True),
-            Column("ACCESS"),
-        ],
-        [_row(node) for node in nodes],
-        items="nodes",
-        item_schema="tls.node",
-        names=[node["name"] for node in nodes],
-    )
+    data = {"cluster": {"id": view.cluster_id, "name": view.name}, "complete": complete, "nodes": nodes}
+    title = f"cluster {view.name}  {_summary(nodes, complete=complete)}"
+    rows = [_row(node) for node in nodes]
+    return Report("tls.status", data, title, COLUMNS, rows, "nodes", "tls.node", [node["name"] for node in nodes])
+
+
+def _tls_record(tls: TlsStatus | None, names: Mapping[int, str]) -> dict[str, Any]:
+    """Return a node's use of TLS as JSON. If it is not known, every value is None."""
+    if tls is None:
+        return dict.fromkeys(_tls_record(TlsStatus("off"), names))
+    return {
+        "mode": tls.mode,
+        "until": tls.until or None,
+        "plain_links": [names.get(peer, str(peer)) for peer in tls.plain_peers],
+        "clients": tls.clients,
+        "plain_clients": tls.plain_clients,
+        "last_plain": tls.last_plain or None,
+        "access": tls.access or None,
+        "authority_until": tls.authority_until or None,
+    }
 
 
 def _summary(nodes: Sequence[Mapping[str, Any]], *, complete: bool) -> str:
