@@ -157,42 +157,25 @@ def issued_report(pki: "Pki", now: float) -> Report:
     items: list[dict[str, Any]] = []
     rows: list[list[str | None]] = []
 
-    def add(record: Mapping[str, object], name: str, may: str, until: float | None, state: str) -> None:
+    def add(record: Mapping[str, object], may: str, until: float | None, state: str) -> None:
         if until is not None and until <= now and state != "revoked":
             state = "expired"
-        items.append({**record, "state": state})
+        items.append({**record, "until": None if until is None else rfc3339(until), "state": state})
         days = "" if until is None or until <= now else f" ({counted(int((until - now) // DAY_S), 'day')})"
         end = None if until is None else rfc3339(until)[:10] + days
-        rows.append([name, may, end, state, str(record["serial"] or "") or None])
+        rows.append([str(record["name"]), may, end, state, str(record["serial"] or "") or None])
 
     for found in pki.authorities:
-        record: Mapping[str, object] = {
-            "name": found.issuer,
-            "kind": "authority",
-            "serial": found.serial,
-            "until": rfc3339(found.not_after),
-        }
-        add(record, found.issuer, "sign the others", found.not_after, "valid")
+        authority = {"name": found.issuer, "kind": "authority", "serial": found.serial}
+        add(authority, "sign the others", found.not_after, "valid")
     for found in pki.issued:
         state = "revoked" if pki.is_revoked(found) else "valid" if found.serial in current else "replaced"
-        add(certificate_record(found), found.identity.name, grants(found.identity), found.not_after, state)
+        add(certificate_record(found), grants(found.identity), found.not_after, state)
     for token in access.tokens:
-        end = None if token.until is None else token.until.timestamp()
-        name = token.identity.name
-        record = {"name": name, "kind": "token", "serial": None, "until": None if end is None else rfc3339(end)}
-        add(
-            record,
-            name,
-            f"{grants(token.identity)} (token)",
-            end,
-            "revoked" if access.names(name) else "valid",
-        )
-    return Report(
-        "tls.issued",
-        {"directory": str(pki.directory), "certificates": items},
-        columns=[Column(title) for title in ("NAME", "MAY", "UNTIL", "STATE", "SERIAL")],
-        rows=rows,
-        items="certificates",
-        item_schema="tls.certificate",
-        names=[str(item["name"]) for item in items],
-    )
+        name, end = token.identity.name, None if token.until is None else token.until.timestamp()
+        state = "revoked" if access.names(name) else "valid"
+        add({"name": name, "kind": "token", "serial": None}, f"{grants(token.identity)} (token)", end, state)
+    data = {"directory": str(pki.directory), "certificates": items}
+    columns = [Column(title) for title in ("NAME", "MAY", "UNTIL", "STATE", "SERIAL")]
+    names = [item["name"] for item in items]
+    return Report("tls.issued", data, "", columns, rows, "certificates", "tls.certificate", names)
