@@ -1,1 +1,36 @@
 """Makes the certificates of a cluster, and keeps them in its pki directory."""
+
+import os
+import sys
+from typing import TYPE_CHECKING, Final
+
+from raftnode.config.errors import UsageError
+from raftnode.config.text import quote
+
+if TYPE_CHECKING:
+    from raftctl.authority.pki import Pki
+
+NODE_DAYS: Final = 365
+CLIENT_DAYS: Final = 90
+"""How long certificates last by default."""
+DAY_S: Final = 86400.0
+
+
+def open_pki_beside(cluster_file: str) -> "Pki":
+    """Return the pki directory of a cluster file. See `open_pki()`."""
+    return open_pki(os.path.join(os.path.dirname(cluster_file), "pki"))
+
+
+def open_pki(directory: str) -> "Pki":
+    """Return the pki directory, which need not exist yet. Raises UsageError without the package `cryptography`."""
+    try:
+        from raftctl.authority.pki import Pki
+    except ModuleNotFoundError as error:
+        if (error.name or "").partition(".")[0] != "cryptography":
+            raise
+        raise UsageError(
+            "certificates cannot be made here",
+            "the Python package cryptography is not installed",
+            f"install it: {quote(sys.executable)} -m pip install 'raftctl[tls]'",
+        ) from error
+    return Pki(directory)

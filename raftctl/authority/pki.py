@@ -8,8 +8,8 @@
     NAME/           what a node or client needs: ca.crt, and node.crt and node.key, client.crt and client.key, or token;
                     a node's also has a copy of access.toml
 
-Each file, and each NAME as a whole, is either complete or not there. Import this module through `opening`: it needs the
-package `cryptography`.
+Each file, and each NAME as a whole, is either complete or missing. This module needs the package `cryptography`, so
+load it with `open_pki()`.
 """
 
 import os

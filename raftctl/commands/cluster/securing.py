@@ -4,7 +4,7 @@ import os
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from raftctl.authority.opening import CLIENT_DAYS, NODE_DAYS, open_pki_beside
+from raftctl.authority import CLIENT_DAYS, NODE_DAYS, open_pki_beside
 from raftctl.cli.context import CommandContext
 from raftctl.local.contexts import EndpointSource, changing_contexts, config_path
 from raftctl.local.whole_file import whole_file

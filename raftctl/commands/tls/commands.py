@@ -7,7 +7,7 @@ from contextlib import nullcontext, suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated, Final
 
-from raftctl.authority.opening import CLIENT_DAYS, NODE_DAYS
+from raftctl.authority import CLIENT_DAYS, DAY_S, NODE_DAYS
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.commands.tls.issued import (
@@ -167,9 +167,6 @@ def token(
         if file is None:
             directory = authority.directory / name
             ctx.note(f"give {name} that directory, and nobody else: export RAFTCTL_CREDENTIALS={quote(str(directory))}")
-
-
-DAY_S = 86400.0
 
 
 @command("tls renew", connects=True)

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from contextlib import nullcontext
 from typing import TYPE_CHECKING, Final
 
-from raftctl.authority.opening import open_pki, open_pki_beside
+from raftctl.authority import open_pki, open_pki_beside
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.commands.tls.places import find_places, own_cluster_file

@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Annotated, Any
 
-from raftctl.authority.opening import open_pki
+from raftctl.authority import DAY_S, open_pki
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.commands.tls.issued import certificate_record, grants
@@ -26,7 +26,6 @@ from raftnode.wire.counted import counted
 if TYPE_CHECKING:
     from raftctl.authority.pki import Pki
 
-DAY_S = 86400.0
 COLUMNS = (
     *map(Column, ("NAME", "MODE", "UNTIL", "LINKS", "CLIENTS", "PLAIN")),
     Column("LAST PLAIN", is_time=True),
