@@ -44,6 +44,9 @@ class EndpointSource(NamedTuple):
     token_file: str = ""
 
 
+_NO_CONTEXT: Final = ("", EndpointSource(()))
+
+
 class Proof(NamedTuple):
     """The credentials of a command, and the places that name them; "" for none."""
 
@@ -129,21 +132,19 @@ def config_path(environment: Mapping[str, str] | None = None) -> str:
     return os.path.join(base, *_CONFIG)
 
 
-def ignored_config(environment: Mapping[str, str] | None = None) -> str:
+def ignored_config() -> str:
     """Return the contexts file that is ignored because XDG_CONFIG_HOME is relative; "" if there is none."""
-    env = os.environ if environment is None else environment
-    base = env.get("XDG_CONFIG_HOME", "")
-    if not base or os.path.isabs(base) or env.get("RAFTCTL_CONFIG"):
+    base = os.environ.get("XDG_CONFIG_HOME", "")
+    if not base or os.path.isabs(base) or os.environ.get("RAFTCTL_CONFIG"):
         return ""
     path = os.path.abspath(os.path.join(base, *_CONFIG))
     return path if os.path.exists(path) else ""
 
 
-def missing_config(environment: Mapping[str, str] | None = None) -> str:
+def missing_config() -> str:
     """Return the contexts file that RAFTCTL_CONFIG names if it does not exist; else ""."""
-    env = os.environ if environment is None else environment
-    path = config_path(env)
-    return path if env.get("RAFTCTL_CONFIG") and not os.path.exists(path) else ""
+    path = config_path()
+    return path if os.environ.get("RAFTCTL_CONFIG") and not os.path.exists(path) else ""
 
 
 def load_contexts(path: str) -> Contexts:
@@ -297,31 +298,23 @@ def endpoint_places(
     yield EndpointOrigin(DEFAULT_PLACE, lambda: EndpointSource((DEFAULT_ENDPOINT,)), implicit=True)
 
 
-def find_proof(
-    credentials: str | None,
-    context_flag: str | None,
-    winner: EndpointOrigin,
-    environment: Mapping[str, str] | None = None,
-) -> Proof:
+def find_proof(credentials: str | None, context_flag: str | None, winner: EndpointOrigin) -> Proof:
     """Return the credentials to use with the endpoints of `winner`. Raises CommandError.
 
     The order is as for endpoints: the flag --credentials, the context that --context names, the environment, the
     context that the endpoints come from. Credentials of other contexts are not used. If the flag --endpoint names an
     endpoint of the current context, that context counts.
     """
-    env = os.environ if environment is None else environment
     found: list[tuple[str, str, str]] = [("flag --credentials", credentials or "", "")]
     if context_flag:
-        path = config_path(env)
+        path = config_path()
         named = find_context(load_contexts(path), context_flag, path)
         found.append((f"flag --context {context_flag}", named.credentials, named.token_file))
-    found.append(("environment RAFTCTL_CREDENTIALS", env.get("RAFTCTL_CREDENTIALS", ""), ""))
-    found.append(("environment RAFTCTL_TOKEN_FILE", "", env.get("RAFTCTL_TOKEN_FILE", "")))
+    found.append(("environment RAFTCTL_CREDENTIALS", os.environ.get("RAFTCTL_CREDENTIALS", ""), ""))
+    found.append(("environment RAFTCTL_TOKEN_FILE", "", os.environ.get("RAFTCTL_TOKEN_FILE", "")))
     source = winner.read()
     found.append((winner.name, source.credentials, source.token_file))
-    name, current = ("", EndpointSource(()))
-    if winner.name == _ENDPOINT_FLAG:
-        name, current = current_context(source.endpoints, env)
+    name, current = current_context(source.endpoints) if winner.name == _ENDPOINT_FLAG else _NO_CONTEXT
     current_place = f"context {name}, which has this endpoint"
     found.append((current_place, current.credentials, current.token_file))
     directory, place = next(((text, place) for place, text, _ in found if text), ("", ""))
@@ -330,42 +323,35 @@ def find_proof(
     return Proof(expand_home(directory), place, expand_home(token_file), token_place, cluster_id)
 
 
-def current_context(
-    endpoints: Sequence[str], environment: Mapping[str, str] | None = None
-) -> tuple[str, EndpointSource]:
-    """Return the current context and its name if it has one of the endpoints; else an empty one.
-
-    A broken file has no current context.
-    """
-    env = os.environ if environment is None else environment
-    nothing = ("", EndpointSource(()))
-    try:
-        contexts = load_contexts(config_path(env))
-    except CommandError:
-        return nothing
-    name = env.get("RAFTCTL_CONTEXT") or contexts.current
-    current = contexts.saved.get(name, nothing[1])
-    return (name, current) if _overlap(current.endpoints, endpoints) else nothing
+def current_context(endpoints: Sequence[str]) -> tuple[str, EndpointSource]:
+    """Return the current context and its name if it has one of the endpoints; else an empty one."""
+    name, found = _contexts_with(endpoints)
+    return (name, found[name]) if name in found else _NO_CONTEXT
 
 
 def contexts_for(endpoints: Sequence[str], used: str, *, with_credentials: bool) -> list[str]:
     """Return the contexts, with or without credentials, that have one of the endpoints, the current one first.
 
-    Contexts with the credentials `used` are left out, because those did not work. A broken file has no contexts.
+    Contexts with the credentials `used` are left out, because those did not work.
     """
+    current, found = _contexts_with(endpoints)
+    names = [
+        name
+        for name, saved in found.items()
+        if bool(saved.credentials) == with_credentials
+        and not (used and os.path.abspath(expand_home(saved.credentials)) == os.path.abspath(used))
+    ]
+    return sorted(names, key=lambda name: name != current)
+
+
+def _contexts_with(endpoints: Sequence[str]) -> tuple[str, dict[str, EndpointSource]]:
+    """Return the current context's name, and the contexts that have one of the endpoints. A broken file has none."""
     try:
         contexts = load_contexts(config_path())
     except CommandError:
-        return []
-    found = [
-        name
-        for name, saved in contexts.saved.items()
-        if bool(saved.credentials) == with_credentials
-        and not (used and os.path.abspath(expand_home(saved.credentials)) == os.path.abspath(used))
-        and _overlap(saved.endpoints, endpoints)
-    ]
-    current = os.environ.get("RAFTCTL_CONTEXT") or contexts.current
-    return sorted(found, key=lambda name: name != current)
+        return "", {}
+    found = {name: saved for name, saved in contexts.saved.items() if _overlap(saved.endpoints, endpoints)}
+    return os.environ.get("RAFTCTL_CONTEXT") or contexts.current, found
 
 
 def _overlap(some: Sequence[str], others: Sequence[str]) -> bool:
