@@ -11,7 +11,7 @@ import signal
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import raftnode
 from raftctl.cluster import Cluster, command_error
@@ -22,13 +22,13 @@ from raftctl.view.take import ROUND_S
 from raftnode.client.errors import ConnectionDenied, denied_error
 from raftnode.client.fanout import ask_all
 from raftnode.client.transport import Deadline
+from raftnode.client.trust import Trust
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterNode
 from raftnode.config.errors import (
     EXIT_INTERNAL,
     EXIT_OK,
     EXIT_STATUS,
-    CommandError,
     ConflictError,
     InternalError,
     NotAllowedError,
@@ -38,10 +38,6 @@ from raftnode.config.errors import (
 )
 from raftnode.config.text import quote
 from raftnode.wire.client import GetStatus, NodeStatus
-
-if TYPE_CHECKING:
-    from raftnode.client.trust import Trust
-
 
 LOG_FILE: Final = "raftnode.log"
 LOG_TAIL_LINES: Final = 8
@@ -244,11 +240,7 @@ SETTLE_S: Final = 3.0
 
 
 def wait_for_answers(
-    nodes: Sequence[ClusterNode],
-    cluster_id: str,
-    children: Sequence[Child],
-    deadline: Deadline,
-    trust: "Trust | None" = None,
+    nodes: Sequence[ClusterNode], cluster_id: str, children: Sequence[Child], deadline: Deadline, trust: Trust | None
 ) -> None:
     """Wait until every node answers at its address. Raises CommandError if one ended, or another node answers there."""
     settled = Deadline(SETTLE_S if children else 0.0)
@@ -260,9 +252,8 @@ def wait_for_answers(
                 raise command_error(denied_error(failure))
         answering = {address: a.status for address, a in found.answers.items()}
         for node in nodes:
-            status = answering.get(node.address)
-            if status is not None:
-                check_identity(node, cluster_id, status)
+            if node.address in answering:
+                check_identity(node, cluster_id, answering[node.address])
         if len(answering) == len(nodes):
             return
         if not deadline.pause(POLL_S):
@@ -276,11 +267,7 @@ def wait_for_answers(
 
 
 def wait_for_start(
-    nodes: Sequence[ClusterNode],
-    cluster_id: str,
-    children: Sequence[Child],
-    deadline: Deadline,
-    trust: "Trust | None" = None,
+    nodes: Sequence[ClusterNode], cluster_id: str, children: Sequence[Child], deadline: Deadline, trust: Trust | None
 ) -> None:
     """Wait until every node answers, or after SETTLE_S has locked its data directory: it may have a long log to read.
 
@@ -355,7 +342,6 @@ def check_alive(children: Sequence[Child]) -> None:
 
     It is fine if it ended because the same node was already running.
     """
-    errors: list[CommandError] = []
     for child in children:
         code = child.poll()
         if code is not None and not lock_held(os.path.dirname(child.log_path)):
@@ -369,6 +355,4 @@ def check_alive(children: Sequence[Child]) -> None:
             error.details = more
             # Exit codes have the same meaning in both programs. A node that was ended by a signal has none of them.
             error.exit_code = code if code in EXIT_STATUS and code != EXIT_OK else EXIT_INTERNAL
-            errors.append(error)
-    if errors:
-        raise errors[0]
+            raise error
