@@ -23,6 +23,8 @@ from raftnode.wire.client import GetStatus
 from raftnode.wire.files import expand_home
 
 EXAMPLE: Final = "see cluster.toml under FILES in raftctl(1), or make one: raftctl cluster init DIR"
+CLUSTER_FILE: Final = Opt("-f/--cluster-file", "The cluster file.", "FILE")
+NODE: Final = Opt("--node", "Only this node; may be repeated.", "NODE")
 
 
 def load_cluster_file(path: str, *, data_dirs: bool = True, warn: Callable[..., None] | None = None) -> ClusterFile:
@@ -81,12 +83,6 @@ def _with_tls(file: ClusterFile) -> list[Path]:
 
 def _is_off(settings: Path) -> bool:
     return NodeSettings.load(settings).tls_mode == "off"
-
-
-CLUSTER_FILE: Final = Opt("-f/--cluster-file", "The cluster file.", "FILE")
-
-
-NODE: Final = Opt("--node", "Only this node; may be repeated.", "NODE")
 
 
 def nodes_here(file: ClusterFile, nodes: Sequence[ClusterNode]) -> tuple[ClusterNode, ...]:
