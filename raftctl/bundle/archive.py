@@ -69,12 +69,12 @@ class BundleWriter:
         self.room -= len(data)
         self.files.append(BundledFile(name, len(data), hashlib.sha256(data).hexdigest()))
 
-    def finish(self, manifest: Manifest) -> tuple[int, str]:
-        """Add the manifest, and return the size and the SHA-256 of the bundle."""
+    def finish(self, manifest: Manifest) -> int:
+        """Add the manifest, and return the size of the bundle."""
         manifest = msgspec.structs.replace(manifest, files=self.files)
         self._add(MANIFEST, msgspec.json.format(msgspec.json.encode(manifest), indent=2) + b"\n")
         self._zip.close()
-        return self._target.size, self._target.digest.hexdigest()
+        return self._target.size
 
     def _add(self, name: str, data: bytes) -> None:
         info = ZipInfo(name, self._time)
@@ -89,12 +89,10 @@ class _Unseekable:
     def __init__(self, write: Write) -> None:
         self._write = write
         self.size = 0
-        self.digest = hashlib.sha256()
 
     def write(self, data: bytes) -> int:
         self._write(data)
         self.size += len(data)
-        self.digest.update(data)
         return len(data)
 
     def give_up(self) -> None:

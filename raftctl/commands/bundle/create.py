@@ -101,8 +101,8 @@ def create(
                 files=[],
             )
             writer.add(README, _readme(view, asked, manifest).encode())
-            size, sha256 = writer.finish(manifest)
-    facts = {"created_at": manifest.created_at, "values": values, "size_bytes": size, "sha256": sha256}
+            size = writer.finish(manifest)
+    facts = {"created_at": manifest.created_at, "values": values, "size_bytes": size, "sha256": write.sha256}
     _emit(ctx, file, facts, [node.name for node in nodes], manifest.missing)
 
 
