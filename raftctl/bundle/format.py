@@ -1,16 +1,7 @@
 """What is in a bundle: a zip file of JSON and text, for people with standard tools and for `--bundle`.
 
-    README.txt                  the cluster's status as a table, and what the other files are
-    manifest.json               when it was made, what is missing, and the SHA-256 of each file
-    node-1/status.json          what the node with id 1 said of itself and of the others
-    node-1/details.json         its machine, disk, settings and speed
-    node-1/daemon.log           the newest lines of its log
-    node-1/snapshots.json       the snapshots that it keeps
-    node-1/events.jsonl         its events, as `events tail -o jsonl` prints them
-    node-1/log.jsonl            the newest committed entries of its Raft log
-    node-1/log-statistics.json  what these entries are made of
-
-The nodes' answers are in JSON with field names, and can be read back unchanged.
+README.txt has the cluster's status as a table, and CONTENTS, which lists the other files. The nodes' answers are in
+JSON with field names, and can be read back unchanged.
 """
 
 import types
@@ -32,6 +23,17 @@ CONTENT_BYTES_MAX: Final = 64 * 1024 * 1024
 
 RESERVED_BYTES: Final = 4 * 1024 * 1024
 """How much of that is kept for the manifest."""
+
+CONTENTS: Final = """\
+manifest.json                when this was made, what is missing, and the SHA-256 of each file
+node-ID/status.json          what the node said of itself and of the others, with its counters
+node-ID/details.json         its machine, disk, settings, and how fast it works
+node-ID/daemon.log           the newest lines of its log that are no events
+node-ID/events.jsonl         what happened on it, oldest first
+node-ID/snapshots.json       the snapshots that it keeps
+node-ID/log.jsonl            the newest committed entries of its Raft log
+node-ID/log-statistics.json  what these entries are made of
+"""
 
 README: Final = "README.txt"
 MANIFEST: Final = "manifest.json"

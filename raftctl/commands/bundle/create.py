@@ -4,15 +4,7 @@ from collections.abc import Callable, Sequence
 from typing import Annotated, Any, Final
 
 from raftctl.bundle.archive import BundleWriter
-from raftctl.bundle.format import (
-    EVERYTHING,
-    README,
-    SCHEMA,
-    VERSION,
-    BundledNode,
-    Manifest,
-    Missing,
-)
+from raftctl.bundle.format import CONTENTS, EVERYTHING, README, SCHEMA, VERSION, BundledNode, Manifest, Missing
 from raftctl.bundle.gather import ANSWER_S, Gatherer
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
@@ -29,17 +21,6 @@ from raftnode.config.values import rfc3339
 from raftnode.wire.client import GetStatus, StatusResult
 
 LINES_MAX: Final = 100_000
-
-CONTENTS: Final = """\
-manifest.json                when this was made, what is missing, and the SHA-256 of each file
-node-ID/status.json          what the node said of itself and of the others, with its counters
-node-ID/details.json         its machine, disk, settings, and how fast it works
-node-ID/daemon.log           the newest lines of its log that are no events
-node-ID/events.jsonl         what happened on it, oldest first
-node-ID/snapshots.json       the snapshots that it keeps
-node-ID/log.jsonl            the newest committed entries of its Raft log
-node-ID/log-statistics.json  what these entries are made of
-"""
 
 
 @command("bundle create", connects=True, timeout=60.0)
