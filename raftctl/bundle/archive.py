@@ -138,12 +138,11 @@ class BundleReader:
         try:
             self._zip = ZipFile(BytesIO(content))
         except ZIP_ERRORS as error:
-            if (packing := self._passage().packing) is not None and not content.startswith(FIRST_BYTES):
-                raise compressed(path, packing) from error
             if content.startswith(FIRST_BYTES):
-                raise self.damaged(
-                    f"at byte {len(content)}, where it ends", "its end is missing, with the list of its files"
-                ) from error
+                end = f"at byte {len(content)}, where it ends"
+                raise self.damaged(end, "its end is missing, with the list of its files") from error
+            if (packing := self._passage().packing) is not None:
+                raise compressed(path, packing) from error
             raise self._no_bundle("it is not a zip file") from error
         if MANIFEST not in self._zip.namelist():
             raise self._packed_again() or self._no_bundle(f"there is no {MANIFEST} in it")
@@ -161,11 +160,9 @@ class BundleReader:
         try:
             with open(self.path, "rb") as file:
                 content = file.read(CONTENT_BYTES_MAX + 1)
-        except IsADirectoryError as error:
-            if os.path.isfile(os.path.join(self.path, MANIFEST)):
-                raise self._unpacked("it is a directory, and a bundle is a zip file", self.path) from error
-            raise cannot_read(self.path, error) from error
         except OSError as error:
+            if isinstance(error, IsADirectoryError) and os.path.isfile(os.path.join(self.path, MANIFEST)):
+                raise self._unpacked("it is a directory, and a bundle is a zip file", self.path) from error
             raise cannot_read(self.path, error) from error
         if len(content) > CONTENT_BYTES_MAX:
             raise self._no_bundle(f"it has more than {CONTENT_BYTES_MAX >> 20} MiB")

@@ -210,12 +210,9 @@ def log_line(view: LogEntryView) -> bytes:
     """Return an entry as a line of log.jsonl."""
     entry, kind = view.entry, KINDS[view.entry.kind]
     if isinstance(view, EntryWithoutData):
-        line = LogLine(
-            entry.index, entry.term, kind, view.length, view.summary, None, view.by, view.operation, entry.data
-        )
-    else:
-        line = LogLine(entry.index, entry.term, kind, len(entry.data), view.summary, entry.data)
-    return _line(line)
+        left_out = (None, view.by, view.operation, entry.data)
+        return _line(LogLine(entry.index, entry.term, kind, view.length, view.summary, *left_out))
+    return _line(LogLine(entry.index, entry.term, kind, len(entry.data), view.summary, entry.data))
 
 
 def log_entry(line: LogLine, created_at: str) -> LogEntryView:
