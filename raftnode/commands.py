@@ -5,7 +5,7 @@ import sys
 from collections.abc import Sequence
 from itertools import pairwise
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 from typer.exceptions import TyperException
@@ -13,12 +13,7 @@ from typer.exceptions import TyperException
 import raftnode
 from raftnode.config import data_files
 from raftnode.config.errors import CommandError, UsageError
-from raftnode.config.settings import (
-    SETTINGS,
-    NodeSettings,
-    SettingsError,
-    read_values,
-)
+from raftnode.config.settings import SETTINGS, NodeSettings, SettingsError, read_values
 from raftnode.config.text import printable, quote
 from raftnode.config.values import parse_positive_duration
 from raftnode.wire.address import parse_address, parse_member_address, parse_node_name, split_endpoints
@@ -42,20 +37,15 @@ def _at_home(path: Path | None) -> Path | None:
     return None if path is None else Path(expand_home(str(path)))
 
 
-# `readable=False`: for an unreadable path, typer would report a usage error. Opening the path gives the right error.
-DataDirOption = Annotated[
-    Path,
-    typer.Option("--data-dir", metavar="DIR", readable=False, callback=_at_home, help="The node's data directory."),
-]
+def _path(option: str, metavar: str, text: str) -> Any:
+    """Return an option whose value is a path."""
+    # `readable=False`: for an unreadable path, typer would report a usage error. Opening it gives the right error.
+    return typer.Option(option, metavar=metavar, readable=False, callback=_at_home, help=text)
+
+
+DataDirOption = Annotated[Path, _path("--data-dir", "DIR", "The node's data directory.")]
 ConfigOption = Annotated[
-    Path | None,
-    typer.Option(
-        "--config",
-        metavar="FILE",
-        readable=False,
-        callback=_at_home,
-        help=f"Settings; without it {data_files.SETTINGS} in the data directory.",
-    ),
+    Path | None, _path("--config", "FILE", f"Settings; without it {data_files.SETTINGS} in the data directory.")
 ]
 
 
@@ -76,21 +66,9 @@ def root(
 
 @app.command("format")
 def format_command(
-    cluster_file: Annotated[
-        Path,
-        typer.Option("--cluster-file", metavar="FILE", readable=False, callback=_at_home, help="The cluster.toml."),
-    ],
+    cluster_file: Annotated[Path, _path("--cluster-file", "FILE", "The cluster.toml.")],
     name: Annotated[str, typer.Option("--name", metavar="NODE", help="The name of its node to format.")],
-    data_dir: Annotated[
-        Path | None,
-        typer.Option(
-            "--data-dir",
-            metavar="DIR",
-            readable=False,
-            callback=_at_home,
-            help="Where; without it the file's data_dir.",
-        ),
-    ] = None,
+    data_dir: Annotated[Path | None, _path("--data-dir", "DIR", "Where; without it the file's data_dir.")] = None,
 ) -> None:
     """Write the data directory of one of a new cluster's nodes.
 
@@ -133,12 +111,10 @@ def join(
     ] = False,
     credentials: Annotated[
         Path | None,
-        typer.Option(
+        _path(
             "--credentials",
-            metavar="DIR",
-            readable=False,
-            callback=_at_home,
-            help="Speak TLS with the files in this directory; without it, with those in tls in the data directory.",
+            "DIR",
+            "Speak TLS with the files in this directory; without it, with those in tls in the data directory.",
         ),
     ] = None,
     timeout: Annotated[
@@ -188,20 +164,8 @@ def join(
 
 @config_app.command("check")
 def config_check(
-    config: Annotated[
-        Path | None,
-        typer.Option("--config", metavar="FILE", readable=False, callback=_at_home, help="The file to check."),
-    ] = None,
-    data_dir: Annotated[
-        Path | None,
-        typer.Option(
-            "--data-dir",
-            metavar="DIR",
-            readable=False,
-            callback=_at_home,
-            help=f"Check the {data_files.SETTINGS} in there.",
-        ),
-    ] = None,
+    config: Annotated[Path | None, _path("--config", "FILE", "The file to check.")] = None,
+    data_dir: Annotated[Path | None, _path("--data-dir", "DIR", f"Check the {data_files.SETTINGS} in there.")] = None,
 ) -> None:
     """Check a node.toml, and print every setting and the origin of its value.
 
