@@ -2,10 +2,10 @@
 
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from itertools import pairwise
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, TypeVar
 
 import typer
 from typer.exceptions import TyperException
@@ -19,13 +19,14 @@ from raftnode.config.values import parse_positive_duration
 from raftnode.wire.address import parse_address, parse_member_address, parse_node_name, split_endpoints
 from raftnode.wire.files import expand_home
 
+T = TypeVar("T")
+
 app = typer.Typer(
     name="raftnode",
     no_args_is_help=True,
     add_completion=False,
     rich_markup_mode=None,
     pretty_exceptions_enable=False,
-    help="Run one node of a Raft cluster.",
     context_settings={"help_option_names": ["-h", "--help"]},
 )
 config_app = typer.Typer(no_args_is_help=True, rich_markup_mode=None, help="Check a node's settings.")
@@ -135,13 +136,12 @@ def join(
 
     endpoints = split_endpoints([cluster])
     for endpoint in endpoints:
-        _usage("--cluster", endpoint, parse_address)
-    _usage("--address", address, parse_member_address)
-    _usage("--name", name, parse_node_name)
-    _usage("--timeout", timeout, parse_positive_duration)
+        _parsed("--cluster", endpoint, parse_address)
+    _parsed("--address", address, parse_member_address)
+    _parsed("--name", name, parse_node_name)
+    seconds = _parsed("--timeout", timeout, parse_positive_duration)
     if not endpoints:
         raise typer.BadParameter("give at least one HOST:PORT", param_hint="--cluster")
-    seconds = parse_positive_duration(timeout)
     node_id, changed, is_member, access, is_embedded = join(
         JoinRequest(endpoints, name, address, data_dir, observer, seconds, credentials)
     )
@@ -226,10 +226,9 @@ def _say(text: str) -> None:
     typer.echo(printable(text), err=True)
 
 
-def _usage(option: str, value: str, parse: object) -> None:
-    assert callable(parse)
+def _parsed(option: str, value: str, parse: Callable[[str], T]) -> T:
     try:
-        parse(value)
+        return parse(value)
     except ValueError as error:
         raise typer.BadParameter(f"{value[:80]!r} {error}", param_hint=option) from None
 
