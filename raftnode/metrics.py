@@ -5,10 +5,9 @@ Every sample has the labels `cluster` and `node`. A figure that a node does not 
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import datetime
-from itertools import islice
+from itertools import accumulate, islice
 from typing import Final, NamedTuple
 
-from prometheus_client import CollectorRegistry
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 from prometheus_client.exposition import choose_encoder
 from prometheus_client.registry import Collector
@@ -58,11 +57,7 @@ GAUGES: Final = (
     Gauge("raftnode_snapshot_time_seconds", "When its newest snapshot was taken.", lambda s, d: _date(d.snapshot_at)),
     Gauge("raftnode_disk_free_bytes", "What it can still write.", lambda s, d: d.disk_free_bytes),
     Gauge("raftnode_disk_bytes", "Size of the disk of its data directory.", lambda s, d: d.disk_bytes),
-    Gauge(
-        "raftnode_storage_full",
-        "1 while it has no room for entries.",
-        lambda s, d: int(s.storage_state == "full"),
-    ),
+    Gauge("raftnode_storage_full", "1 while it has no room for entries.", lambda s, d: int(s.storage_state == "full")),
     Gauge("raftnode_memory_bytes", "Memory that its process has.", lambda s, d: d.memory_bytes),
     Gauge(
         "raftnode_certificate_end_time_seconds",
@@ -149,16 +144,11 @@ def metrics_text(nodes: Sequence[NodeFigures], accept: str = "") -> tuple[Iterat
     """
     encode, content_type = choose_encoder(accept)
 
-    def write(families: Iterable[Metric]) -> bytes:
-        registry = CollectorRegistry(auto_describe=False)
-        registry.register(_Families(families))
-        return encode(registry)
-
     def parts() -> Iterator[bytes]:
-        end = write(())  # "# EOF" in OpenMetrics, otherwise nothing
+        end = encode(_Families(()))  # "# EOF" in OpenMetrics, otherwise nothing
         families = NodeMetrics(nodes).collect()
         while part := list(islice(families, FAMILIES_AT_ONCE)):
-            yield write(part).removesuffix(end)
+            yield encode(_Families(part)).removesuffix(end)
         yield end
 
     return parts(), content_type
@@ -209,12 +199,8 @@ def _each(figures: dict[str, int]) -> list[tuple[Sequence[str], float]]:
 
 def _buckets(durations: Durations) -> list[tuple[str, float]]:
     """Return the buckets in the form of Prometheus: the number of durations up to each limit in seconds."""
-    found: list[tuple[str, float]] = []
-    seen = 0
-    for number, count in enumerate(durations.counts):
-        seen += count
-        found.append((repr((1 << number) / 1e6), seen))
-    return [*found[:-1], ("+Inf", seen)]
+    found = [(repr((1 << number) / 1e6), seen) for number, seen in enumerate(accumulate(durations.counts))]
+    return [*found[:-1], ("+Inf", sum(durations.counts))]
 
 
 def _date(text: str) -> float | None:
