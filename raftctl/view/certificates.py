@@ -2,7 +2,6 @@
 
 import time
 from collections.abc import Iterable, Iterator
-from pathlib import Path
 from typing import Any, Final
 
 from raftctl.output.text import escape_text
@@ -103,6 +102,7 @@ def present_access(authority: str) -> str:
     if not authority:
         return ""
     import hashlib
+    from pathlib import Path
 
     from raftnode.config.access_file import ACCESS_FILE
     from raftnode.config.settings import read_file

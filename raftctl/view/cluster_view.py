@@ -47,7 +47,7 @@ MAJORITY_LOST: Final = (
 _MAYBE_LOST: Final = (DOWN, FOREIGN, REJECTED, MemberState.LOST_LOG.value)
 """States of a voter whose data may be gone for good."""
 
-_NODES: Final = re.compile(r"\bnode (\d+(?:, \d+)*)\b")
+_NODES: Final = r"\bnode (\d+(?:, \d+)*)\b"
 
 _EXPLAINED: Final = {
     REJECTED: "the others refuse it, because it was wiped or replaced",
@@ -536,7 +536,8 @@ def _election_problems(members: Sequence[Member], failures: Mapping[str, str]) -
     answering = [(member, member.status) for member in members if member.status is not None]
     for member, status in answering:
         if status.no_leader_reason:
-            text = _NODES.sub(
+            text = re.sub(
+                _NODES,
                 lambda found: ", ".join(names.get(node, f"node {node}") for node in found[1].split(", ")),
                 status.no_leader_reason,
             )

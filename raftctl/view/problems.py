@@ -8,7 +8,6 @@ from raftctl.output.text import escape_text
 from raftnode.config.text import name_list
 from raftnode.wire.address import cannot_connect
 from raftnode.wire.client import MemberState, MemberStatus, NodeStatus
-from raftnode.wire.codes import dial_refusal
 from raftnode.wire.hello import DISTRUST
 
 
@@ -97,7 +96,7 @@ def connection_problems(
     for member in members:
         contact = member.last_contact_ms
         heard = contact is not None and 0 <= contact <= HEARD_MS
-        heard = heard or any(dial_refusal(status, member.id) in DISTRUST for status in statuses)
+        heard = heard or any(_dial_refusal(status, member.id) in DISTRUST for status in statuses)
         if not heard and member.id != leader and member.id not in answered:
             continue
         name = member.name or str(member.id)
@@ -109,7 +108,7 @@ def connection_problems(
                 unable["raftctl"] = silence
             # A reason may contain text from another program at that address.
             text = escape_text(cannot_connect(list(unable), whom, member.address, unable.values()))
-            refused = all(dial_refusal(status, member.id) for status in statuses if member.id in status.cannot_dial)
+            refused = all(_dial_refusal(status, member.id) for status in statuses if member.id in status.cannot_dial)
             recent = contact is not None and 0 <= contact <= CONTACT_MS
             able = [
                 s.node_name
@@ -139,7 +138,7 @@ def _refused_by_all(member: int, statuses: Sequence[NodeStatus]) -> str:
     """
     unable = [status for status in statuses if member in status.cannot_dial]
     others = [status for status in statuses if status is not unable[0]]
-    if len(unable) == 1 and len(others) > 1 and all(dial_refusal(other, unable[0].node_id) for other in others):
+    if len(unable) == 1 and len(others) > 1 and all(_dial_refusal(other, unable[0].node_id) for other in others):
         return unable[0].node_name
     return ""
 
@@ -220,3 +219,12 @@ def replaced_problems(statuses: Sequence[NodeStatus]) -> list[Problem]:
         "all writes, and save that data: see THE MAJORITY IS LOST in raft-operations(7)"
     )
     return [Problem(REPLACED, "", text)]
+
+
+def _dial_refusal(status: NodeStatus, member: int) -> str:
+    """Return `dial_refusal()`. Its module takes time to load, and a healthy cluster does not need it."""
+    if member not in status.cannot_dial and member not in status.cannot_dial_codes:
+        return ""
+    from raftnode.wire.codes import dial_refusal
+
+    return dial_refusal(status, member)

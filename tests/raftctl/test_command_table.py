@@ -165,6 +165,11 @@ def test_quoted_types_work_without_being_compiled() -> None:
     assert done.stdout == "S(a=[1]) False\n"
 
 
+def test_status_starts_without_what_only_a_problem_needs() -> None:
+    """They would take a tenth of its time."""
+    assert loaded("status --help", {"pathlib", "raftnode.wire.codes"}) == set()
+
+
 def test_a_get_starts_without_reports() -> None:
     """It prints only a value. The mistake ends it before a node is asked."""
     assert loaded("kv get k --raw --hex", {"raftctl.output.report", "raftctl.output.table"}) == set()
