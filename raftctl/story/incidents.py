@@ -314,14 +314,22 @@ def _without_signs(cases: list[Case]) -> list[Case]:
             # All nodes were started again: that is why others had missed them.
             for node in dict.fromkeys(event.node for event in case.having("node.started")):
                 causes.setdefault(node, _Causes()).add(case)
-    found = []
+    found, outages = [], [(outage, case) for case in cases for outage in case.outages]
     for case in cases:
-        cause = None if case.kind or case.elections or case.outages else _cause_of_signs(case, causes)
+        is_sign = not (case.kind or case.elections or case.outages)
+        cause = (_cause_of_signs(case, causes) or _reported_outage(case, outages)) if is_sign else None
         if cause is None:
             found.append(case)
         else:
             cause.events += case.events
     return found
+
+
+def _reported_outage(case: Case, outages: Iterable[tuple[Outage, Case]]) -> Case | None:
+    """Return the case of an outage, if `case` is only the leader's late report of that outage."""
+    if any(event.type not in ("quorum.lost", "quorum.recovered") for event in case.events):
+        return None
+    return next((cause for o, cause in outages if o.node == case.node and o.begun <= case.begun <= o.ended), None)
 
 
 def _cause_of_signs(case: Case, causes: Mapping[str, _Causes]) -> Case | None:

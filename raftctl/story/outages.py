@@ -33,6 +33,9 @@ STALLED_S: Final = 1.0
 LOOK_S: Final = 0.3
 """How much earlier than its last commit a leader may report that it could not commit."""
 
+FIRST_CHECK_S: Final = 2.5
+"""How soon after its election a leader first checks its members, with the default timeouts."""
+
 _SILENCE: Final = re.compile(r" for ([0-9.]+) s")
 
 
@@ -380,8 +383,11 @@ class Outages:
         return outages
 
     def proved(self) -> list[tuple[float, float]]:
-        """Return the times in which a leader's own events show that it could commit."""
-        reigns = (reign for reign in self._reigns if reign.node in self._heard)
+        """Return the times in which a leader's own events show that it could commit.
+
+        If it had no majority at its first check, it may have had none since its first commit.
+        """
+        reigns = (r for r in self._reigns if r.node in self._heard and r.powerless_since - r.since > FIRST_CHECK_S)
         return [(piece.since, piece.until) for reign in reigns for piece in self._pieces(reign)]
 
     def _alone(self, reign: _Reign, missing: Collection[str]) -> Iterator[tuple[float, float, EventRecord]]:

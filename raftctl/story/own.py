@@ -66,6 +66,7 @@ class _Searches:
         self.troubles: list[Case] = []
         """The troubles of the node as a leader, after which it still led."""
         self._leader = ""
+        """The leader at the end of the last search; empty: it found none."""
         self._events: list[EventRecord] = []
         """The events since the last search or trouble."""
         self._search: _Search | None = None
@@ -81,8 +82,7 @@ class _Searches:
                 before = str(event.data.get("from") or self._leader)
                 self._begin(event.node, at - _lost_ago(self._events), before)
             if leader is not None:
-                self._leader = str(leader)
-                self.end(at, self._leader)
+                self.end(at, str(leader))
         elif self._search is None and event.type in ("quorum.recovered", "transfer.ended"):
             begins = self._events[0].type in ("quorum.lost", "transfer.begun")
             if begins and (event.type == "quorum.recovered" or event.data.get("outcome") == "failed"):
@@ -98,6 +98,7 @@ class _Searches:
     def end(self, at: float, leader: str = "") -> None:
         """End a search, if there is one."""
         if self._search is not None:
+            self._leader = leader
             self._search.ended, self._search.after = max(at, self._search.begun), leader
             self._search.events, self._events, self._search = self._events, [], None
 
@@ -188,6 +189,9 @@ def _with_outages(cases: list[Case], outages: Iterable[Outage]) -> list[Case]:
             case = Case(node, outage.begun, outage.ended, fault="contact")
             cases.append(case)
         case.outages.append(outage)
+        if case.fault == "contact":
+            # A leader notices the loss of its majority seconds later.
+            case.begun = min(case.begun, outage.begun)
         case.events += [event] if event is not None else []
     return cases
 
@@ -239,8 +243,9 @@ def _told(
             whole = replace(during[-1], before=during[0].before)
             if whole.before and whole.after and whole.before != whole.after:
                 story = story._replace(text=f"{story.text}; {whole.leaders}")
-        # A new leader misses a member from its election on, and its first commit follows a moment later.
-        unproved = blind if case.node in nodes else [(begun, ended - LOOK_S) for begun, ended in blind]
+        # If the leader still committed when it reported a member, a later doubt belongs to another incident.
+        reported = seconds_of(case.events[0])
+        unproved = [times for times in blind if case.node in nodes or times[0] <= reported < times[1]]
         found.append(replace(incident_of(case, story, positions, unproved), elections=_elections(during)))
     for search in alone:
         last = search.ended if search.ended < INF else seconds_of(events[-1])
@@ -251,10 +256,15 @@ def _told(
 
 
 def _explains(fault: Case, search: _Search) -> bool:
-    """Whether a search is an effect of a fault. Only a leader that is being stopped ends its search before."""
-    hands_over = search.before == search.node and bool(fault.having("node.stopped"))
-    is_near = fault.begun - FINDS_S <= search.begun and search.ended <= fault.last + FINDS_S
-    return is_near and (hands_over or search.ended >= fault.begun)
+    """Whether a search is an effect of a fault. Being near to it in time is not enough."""
+    if search.begun < fault.begun - FINDS_S or search.ended > fault.last + FINDS_S:
+        return False
+    if fault.fault == "run":
+        # A leader that is being stopped hands over first.
+        hands_over = any(event.data.get("by") == "shutdown" for event in search.events)
+        return (hands_over or fault.begun <= search.begun) and search.begun <= fault.last
+    # A follower with a full disk keeps its leader.
+    return search.ended >= fault.begun and (fault.fault != "full" or search.before == search.node)
 
 
 def _elections(searches: Iterable[_Search]) -> int:

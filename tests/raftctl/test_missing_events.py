@@ -321,7 +321,6 @@ def test_a_leader_without_a_majority_goes_on_leading_but_nobody_can_write() -> N
         "the disk of n2 was full: no-room; n2 may still be without room",
         "the disk of n3 was full: no-room; the disk of n2 was full; nobody could write since 1970-01-01T00:00:22.000Z; "
         "n3 may still be without room",
-        "n1 had no majority of the voters: n2-and-n3-are-full",
     ]
 
 
@@ -627,6 +626,7 @@ def test_an_election_just_before_a_stop_is_not_its_effect() -> None:
     events = story("""
          1.0 n2 1 leader.changed from=null to=n1
          7.0 n2 2 leader.changed from=n1 to=n2
+         9.0 n2 2 transfer.begun to=n3 by=shutdown
          9.0 n2 3 leader.changed from=n2 to=n3
          9.1 n2 3 node.stopped
     """)
