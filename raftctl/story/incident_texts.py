@@ -150,7 +150,8 @@ def _about_stall(case: Case) -> Story | None:
     """Return what prevented a node from working, if anything."""
     node = case.node
     if full := case.having("storage.full") or (case.having("member.impaired") if case.fault == "full" else []):
-        return Story("storage.full", f"the disk of {node} was full: {_reason(full[0])}", f"the disk of {node} was full")
+        cause, why = f"the disk of {node} was full", _reason(full[0]).removeprefix(f"{node} takes no entries: ")
+        return Story("storage.full", f"{cause}: {why}", cause)
     if paused := case.having("node.paused"):
         cause, seconds = f"the process of {node} did not run", _longest(paused, "seconds")
         return Story("node.paused", f"{cause} for about {seconds}: a signal, or a suspended or busy machine", cause)

@@ -286,7 +286,7 @@ def _about_contact(case: Case, nodes: Collection[str], connected: Mapping[str, S
     if case.open:
         return Story("node.unreachable", f"{text} since {rfc3339(case.begun)}")
     if not case.recovered_at or case.events[0].term != case.events[-1].term:
-        return Story("node.unreachable", text)
+        return Story("node.unreachable", f"{text}; no event says for how long")
     # The leader notices a little later that the member is up.
     again = [at for at in connected.get(case.node, ()) if case.begun < at < case.recovered_at]
     return Story("node.unreachable", f"{text} for about {lasting(max(again, default=case.recovered_at) - case.begun)}")

@@ -91,3 +91,22 @@ def test_a_node_that_had_stepped_down_did_not_lead_before_its_restart(stopped: i
     found = find_own_incidents(events)
     assert [incident.code for incident in found] == ["quorum.lost", "node.restarted"]
     assert "led before" not in found[1].text
+
+
+@pytest.mark.parametrize(
+    ("report", "text"),
+    [
+        ({"state": "down"}, "n1, which led, had no contact with n3; no event says for how long"),
+        ({"state": "full", "reason": "n3 takes no entries: no room"}, "the disk of n3 was full: no room"),
+    ],
+)
+def test_a_leader_knows_of_a_member_only_while_it_leads(report: dict[str, object], text: str) -> None:
+    """So the member's fault has no length."""
+    *elected, impaired, replaced = story("""
+         1 n1 1 leader.changed  from=null to=n1
+         1 n1 1 leader.ready
+         3 n1 1 member.impaired member=n3
+         9 n1 2 leader.changed  from=n1 to=n2
+    """)
+    impaired.data.update(report)
+    assert own_texts([*elected, impaired, replaced])[0] == text
