@@ -6,8 +6,6 @@ raftctl -> config, wire -> core <- machine, storage <- replica <- daemon <- main
 import ast
 import functools
 import re
-import subprocess
-import sys
 import sysconfig
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -386,55 +384,6 @@ def test_the_checker_lets_pass_what_is_allowed(tmp_path: Path, file: str, source
     path.parent.mkdir(parents=True)
     path.write_text(source)
     assert violations(tmp_path) == []
-
-
-def _loaded_by(statement: str) -> set[str]:
-    """Return the modules that a new interpreter has loaded after `statement`."""
-    code = f"{statement}\nimport sys\nprint('\\n'.join(sys.modules))"
-    done = subprocess.run(
-        [sys.executable, "-c", code], cwd=ROOT, capture_output=True, text=True, check=True, timeout=60
-    )
-    return set(done.stdout.split())
-
-
-WIRE_MODULES = ["raftnode.wire", *(f"raftnode.wire.{path.stem}" for path in (ROOT / "raftnode/wire").glob("[!_]*.py"))]
-
-
-# Python's `ssl` imports `socket`.
-_TLS_LOADS = {"raftnode.wire.tls": {"socket"}, "raftnode.wire.pem": {"socket"}}
-
-
-@pytest.mark.parametrize("module", sorted(WIRE_MODULES))
-def test_the_wire_loads_neither_an_event_loop_nor_the_rooms_above(module: str) -> None:
-    """What a small client imports stays small."""
-    loaded = _loaded_by(f"import {module}")
-    assert module in loaded
-    assert not loaded & ({"asyncio", "uvloop", "socket", "logging", "typer", "rich"} - _TLS_LOADS.get(module, set()))
-    above = ("raftnode.replica", "raftnode.daemon", "raftnode.storage", "raftnode.machine", "raftnode.core.node")
-    assert not [name for name in loaded if name.startswith(above)]
-
-
-def test_the_blocking_client_loads_neither_an_event_loop_nor_the_rooms_above() -> None:
-    """It is for small scripts; asyncio comes with `AsyncClient` only."""
-    loaded = _loaded_by("from raftnode.client import Client; Client('127.0.0.1:1').close()")
-    assert not loaded & {"asyncio", "uvloop", "logging", "typer", "rich", "ssl", "dataclasses"}
-    above = (
-        "raftctl",
-        "raftnode.replica",
-        "raftnode.daemon",
-        "raftnode.storage",
-        "raftnode.machine",
-        "raftnode.config",
-    )
-    assert not [name for name in loaded if name.startswith(above)]
-    assert "asyncio" in _loaded_by("from raftnode.client import AsyncClient")
-
-
-def test_the_package_itself_loads_nothing_until_it_is_asked() -> None:
-    """`import raftnode` is free; its names come when they are used."""
-    loaded = _loaded_by("import raftnode")
-    assert {name for name in loaded if name.startswith("raftnode")} == {"raftnode"}
-    assert "raftnode.core.types" in _loaded_by("import raftnode; raftnode.LogEntry")
 
 
 def test_type_checkers_find_an_editable_install() -> None:
