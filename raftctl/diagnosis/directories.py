@@ -169,7 +169,8 @@ def _removed(directory: NodeDirectory, process: NodeProcess) -> Finding:
     others = [address for address in members if address and not same_address(address, process.address)]
     join = join_command(others or ["HOST:PORT"], name, process.listen or process.address, Path(path))
     stop = f"kill {process.process}" if process.process is not None else ""
-    evidence = [f"to let it join again as a new member, move its data away: {move_away(Path(path))}; then: {join}"]
+    moved = f"{'stop it, and ' if stop else ''}move its data away: {move_away(Path(path))}"
+    evidence = [f"to let it join again as a new member, {moved}; then: {join}"]
     if directory.certificate is not None:
         evidence.append(renew_before_joining(name))
     return Finding(Severity.WARNING, "node.removed", name, directory.removed, stop, evidence=tuple(evidence))
@@ -191,7 +192,7 @@ def _run(directory: NodeDirectory) -> Iterator[Finding]:
     elif process.process is None and directory.failure:
         text = f"{name} does not run, because it failed: {directory.failure}"
         yield Finding(Severity.CRITICAL, "process.failed", name, text, run)
-    elif process.process is None:
+    elif process.process is None and can_start:
         yield Finding(Severity.WARNING, "process.none", name, f"{name} does not run", run)
     if directory.content.state == EMPTY:
         text = f"the log of {name} is empty: no leader has reached it yet, or its data was deleted"

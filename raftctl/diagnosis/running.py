@@ -422,13 +422,15 @@ def _edit_settings(data_dir: str) -> str:
 
 
 def _cannot_dial(node: RunningNode, status: NodeStatus) -> list[str]:
-    """Return the members that it cannot reach, and why, from the node itself, else from this command's own tries."""
-    reasons = {**node.silent, **status.cannot_dial}
-    return [
-        cannot_connect([status.node_name], m.name or str(m.id), m.address, [reasons[m.id]])
-        for m in node.others
-        if m.id in reasons
-    ]
+    """Return the members to which the node cannot connect, and those that only did not answer this command."""
+    lines = []
+    for member in node.others:
+        name = member.name or str(member.id)
+        if member.id in status.cannot_dial:
+            lines.append(cannot_connect([status.node_name], name, member.address, [status.cannot_dial[member.id]]))
+        elif member.id in node.silent:
+            lines.append(f"{name} at {member.address}: {node.silent[member.id]}")
+    return lines
 
 
 def _without_leader(node: RunningNode, status: NodeStatus) -> Finding:

@@ -68,9 +68,9 @@ def find_forgotten_learners(facts: Facts) -> Iterator[Finding]:
 
 
 def find_drained_members(facts: Facts) -> Iterator[Finding]:
-    """Members that are still drained, for example after work on their machines."""
+    """Members that are up and still drained, for example after work on their machines."""
     for member in facts.view.members:
-        if member.drained:
+        if member.drained and member.up:
             text = f"{member.name} is drained: it leads only if no other voter can"
             yield Finding(
                 Severity.NOTE, "member.drained", member.name, text, f"raftctl member undrain {quote(member.name)}"

@@ -335,6 +335,13 @@ def test_a_vote_that_the_cluster_file_gives_is_not_to_be_taken() -> None:
     assert vote_findings(4, 0, cluster_file=four) == []
 
 
+def test_a_drained_member_that_is_down_stays_drained() -> None:
+    """The work on its machine is not over."""
+    view = make_view()
+    members = tuple(m._replace(drained=True, state="down", up=False) if m.id == 3 else m for m in view.members)
+    assert "member.drained" not in [f.code for f in diagnose(replace(healthy(), view=view._replace(members=members)))]
+
+
 def test_a_removed_node_that_may_join_again_is_awaited() -> None:
     """With its vote back, the number of voters is odd."""
     status = make_status(7, [], node_name="n7", address="10.0.0.7:1")
@@ -1023,7 +1030,7 @@ def test_doctor_says_why_a_node_does_not_start(cli: Cli, tmp_path: Path) -> None
             error = refusal.value
             assert found["text"] == f"n1 does not start: {error.what}: {error.why}"
             assert (found["code"], found["next"], found["evidence"][0]) == ("start.refused", command, error.next_step)
-            assert [(f["code"], f["next"]) for f in others] == [("process.none", None), ("directory.empty", None)]
+            assert [(f["code"], f["next"]) for f in others] == [("directory.empty", None)]
         (directory / "addresses.json").unlink()
         (directory / "node.toml").write_text(f"{listen}[http]\n{taken}")
         found = cli("doctor -o json --data-dir", str(directory)).json["findings"][0]

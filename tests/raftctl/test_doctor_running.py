@@ -77,7 +77,16 @@ def test_a_node_without_a_leader_says_whom_it_cannot_reach(cli: Cli, here: Here)
     done, found = examine(cli, here)
     assert (done.code, found["code"]) == (3, "leader.none")
     assert found["next"] == f"raftctl doctor -e {here.node.address}"
-    assert any(line.startswith("n1 ") and f"n2 at {GONE}: " in line for line in found["evidence"])
+    assert f"n2 at {GONE}: connection refused" in found["evidence"]
+
+
+def test_only_the_node_says_to_whom_it_cannot_connect(cli: Cli, here: Here) -> None:
+    """A member that does not answer this command may hang, while the node is still connected to it."""
+    here.fields = {"cannot_dial": {3: "timed out"}}
+    _, found = examine(cli, here)
+    assert [line for line in found["evidence"] if "cannot connect" in line] == [
+        f"n1 cannot connect to n3 at {GONE}: timed out"
+    ]
 
 
 def test_a_node_that_the_others_look_for_elsewhere_is_moved(cli: Cli, here: Here) -> None:

@@ -18,6 +18,7 @@ def test_a_removed_node_says_so_everywhere(tmp_path: Path, cli: Cli) -> None:
         directory = str(cluster.data_dir("n3"))
         (running,) = cli("doctor -o json --data-dir", directory).json["findings"]
         assert (running["code"], running["next"]) == ("node.removed", f"kill {cluster.pid('n3')}")
+        assert "stop it, and move its data away" in running["evidence"][0]
         assert cluster.stop("n3") == 0
         (stopped,) = cli("doctor -o json --data-dir", directory).json["findings"]
         assert stopped["text"].startswith(said)
