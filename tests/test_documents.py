@@ -143,6 +143,17 @@ def test_every_command_in_the_operators_manual_is_one_that_the_programs_take() -
         check_command(program, arguments)
 
 
+def test_the_findings_in_the_operators_manual_have_the_words_of_the_doctor() -> None:
+    """An operator searches the table for what the doctor printed. Names and numbers vary, so they are left out."""
+    table = page_text(OPERATIONS).partition("Symptom\tFinding\tCure")[2].partition(".TE")[0]
+    findings = re.findall(r"^T\}\tT\{\n(.*)\nT\}\tT\{$", table, re.MULTILINE)
+    source = "".join(path.read_text() for path in ROOT.glob("raft*/**/*.py"))
+    printed = "".join(source.split('"""')[::2])
+    phrases = [part.strip() for text in findings for part in re.split(r"[,:]|\bor\b|\S*[\d/]\S*", text)]
+    assert len(findings) > 10
+    assert [phrase for phrase in phrases if phrase.count(" ") > 1 and phrase not in printed] == []
+
+
 @pytest.mark.parametrize("script", SCRIPTS, ids=lambda script: str(script.relative_to(ROOT)))
 def test_every_command_in_the_examples_is_one_that_the_programs_take(script: Path) -> None:
     """The same for the example scripts, and for what they print as the next step."""
