@@ -137,13 +137,15 @@ def delete(
     """
     path = config_path()
     with changing_contexts(path, dry_run=dry_run) as contexts:
-        changed = name in contexts.saved
+        changed, was_current = name in contexts.saved, False
         if changed or not if_exists:
             find_context(contexts, name, path)
             del contexts.saved[name]
-            if contexts.current == name:
+            if was_current := contexts.current == name:
                 contexts.current = ""
     _emit(ctx, "context.delete", name, changes=changed)
+    if was_current and contexts.saved and not dry_run:
+        ctx.note("no context is current now; choose one: raftctl context use NAME")
 
 
 @command("context show")

@@ -120,7 +120,7 @@ def recover(
             "no directory has anything to save",
             "; ".join(f"{s.data_dir}: {', '.join(s.reasons)}" for s in survivors),
             "look for other data directories of the cluster, or restore a backup: "
-            "raftctl snapshot restore FILE -f FILE --name NODE",
+            "raftctl snapshot restore BACKUP -f cluster.toml --name NODE",
             code="E_EMPTY",
         )
     if voters is not None and not voters.quorum:

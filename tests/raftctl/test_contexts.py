@@ -47,6 +47,13 @@ def secured(tmp_path: Path) -> Iterator[FakeCluster]:
         yield nodes
 
 
+def test_deleting_the_current_context_says_that_none_is_left(cli: Cli, file: Path) -> None:
+    """The next command would ask the default address."""
+    assert cli("context delete prod --dry-run").advice == []
+    assert cli("context delete prod").advice == ["context use NAME"]
+    assert cli("context delete 'te st'").advice == []
+
+
 def test_a_context_keeps_what_no_option_names(cli: Cli, file: Path) -> None:
     """`context set` deleted the credentials, the cluster id and the comments."""
     assert "kept" not in cli("context set prod -e 10.0.0.1:7001").err
