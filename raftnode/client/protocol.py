@@ -21,7 +21,7 @@ import msgspec
 from raftnode import __version__
 from raftnode.client.errors import ConnectionFailed, Refused
 from raftnode.client.guard import ClusterGuard
-from raftnode.client.requests import is_later, of_older_leader, refusal_of, unreadable_answer, with_own_version
+from raftnode.client.requests import failure_of_later, is_later, of_older_leader, unreadable_answer, with_own_version
 from raftnode.wire.client import ANSWERED_BY, Answer, ErrorCode, Failed, GetStatus, Request, decode_answer
 from raftnode.wire.frame import FrameDecoder, FrameError, beginning_of, encode_frame
 from raftnode.wire.hello import Welcome
@@ -94,15 +94,15 @@ class ClientProtocol:
     def _take_status(self, answer: Answer) -> list[Answer]:
         """Send the doubtful requests, or return their failures."""
         self._status_id = 0
-        refusal = refusal_of(answer)
-        if refusal is None:
+        failure = failure_of_later(answer)
+        if failure is None:
             self._knows_all = True
             self._settle_doubts()
             return []
         doubtful, self._doubtful = self._doubtful, {}
         self._forgotten.difference_update(doubtful)
         open_ = [number for number in doubtful if self._in_flight.pop(number, None) is not None]
-        return [msgspec.structs.replace(refusal, id=number) for number in open_]
+        return [msgspec.structs.replace(failure, id=number) for number in open_]
 
     def restart(self) -> None:
         """Begin again over another connection. Call this only before the Welcome, when no request has been sent."""

@@ -93,7 +93,7 @@ def is_later(request: Request[Any]) -> bool:
     return request.is_later
 
 
-def refusal_of(answer: Answer) -> Failed | None:
+def failure_of_later(answer: Answer) -> Failed | None:
     """Return the failure of newer requests at a node, given its answer to GetStatus; None: it knows them."""
     if not isinstance(answer, StatusResult):
         assert isinstance(answer, Failed), "a GetStatus has no other answer"
