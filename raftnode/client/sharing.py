@@ -93,6 +93,9 @@ class Turns:
                 # A token may have become free since then.
                 self._hand_out()
             await signal.wait(deadline)
+            if deadline.passed:
+                # A call without time would send its request, close the connection, and have an unknown outcome.
+                return None
             with self._lock:
                 return self._given.pop(signal, None)
         finally:
@@ -117,8 +120,12 @@ class Turns:
         """
         while self._waiting and (token := self.take_free()) is not None:
             oldest = next(iter(self._waiting.values()))
-            signal, _ = self._waiting.popitem(last=oldest.remaining() < oldest.seconds / 2)
-            self._given[signal] = token
+            signal, deadline = self._waiting.popitem(last=oldest.remaining() < oldest.seconds / 2)
+            if deadline.passed:
+                # Among thousands of threads, this caller may not run for seconds.
+                self._free.append(token)
+            else:
+                self._given[signal] = token
             signal.give()
 
 

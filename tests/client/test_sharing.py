@@ -96,6 +96,41 @@ def test_the_oldest_caller_comes_first_unless_it_has_little_time_left() -> None:
     asyncio.run(story())
 
 
+def test_a_caller_that_wakes_after_its_deadline_passes_its_turn_on() -> None:
+    """Among thousands of threads, a woken thread may wait seconds for the interpreter. It must not send then."""
+
+    async def story() -> None:
+        turns, deadline = Turns(1, LoopSignal), Deadline(60.0)
+        token = turns.take_free()
+        assert token is not None
+        waiting = [asyncio.create_task(turns.take(each)) for each in (deadline, Deadline(60.0))]
+        await asyncio.sleep(0)
+        turns.give_back(token)
+        deadline._at -= 60.0
+        assert await waiting[0] is None
+        assert await waiting[1] is not None
+
+    asyncio.run(asyncio.wait_for(story(), 10.0))
+
+
+def test_a_turn_is_not_kept_for_a_caller_whose_deadline_has_passed() -> None:
+    """Other calls could not use the turn until that caller runs again."""
+
+    async def story() -> None:
+        turns, deadlines = Turns(1, LoopSignal), [Deadline(60.0) for _ in range(3)]
+        token = turns.take_free()
+        assert token is not None
+        waiting = [asyncio.create_task(turns.take(deadline)) for deadline in deadlines]
+        await asyncio.sleep(0)
+        for deadline in deadlines:
+            deadline._at -= 60.0
+        turns.give_back(token)
+        assert turns.take_free() is token
+        assert await asyncio.gather(*waiting) == [None] * 3
+
+    asyncio.run(asyncio.wait_for(story(), 10.0))
+
+
 def test_a_cancelled_caller_passes_its_turn_on() -> None:
     """Also if it was given one at the same moment."""
 
