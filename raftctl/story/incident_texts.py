@@ -9,7 +9,7 @@ from raftctl.story.elections import Election
 from raftctl.story.others import NO_VOTE
 from raftctl.story.outages import INF, Outage
 from raftctl.story.runs import ends_run
-from raftctl.story.timeline import seconds_of, without_id
+from raftctl.story.timeline import LATE_S, seconds_of, without_id
 from raftnode.config.text import name_list as _names
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import EventRecord
@@ -297,7 +297,10 @@ def _about_trouble(case: Case) -> Story | None:
 def _who_answered(case: Case) -> str:
     """Return whether a node without a leader was in contact with others, according to its votes."""
     reasons = [_reason(event) for event in case.having("quorum.lost")]
-    if any(" refused: " in reason for reason in reasons):
+    # A node that was cut off often loses one campaign just before it hears from the leader again.
+    lost = [seconds_of(event) for event in case.events if role_cause(event) == RoleCause.LOST]
+    was_refused = any(begun <= at < ended - LATE_S for at in lost for begun, ended in case.parts)
+    if was_refused or any(" refused: " in reason for reason in reasons):
         return "other voters answered it"
     # It may have had answers before and after it recorded this.
     return "for a time, it got too few votes" if any(map(NO_VOTE.search, reasons)) else UNEXPLAINED

@@ -660,6 +660,19 @@ def test_a_node_that_was_down_long_before_is_not_the_cause_of_an_outage() -> Non
     assert (found.code, found.node, found.start) == ("writes.stopped", "n3", rfc3339(18.5))
 
 
+def test_a_lost_campaign_shows_that_other_voters_answered() -> None:
+    """A drained node campaigns only after it has recorded that it has no quorum."""
+    events = story("""
+         1 n1 1 node.started   after=stop
+         5 n1 1 quorum.lost    reason=waiting
+         6 n1 1 role.changed   was=follower now=pre_candidate code=no-leader
+         6 n1 1 role.changed   was=pre_candidate now=follower code=lost
+        13 n1 1 leader.changed from=null to=n2
+    """)
+    events[3].data["reason"] = "lost: node 2 refused: node 2 leads and is alive"
+    assert find_incidents(events)[-1].text == "n1 had no leader for 12.0s; other voters answered it"
+
+
 def test_the_first_leader_of_a_node_may_not_have_led_before() -> None:
     """Only its own events show when it was elected."""
     events = story("""
