@@ -234,7 +234,7 @@ def _parsed(option: str, value: str, parse: Callable[[str], T]) -> T:
 
 
 def _note_replaced(arguments: Sequence[str]) -> None:
-    """Say which values do not count because their option is given again. Every option of raftnode takes one value."""
+    """Warn about values that are ignored because their option is repeated. Every option of raftnode takes one value."""
     given: dict[str, str] = {}
     for word, following in pairwise([*arguments, ""]):
         name, equals, value = word.partition("=")

@@ -36,7 +36,6 @@ class Gauge(NamedTuple):
     value: Callable[[NodeStatus, NodeDetails], float | None]
 
     def samples(self, status: NodeStatus, details: NodeDetails) -> list[tuple[Sequence[str], float | None]]:
-        """Return the one sample."""
         return [((), self.value(status, details))]
 
 
@@ -128,7 +127,7 @@ class NodeMetrics(Collector):
 
 
 Samples = Callable[[NodeStatus, NodeDetails], Iterable[tuple[Sequence[str], float | None]]]
-"""Returns the figures, each with the values of the family's own labels."""
+"""Returns a node's figures, each with the values of the labels after `cluster` and `node`."""
 
 
 def describe() -> list[tuple[str, str]]:

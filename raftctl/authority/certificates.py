@@ -15,7 +15,7 @@ from raftnode.wire.tls import Certificate
 CA_DAYS: Final = 3650
 
 BACKDATED: Final = datetime.timedelta(hours=1)
-"""How much earlier than now a new certificate begins, for machines whose clocks are behind."""
+"""How far a new certificate is backdated, for machines whose clocks are behind."""
 
 
 class Pair(NamedTuple):
@@ -47,7 +47,7 @@ class Signer:
 
     @property
     def pem(self) -> bytes:
-        """The authority's own certificate, as a file has it."""
+        """The authority's own certificate as PEM."""
         return _pem(self._certificate)
 
     @property

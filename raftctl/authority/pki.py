@@ -62,7 +62,7 @@ class Pki:
 
     @cached_property
     def cluster(self) -> str:
-        """The name of the cluster that it is for."""
+        """The name of its cluster."""
         name = certificates.cluster_of(self.read(self.authorities_file))
         if not name:
             raise _unusable(self.authorities_file, "its subject has no organization, which must be the cluster's name")
@@ -108,7 +108,7 @@ class Pki:
         return found
 
     def damage(self, *names: str) -> ConditionFalse | None:
-        """Return the error for damaged certificates, which `issued` and `current` leave out; None without any.
+        """Return the error for damaged certificates, which `issued` and `current` leave out; None if there are none.
 
         `names`: look only at the certificates of these holders.
         """
@@ -163,7 +163,7 @@ class Pki:
         self.write(self.authorities_file, pair.certificate, replace=False)
 
     def issue(self, identity: Identity, days: int, signer: Signer) -> Certificate:
-        """Issue a certificate, with a new key, and put it into the directory NAME in place of what is there."""
+        """Issue a certificate, with a new key, and put it into the directory NAME, replacing its files."""
         pair = signer.issue(identity, days)
         target, record = self.directory / identity.name, self.directory / ISSUED
         record.mkdir(0o700, exist_ok=True)
@@ -182,7 +182,7 @@ class Pki:
                 raise UsageError(
                     f"no certificate for {identity} can be made", reason, "give fewer or shorter prefixes"
                 ) from error
-            # Write the record before the certificate, which could not be revoked by its owner's name without it.
+            # Write the record first. Without it, the certificate could not be revoked by its owner's name.
             self.write(record / f"{certificate.serial}.crt", pair.certificate)
         return certificate
 
@@ -206,7 +206,7 @@ class Pki:
             )
 
     def add_access(self, section: str) -> None:
-        """Add a section to access.toml. What people wrote there stays as it is."""
+        """Add a section to access.toml. Its existing text is kept."""
         try:
             before = decode_text(self.read(self.access_file)) if self.access_file.exists() else _ACCESS_HEAD
             text = f"{before.rstrip()}\n\n{section}"
@@ -218,7 +218,7 @@ class Pki:
 
     @contextmanager
     def token_directory(self, name: str) -> Iterator[Write]:
-        """Make the directory NAME for a client without a certificate. Gives a function that writes its token."""
+        """Make the directory NAME for a client without a certificate. Yield a function that writes its token."""
         with whole_directory(str(self.directory / name)) as part:
             self.write(Path(part, CA_FILE), self.read(self.authorities_file))
             with whole_file(str(Path(part, TOKEN_FILE))) as write:
@@ -260,7 +260,7 @@ class Pki:
             raise _unusable(path, "it holds no complete certificate") from error
 
     def read(self, path: Path) -> bytes:
-        """Return what a file of the directory holds."""
+        """Return the content of a file in the directory."""
         try:
             with open(path, "rb", opener=open_regular) as file:
                 return read_limited(file)

@@ -64,7 +64,7 @@ class BundleWriter:
 
     def add(self, name: str, data: bytes) -> None:
         """Add a file, which must fit into `room`."""
-        assert len(data) <= self.room, "the caller has asked for the room"
+        assert len(data) <= self.room, "the caller has checked the room"
         self._add(name, data)
         self.room -= len(data)
         self.files.append(BundledFile(name, len(data), hashlib.sha256(data).hexdigest()))
@@ -107,7 +107,7 @@ class _Unseekable:
 
 
 FILES_MAX: Final = 10_000
-"""The most files in a bundle, because a zip file's list of files takes more memory than the file."""
+"""The limit on the files in a bundle. A zip file's list of files takes more space in memory than on disk."""
 
 DIRECTORY_ENTRY: Final = b"PK\x01\x02"
 """The first bytes of each entry in that list."""
@@ -219,7 +219,7 @@ class BundleReader:
             raise self.damaged(name, str(error)) from error
 
     def lines(self, name: str, kind: type[T]) -> Iterator[T]:
-        """Give the value of each line of a file."""
+        """Yield the value of each line of a file."""
         for number, line in enumerate(BytesIO(self.read(name)), 1):
             yield self.parsed(f"{name}, line {number}", line, kind)
 

@@ -1,4 +1,4 @@
-"""What is in a bundle: a zip file of JSON and text, for people with standard tools and for `--bundle`.
+"""The format of a bundle: a zip file of JSON and text, for people with standard tools and for `--bundle`.
 
 README.txt has the cluster's status as a table, and CONTENTS, which lists the other files. The nodes' answers are in
 JSON with field names, and can be read back unchanged.
@@ -19,7 +19,7 @@ SCHEMA: Final = "raftctl.bundle/"
 VERSION: Final = 1
 
 CONTENT_BYTES_MAX: Final = 64 * 1024 * 1024
-"""The most bytes of all files together, before compression. More is neither written nor read."""
+"""The limit on the total size of all files before compression, for both writing and reading."""
 
 RESERVED_BYTES: Final = 4 * 1024 * 1024
 """How much of that is kept for the manifest."""
@@ -81,7 +81,7 @@ class BundledNode(msgspec.Struct, frozen=True):
 
 
 class BundledFile(msgspec.Struct, frozen=True):
-    """One of the other files."""
+    """A file of the bundle other than the manifest."""
 
     name: str
     size_bytes: int
@@ -189,7 +189,7 @@ class MalformedJson(Exception):
 def _checked(read: Callable[[], T]) -> T:
     try:
         value = read()
-        # Numbers that no node can have sent raise OverflowError here, not later.
+        # A number that is too large for the wire raises OverflowError here, not later.
         msgspec.msgpack.encode(value)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError, OverflowError) as error:
         raise MalformedJson(str(error)) from error
@@ -229,6 +229,6 @@ def _line(record: msgspec.Struct) -> bytes:
 
 
 class SnapshotList(msgspec.Struct, frozen=True, array_like=True):
-    """What snapshots.json has, newest first."""
+    """The content of snapshots.json, newest first."""
 
     snapshots: list[SnapshotInfo]

@@ -73,7 +73,7 @@ class Gatherer:
     def add(self, node: BundledNode, address: str, status: NodeStatus, nodes_left: int) -> None:
         """Ask a node at `address` for everything, and add it.
 
-        `nodes_left` nodes, this one included, share the room and the time that are left.
+        `nodes_left` nodes, this one included, share the remaining space and time.
         """
         deadline = self._cluster.deadline.capped(self._cluster.deadline.remaining() / nodes_left)
         source = _Source(self._cluster, node, address, deadline, self.missing)
@@ -83,7 +83,7 @@ class Gatherer:
             self._save(source, SNAPSHOTS, to_json(SnapshotList(kept.snapshots)))
         self._events(source, limit)
         self._log(source, status, limit)
-        # Ask for this last, because a node of 0.1.0 then hangs up.
+        # Ask for this last, because a node of 0.1.0 then closes the connection.
         if (answer := source.ask("details", GetDetails(0, self._lines))) is not None:
             self._details(source, answer.details)
 

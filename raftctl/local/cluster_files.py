@@ -1,4 +1,4 @@
-"""The cluster file that a command line names, and what this machine has of it: addresses, credentials and data."""
+"""The cluster file that a command line names, and its nodes' addresses, credentials and data on this machine."""
 
 import errno
 import os
@@ -45,8 +45,8 @@ def _printing(warn: Callable[..., None]) -> Callable[[SettingsError], None]:
 def load_compared_file(path: str, *, warn: Callable[..., None] | None = None) -> ClusterFile:
     """Return a cluster file that will be compared with the cluster.
 
-    Raises ConditionFalse if it is damaged, as for a bundle or a data directory; UsageError if there is no file. `warn`
-    is that of `load_cluster_file()`.
+    Raises ConditionFalse if it is damaged, as for a bundle or a data directory; UsageError if there is no file. For
+    `warn`, see `load_cluster_file()`.
     """
     try:
         return load_cluster_file(path, data_dirs=False, warn=warn)
@@ -66,7 +66,7 @@ def chosen_credentials(file: ClusterFile) -> str:
 
 
 def local_credentials(file: ClusterFile) -> str:
-    """Return local credentials for a cluster file's nodes that this user may read; "" without any, or without TLS.
+    """Return local credentials for a cluster file's nodes that this user may read; "" if there are none or no TLS.
 
     These are the administrator's, else a node's own, which have the same rights.
     """
@@ -185,7 +185,7 @@ def find_lost_data(cluster: ClusterFile, node: ClusterNode, path: Path | None = 
 def _usable_credentials(file: ClusterFile) -> Trust | None:
     """Return the first credentials for a cluster file's nodes that can be used; None if there are none.
 
-    The data directories on this machine are read without any. So if none can be used, this prints a warning.
+    Unusable credentials only cause a warning, because the data directories on this machine can be read without them.
     """
     problem = ""
     for directory in filter(None, (chosen_credentials(file), local_credentials(file))):

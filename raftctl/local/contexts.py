@@ -6,9 +6,9 @@ else `~/.config/raftctl/config.toml`:
     current = "demo"
     [contexts.demo]
     endpoints = ["127.0.0.1:7001", "127.0.0.1:7002"]
-    cluster_id = "3ab6f53fdd5b47c59ec74921f294066e"      # may be left out, as what follows
+    cluster_id = "3ab6f53fdd5b47c59ec74921f294066e"      # optional, like the keys below
     credentials = "/home/alice/prod/alice"               # a directory: the nodes speak TLS
-    token_file = "/home/alice/prod/token"                # where that directory has no certificate
+    token_file = "/home/alice/prod/token"                # used if that directory has no certificate
 """
 
 import os
@@ -34,11 +34,11 @@ _KEYS: Final = ("endpoints", *_TEXTS)
 
 
 class EndpointSource(NamedTuple):
-    """The settings from one place, such as a context, about the nodes to ask."""
+    """The endpoints and credentials from one place, such as a context."""
 
     endpoints: tuple[str, ...]
     cluster_id: str = ""
-    """The id of the endpoints' cluster; "": that of the first node that answers."""
+    """The id of the endpoints' cluster; "": the first node that answers decides."""
     credentials: str = ""
     """The directory of the TLS credentials; "" for none."""
     token_file: str = ""
@@ -64,7 +64,7 @@ class EndpointOrigin(NamedTuple):
     name: str
     read: Callable[[], EndpointSource]
     implicit: bool = False
-    """Whether it was not given for this command."""
+    """Whether it is a default: the current context or the built-in endpoint."""
     context: str = ""
     """The name of the saved context; "" for other places."""
 
@@ -225,7 +225,7 @@ def _unknown(where: str, key: str, known: Sequence[str], hint: str = "") -> str:
 
 @contextmanager
 def changing_contexts(path: str, *, dry_run: bool) -> Iterator[Contexts]:
-    """Give the saved contexts to change, and save them after the block, if they changed and this is not a dry run.
+    """Yield the saved contexts, and save them after the block, if they changed and this is not a dry run.
 
     Other commands cannot change them during the block. Raises CommandError if they cannot be read or written.
     """
@@ -267,7 +267,7 @@ def _leads_nowhere(path: str) -> bool:
 def endpoint_places(
     flags: Sequence[str], context_flag: str | None, environment: Mapping[str, str] | None = None
 ) -> Iterator[EndpointOrigin]:
-    """Give every place that names endpoints, in order of precedence.
+    """Yield every place that names endpoints, in order of precedence.
 
     A place is read only when it is needed, so that a broken place affects only commands that depend on it.
     """

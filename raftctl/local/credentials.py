@@ -35,7 +35,7 @@ def load_credentials(directory: str, token_file: str = "") -> Trust:
 
 
 def _nearest_directory(path: str) -> str:
-    """Return the existing directory with the most similar path, in case parts are misspelled; "" for none."""
+    """Return the existing directory with the most similar path, in case parts are misspelled; "" if none fits."""
     if os.path.isdir(path or "."):
         return path
     parent, name = os.path.split(path.rstrip("/"))
@@ -46,7 +46,7 @@ def _nearest_directory(path: str) -> str:
         with os.scandir(within or ".") as entries:
             found = nearest(name, [entry.name for entry in entries if entry.is_dir()])
     except OSError:
-        # Propose nothing if permission is denied.
+        # Suggest nothing if permission is denied.
         return ""
     return os.path.join(within, found) if found else ""
 

@@ -35,7 +35,7 @@ _PR_SET_PDEATHSIG: Final = 1
 _PR_SET_NAME: Final = 15
 _PR_SET_CHILD_SUBREAPER: Final = 36
 _SI_KERNEL: Final = 0x80
-"""Who sent a signal (si_code): the system, for example because of Ctrl-C."""
+"""The si_code of a signal that the kernel sent, for example because of Ctrl-C."""
 
 _libc: Final = ctypes.CDLL(None, use_errno=True)
 
@@ -66,8 +66,7 @@ class _Signal(ctypes.Structure):
 class ProcessTree:
     """A running command and all its descendants. At the end of the `with` block, those that are left are killed.
 
-    Use it in the main thread. Until the end of the block, signals only arrive in `wait()`. All moments are those of
-    `now()`.
+    Use it in the main thread. Until the end of the block, signals arrive only in `wait()`. Times are from `now()`.
     """
 
     def __init__(self, words: Sequence[str], environment: Mapping[str, str], kill_at: float) -> None:
@@ -80,7 +79,7 @@ class ProcessTree:
         self._guard_code: int | None = None
         # A shell may have started other processes before it became this one with `exec`.
         self._others = frozenset(_descendants(())) if self._reap() else frozenset()
-        # If this is ignored, as the parent may have set it, the system keeps no exit codes.
+        # The parent may have ignored SIGCHLD, and the system then keeps no exit codes.
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
         self._mask = signal.pthread_sigmask(signal.SIG_BLOCK, _WATCHED)
         try:
@@ -130,7 +129,7 @@ class ProcessTree:
         return bool(self._shared.was_killed)
 
     def extend(self, kill_at: float) -> None:
-        """Let the command run until another moment."""
+        """Set a new time at which the command is killed."""
         self._shared.kill_at = kill_at
 
     def wait(self, seconds: float) -> int | None:
@@ -167,13 +166,13 @@ class ProcessTree:
         return _kill_all(self._reap, self._others) or not _descendants(self._others)
 
     def _wait_for_guard(self) -> None:
-        """Wake the guard, also if it was stopped, and wait for a moment or until it has news."""
+        """Wake the guard, even if it was stopped, and wait up to LOOK_S for its SIGCHLD."""
         _send([self._guard], signal.SIGCONT)
         _take_signal({signal.SIGCHLD}, LOOK_S)
         self._reap()
 
     def _reap(self) -> bool:
-        """Take the exit codes of ended children. Return whether there are other children."""
+        """Collect the exit codes of ended children. Return whether there are other children."""
         codes, has_children = _reap()
         self._guard_code = codes.get(self._guard, self._guard_code)
         return has_children
@@ -235,13 +234,13 @@ def _guard(parent: int, shared: _Shared, start: Callable[[], int]) -> bool:
         _take_signal({signal.SIGCHLD, signal.SIGCONT}, min(wait_s, LOOK_S))
     if shared.exit_code < 0:
         shared.was_killed = True
-        # It takes some time to find the others.
+        # Kill the command first, because finding the others takes time.
         _send([pid], signal.SIGKILL)
     return _kill_all(reap, ())
 
 
 def _kill_all(reap: Callable[[], bool], without: Iterable[int]) -> bool:
-    """Kill the descendants of this process, except some. Return whether it has no children then."""
+    """Kill the descendants of this process, except `without`. Return whether no children are left."""
     tries = 0
     while reap():
         # A process that forks and ends while /proc is read can be missed.
@@ -277,7 +276,7 @@ def _reap() -> tuple[dict[int, int], bool]:
 
 
 def _descendants(without: Iterable[int]) -> list[int]:
-    """Return the descendants of this process that have not ended, except some processes and their descendants."""
+    """Return the descendants of this process that have not ended, except `without` and their descendants."""
     children: dict[int, list[int]] = {}
     for name in filter(str.isdigit, os.listdir("/proc")):
         # "812 (name) S 1 ...": the state, the parent, and later the number of threads. The name may contain anything.
@@ -357,7 +356,7 @@ def _become(words: Sequence[str], environment: Mapping[str, str], mask: Iterable
     signal.signal(signal.SIGXFSZ, signal.SIG_DFL)
     for number in PASSED_ON:
         if callable(signal.getsignal(number)):
-            # It may come before the program runs.
+            # The signal may arrive before the program runs.
             signal.signal(number, signal.SIG_DFL)
     signal.pthread_sigmask(signal.SIG_SETMASK, mask)
     try:
@@ -370,7 +369,7 @@ def _become(words: Sequence[str], environment: Mapping[str, str], mask: Iterable
 
 
 def _prctl(option: int, value: int) -> None:
-    """Raises OSError."""
+    """Call prctl(2). Raises OSError."""
     if _libc.prctl(option, ctypes.c_ulong(value), *[ctypes.c_ulong(0)] * 3):
         code = ctypes.get_errno()
         raise OSError(code, os.strerror(code))

@@ -1,4 +1,4 @@
-"""The raftnode processes on this machine: start, wait until they answer, find by their data directory's lock, stop.
+"""Starts and stops the raftnode processes on this machine, and waits until they answer.
 
 A node holds an exclusive flock on `LOCK` in its data directory while it runs. Only the kernel's list of locks has the
 right process id. The id in the file may be old, or from a container, where ids are different.
@@ -77,7 +77,7 @@ def lock_held(data_dir: str) -> bool:
 def locked_by(data_dir: str) -> int | None:
     """Return the process that holds the data directory's lock, without opening anything there.
 
-    Also None if this system does not know the process: it is on another machine, or in another container.
+    The result is also None if the process is on another machine, or in another container.
     """
     try:
         lock = os.stat(os.path.join(data_dir, data_files.LOCK))
@@ -296,11 +296,10 @@ def check_identity(node: ClusterNode, cluster_id: str, status: NodeStatus) -> No
 
 
 def wait_for_leader(cluster: Cluster, children: Sequence[Child], reach: str, *, required: bool) -> Report:
-    """Wait for a leader, and return the status report. If it is not `required`, too few nodes for a leader are fine.
+    """Wait for a leader, and return the status report. Unless `required`, also return if there is no quorum.
 
-    `reach` has the options with which other commands ask these nodes.
-
-    Raises UnknownOutcomeError at the deadline: the nodes go on, and may still elect a leader.
+    `reach` has the options that other commands need to ask these nodes. Raises UnknownOutcomeError at the deadline. The
+    nodes then keep running, and may still elect a leader.
     """
     known = "no node answers"
     while True:

@@ -13,7 +13,7 @@ TablePath = tuple[str, ...]
 def change_toml(text: str, wanted: Mapping[str, Any]) -> str:
     """Return `text`, which is valid TOML, changed so that it holds `wanted`.
 
-    If the file has forms that this function does not know, such as inline tables, it is written anew without comments.
+    If the file has forms that this function does not know, such as inline tables, it is rewritten without comments.
     """
     try:
         changed = _changed(text.replace("\r\n", "\n"), wanted)
@@ -43,7 +43,7 @@ def _changed(text: str, wanted: Mapping[str, Any]) -> str:
 
 
 def _tables(table: Mapping[str, Any], path: TablePath) -> Iterator[tuple[TablePath, dict[str, Any]]]:
-    """Give each table with its values, without subtables."""
+    """Yield each table with its values, without subtables."""
     yield path, {key: value for key, value in table.items() if not isinstance(value, dict)}
     for key, value in table.items():
         if isinstance(value, dict):
@@ -51,7 +51,7 @@ def _tables(table: Mapping[str, Any], path: TablePath) -> Iterator[tuple[TablePa
 
 
 def _sections(lines: list[str]) -> Iterator[tuple[TablePath, str, list[str]]]:
-    """Give each table's path, heading and other lines; first those at the top, which have no heading."""
+    """Yield each table's path, heading and other lines. The lines at the top come first, without a heading."""
     path: TablePath = ()
     heading, begin = "", 0
     for number, line in enumerate(lines):

@@ -31,7 +31,7 @@ PUBLIC: Final = 0o666
 """The mode of a public file, before the umask."""
 
 NAME_MAX: Final = 50
-"""How much of a file's name the temporary name has, so that it fits if the name fits."""
+"""How many characters of a file's name its temporary name keeps, so that it is never too long."""
 
 STANDARD_OUTPUT: Final = "-"
 FORCE: Final = Opt("--force", "Replace FILE if it exists. A link stays; a device or a FIFO is written to.")
@@ -66,9 +66,9 @@ class Writer:
 def destination(
     output: Output, file: str, *, replace: bool, mode: str | None = None, shared: bool = False
 ) -> Iterator[Writer]:
-    """Give a function that writes to the FILE of a command line: standard output for -, else as in `whole_file`.
+    """Yield a function that writes to the FILE of a command line: standard output for -, else as in `whole_file`.
 
-    `mode` is that of --mode, `shared` that of `whole_file`.
+    `mode` is the value of --mode. For `shared`, see `whole_file`.
     """
     if file == STANDARD_OUTPUT:
         yield Writer(output.emit_bytes)
@@ -110,7 +110,7 @@ def whole_file(
     keep_access: bool = False,
     shared: bool = False,
 ) -> Iterator[Writer]:
-    """Give a function that writes to a new file. After the block, the file is complete, on the disk and has its name.
+    """Yield a function that writes to a new file. After the block, the file is complete, on the disk and has its name.
 
     If the block fails or is interrupted, nothing is left. `exact_mode` ignores the umask. With `keep_access`, the new
     file gets the mode of the replaced file and, if this is root, its owner. If root writes a `shared` file, it belongs
@@ -148,7 +148,7 @@ def whole_file(
 
 @contextmanager
 def whole_directory(path: str, *, replace: bool = False) -> Iterator[str]:
-    """Give a new directory to fill, open to its owner only. After the block, it is on the disk and is called `path`.
+    """Yield a new directory to fill, open to its owner only. After the block, it is on the disk and is called `path`.
 
     If the block fails or is interrupted, nothing is left. If root makes it, it and its files belong to the owner of the
     parent directory, such as a node's user. Call it under `locked()`. Raises CommandError.

@@ -117,7 +117,7 @@ def _gather(
 ) -> list[BundledNode]:
     """Save the data of each node that answered, and return these nodes.
 
-    The first to answer is the first to be read, so that a slow node gets the time that the others leave.
+    Nodes are read in the order in which they answered, so that a slow node gets the time that the others leave.
     """
     listed = {member.id: member.address for member in view.members}
     answered: dict[int, list[str]] = {}

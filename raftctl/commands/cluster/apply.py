@@ -1,4 +1,4 @@
-"""raftctl cluster plan and apply: take a cluster to the members in its file."""
+"""raftctl cluster plan and apply: change a cluster's members to those in its file."""
 
 from collections.abc import Sequence
 from typing import Annotated, Any
@@ -35,7 +35,7 @@ from raftnode.wire.counted import counted
 
 
 def open_cluster_file(ctx: CommandContext, path: str) -> ClusterFile:
-    """Return the cluster file. Its nodes are asked if nothing else names any.
+    """Return the cluster file. Its nodes become the default endpoints.
 
     Raises UsageError, or ConditionFalse if the file is damaged.
     """
@@ -65,7 +65,7 @@ def settled_view(ctx: CommandContext, cluster: Cluster, file: ClusterFile) -> Vi
 
 
 def _wrong_cluster(file: ClusterFile, view: View) -> UsageError:
-    """Return the error for a file that names another cluster than the one that answers, or names it wrongly."""
+    """Return the error for a file whose cluster name or id differs from that of the cluster that answers."""
     what = f"{file.path} is the file of cluster {file.name}, and cluster {view.name} answers"
     why = f"the id of {view.name} is {view.cluster_id}{f', and not {file.given_id}' if file.given_id else ''}"
     next_step = f"name a node of {file.name} with -e, or the file of {view.name} with -f"
@@ -105,7 +105,7 @@ def plan_record(ctx: CommandContext, file: ClusterFile, view: View, steps: Seque
 
 
 def plan_text(ctx: CommandContext, file: ClusterFile, view: View, steps: Sequence[Step]) -> str:
-    """Return the steps for people, each with its commands on lines of their own, to be pasted."""
+    """Return the steps for people, with each command on a separate line for pasting."""
     path, name = escape_text(str(file.path)), escape_text(view.name)
     lines = [f"cluster {name} fits {path}"]
     if steps:
@@ -269,7 +269,7 @@ def _can_join(view: View, step: Step) -> bool:
 
 
 def _take(ctx: CommandContext, cluster: Cluster, file: ClusterFile, view: View, step: Step, *, yes: bool) -> None:
-    """Take a step, and wait until it holds on every member that answers."""
+    """Take a step, and wait until every member that answers has the change."""
     member = find_one_member(view, step.member)
     if step.action is Action.TRANSFER:
         assert view.leader is not None, "the view is the leader's"

@@ -138,7 +138,7 @@ def _emit(ctx: CommandContext, load: "Load", figures: "Figures", earlier: "Earli
 
 
 def _remove_keys(ctx: CommandContext, guard: ClusterGuard, keys: int, *, settled: bool) -> None:
-    """Remove the benchmark's keys; unless `settled`, requests without an answer may still write some."""
+    """Remove the benchmark's keys. Unless `settled`, repeat until none is left: unanswered requests may still write."""
     from raftctl.commands.cluster.load import PREFIX, Nodes, delete_each, each_key
 
     try:

@@ -1,4 +1,4 @@
-"""What a benchmark measured: percentiles, a histogram, and the ratio to an earlier run."""
+"""The results of a benchmark: percentiles, a histogram, and the ratio to an earlier run."""
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
@@ -21,7 +21,7 @@ PERCENTILES: Final = {"p50_ms": 0.5, "p90_ms": 0.9, "p99_ms": 0.99, "p999_ms": 0
 
 @dataclass
 class Figures:
-    """What was measured. Latencies are in seconds, of the requests that succeeded."""
+    """The measurements. `latencies` has the seconds of each successful request."""
 
     latencies: list[float] = field(default_factory=list)
     failures: Counter[str] = field(default_factory=Counter)
@@ -40,7 +40,6 @@ class Figures:
 
     @property
     def errors(self) -> int:
-        """How many requests failed."""
         return self.failures.total()
 
     @property
@@ -48,13 +47,13 @@ class Figures:
         return round(len(self.latencies) / self.elapsed, 1) if self.elapsed else 0.0
 
     def percentile_ms(self, share: float) -> float:
-        """Return the latency that this share of the requests did not exceed, in milliseconds; 0 without any."""
+        """Return the latency that this share of the requests did not exceed, in milliseconds; 0 if there are none."""
         if not self.latencies:
             return 0.0
         return round(self.latencies[min(len(self.latencies) - 1, int(len(self.latencies) * share))] * 1000, 3)
 
     def record(self) -> dict[str, Any]:
-        """Return the figures as JSON has them."""
+        """Return the figures as JSON."""
         return {
             "seconds": round(self.elapsed, 3),
             "operations": len(self.latencies),
@@ -85,7 +84,7 @@ def merge(parts: Iterable[Figures]) -> Figures:
 
 
 def histogram_lines(buckets: Sequence[tuple[float, int]], columns: int) -> list[str]:
-    """Return the histogram for a terminal with so many columns, a line for each bucket."""
+    """Return the histogram for a terminal of this width, with a line for each bucket."""
     if not buckets:
         return []
     most, total = max(count for _, count in buckets), sum(count for _, count in buckets)

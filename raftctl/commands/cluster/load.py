@@ -42,11 +42,11 @@ MOVED: Final = (ErrorCode.NOT_LEADER, ErrorCode.NO_LEADER, ErrorCode.SHUTTING_DO
 """The answers after which a client must go to another node."""
 
 Maker = Callable[[int, int, int, int], Request[Any]]
-"""Builds a request from its number, the session, the sequence number in it, and up to which one all are answered."""
+"""Builds a request from its id, its session, its sequence number, and the number up to which all are answered."""
 
 
 class Load(NamedTuple):
-    """What to send: puts, or gets with a consistency. `connections` counts those of all processes."""
+    """What to send: puts, or gets with a consistency. `connections` is the total of all processes."""
 
     op: str = "put"
     consistency: str = "linearizable"
@@ -63,7 +63,7 @@ class Load(NamedTuple):
         return self.op == "put"
 
     def maker(self, connection: int) -> Maker:
-        """Return how a connection makes its requests. Together, the connections take all keys in turn."""
+        """Return the function that builds a connection's requests. Together, the connections use all keys in turn."""
 
         def make(number: int, session: int, sequence: int, done: int) -> Request[Any]:
             name = key((number * self.connections + connection) % self.keys)
@@ -112,7 +112,7 @@ class Lane:
     ) -> None:
         self.connection: Connection | None = None
         self.in_flight: dict[int, float] = {}
-        """When each request without an answer was sent."""
+        """The time at which each unanswered request was sent."""
         self.is_open = False
         """The node accepts requests: it has identified itself, and opened a session if one is needed."""
         self.changed_at = 0.0
@@ -131,7 +131,7 @@ class Lane:
         self.connection.start()
 
     def lose(self, kind: str, leader: str = "") -> None:
-        """Leave the node. The requests in flight have failed, for a reason of this kind."""
+        """Leave the node. Count the requests in flight as failures of this kind."""
         self.changed_at = time.perf_counter()
         if self.in_flight:
             self._figures.failures[kind] += len(self.in_flight)
@@ -252,7 +252,7 @@ class Driver:
                 self._watch(lane)
 
     def run(self, seconds: float, report: Callable[[float], None]) -> float:
-        """Have all lanes work for some seconds and wait for the last answers. Return how long it took."""
+        """Run all lanes for `seconds`, and wait for the last answers. Return how long it took."""
         started = time.perf_counter()
         until, tick = started + seconds, started
         for lane in self._lanes:
@@ -282,7 +282,7 @@ class Driver:
         self._watch(lane)
 
     def _ready(self) -> set[Lane]:
-        """Wait a moment for lanes that can go on."""
+        """Wait up to TICK_S, and return the lanes whose connections are ready."""
         return {self._watched[descriptor][0] for descriptor, _ in self._poll.poll(TICK_S)}
 
     def _watch(self, lane: Lane) -> None:
@@ -367,7 +367,7 @@ def _work(load: Load, share: range, nodes: Nodes, pipe: Pipe) -> None:
 
 @contextlib.contextmanager
 def _explained() -> Iterator[None]:
-    """Turn the client library's errors into those that the user sees."""
+    """Turn the client library's errors into CommandErrors."""
     try:
         yield
     except ClientError as error:

@@ -184,7 +184,7 @@ def _on_this_machine(
 
 
 def _if_it_is_here(file: ClusterFile, node: ClusterNode) -> str:
-    """Return the advice for a node without a data directory: what to do if this is its machine, or where it runs."""
+    """Return the advice for a node without a data directory: where it runs, or what to do if it belongs here."""
     here = f"; if this is the machine of {node.name}"
     if node.kind != "voter":
         return f"{here}, first: {file.join_command(node)}"
@@ -231,14 +231,14 @@ def _say_who_moved(ctx: CommandContext, file: ClusterFile, report: Report) -> No
 
 
 def _offer_other_credentials(error: NotAllowedError, file: ClusterFile, used: str) -> None:
-    """Name the credentials beside the cluster file if others were refused."""
+    """Suggest the credentials beside the cluster file if other credentials were refused."""
     beside = local_credentials(file)
     if beside and used and not Path(used).samefile(beside):
         error.next_step = f"use those beside the cluster file: --credentials {quote(beside)}; or {error.next_step}"
 
 
 def _load_trust(credentials: str, *, needed: bool) -> Trust | None:
-    """Return what connections to the nodes need. If they are not `needed`, a node that answers nothing is fine."""
+    """Load the credentials. If they are unusable and not `needed`, return None."""
     try:
         return load_credentials(credentials, expand_home(os.environ.get("RAFTCTL_TOKEN_FILE", "")))
     except CommandError:

@@ -63,7 +63,7 @@ def turn_off(data_dir: Path) -> None:
 
 
 def save_context(ctx: CommandContext, file: ClusterFile, pki: "Pki") -> None:
-    """Save a context with the cluster's name and the admin's credentials, unless another cluster's has that name.
+    """Save a context with the cluster's name and the admin's credentials, unless that name is taken.
 
     Errors are only reported, because the cluster already exists.
     """

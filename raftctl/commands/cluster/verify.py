@@ -1,4 +1,4 @@
-"""raftctl cluster verify: whether all members of a running cluster hold the same."""
+"""raftctl cluster verify: check that all members of a running cluster have the same data."""
 
 from typing import Any, Final
 
@@ -94,7 +94,7 @@ def _with_own_names(view: View) -> View:
 
 
 def _unsettled(view: View, member: Member, target: int) -> str:
-    """Return how a member differs until it catches up; "" if it does not, or is down."""
+    """Return why to keep waiting for a member; "" if it has caught up or is down."""
     if member.status is None:
         return f"{member.name} does not answer" if member.up else ""
     return "; ".join(d.text for d in _state_differences(view, member)) or _behind(member, target)

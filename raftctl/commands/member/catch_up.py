@@ -1,4 +1,4 @@
-"""How a new member is found, catches up, and is shown while it does."""
+"""Adds a new member, waits until it has caught up, and shows its progress."""
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -60,7 +60,7 @@ def existing(view: View, name: str, address: str) -> Member | None:
 def add_newcomer(
     ctx: CommandContext, cluster: Cluster, view: View, name: str, address: str, *, observer: bool = False
 ) -> tuple[View, Member, bool]:
-    """Add a member without a vote. Return the leader's view then, the member, and whether this changed anything."""
+    """Add a member without a vote. Return the leader's new view, the member, and whether this changed anything."""
     action = MemberAction.ADD_OBSERVER if observer else MemberAction.ADD_LEARNER
     operation = MemberOperation(action, name=name, address=address)
 
@@ -85,10 +85,7 @@ def _removed(what: str) -> ConflictError:
 
 
 def check_newcomer(view: View, name: str, address: str, trust: "Trust | None") -> None:
-    """Raise UsageError for a name that no member can have.
-
-    Raises RefusedError as `check_stranger()` does.
-    """
+    """Raise UsageError for an invalid name, and RefusedError if another node answers at `address`."""
     try:
         parse_node_name(name)
     except ValueError as error:
@@ -192,7 +189,7 @@ def access_explained(
 ) -> Iterator[None]:
     """If access is refused or lost before the learner has its vote, say that it was added, and how to continue.
 
-    `added`: this command made it a member. `lost` returns the error of a promotion whose answer was lost, if one was.
+    `added`: this command made it a member. `lost` returns the error if the answer to a promotion was lost.
     """
     try:
         yield
@@ -226,7 +223,7 @@ def _go_on(name: str, again: str) -> str:
 
 
 def progress_text(view: View, member: Member) -> str:
-    """Return how far a learner is."""
+    """Return a learner's progress in words."""
     if member.snapshot_bytes:
         sent, size = format_bytes(member.snapshot_sent), format_bytes(member.snapshot_bytes)
         return f"{member.name} has {sent} of a snapshot of {size}"

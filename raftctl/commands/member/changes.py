@@ -1,4 +1,4 @@
-"""What can be done to one member: change its kind or its address, hand over its leadership, remove it, stop it."""
+"""Operations on one member: change its kind or address, transfer leadership, remove it, or check a stop."""
 
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
@@ -88,7 +88,7 @@ def hand_over(cluster: Cluster, before: NodeStatus, target: int, *, dry_run: boo
 
 
 def wait_for_heir(ctx: CommandContext, cluster: Cluster, leader_id: int, term: int, name: str) -> NodeStatus:
-    """Return the leader when every member that answers follows the new one, called `name`, or one of a later term."""
+    """Wait until every member that answers follows the new leader, `name`, or a later one. Return that leader."""
     what = f"the transfer of leadership to {name}"
     seen = wait_everywhere(ctx, cluster, lambda s: s.term > term or s.leader_id == leader_id, what).leader
     assert seen is not None, "it waits for a leader"
@@ -166,7 +166,7 @@ def wait_for_move(change: MemberChange, member: Member, address: str) -> bool:
 
 
 def answers_at(cluster: Cluster, member: Member, address: str) -> bool:
-    """Return whether a member answers at its new address. It has ANSWER_S, as it may have just learned of it."""
+    """Return whether a member answers at its new address. Wait up to ANSWER_S: it may not listen there yet."""
     patience = cluster.deadline.capped(ANSWER_S)
     while silent_members(cluster, [member._replace(address=address)]):
         if not patience.pause(POLL_S):
@@ -181,12 +181,12 @@ def silent_members(cluster: Cluster, members: Sequence[Member]) -> list[Member]:
 
 
 def listen_step(member: Member) -> str:
-    """Return in one line what makes a member listen at its new address."""
+    """Return the one-line advice on how to make a member listen at its new address."""
     return f'write listen = "{member.address}" under [node] into the node.toml of {member.name}, and start it again'
 
 
 def listen_lines(member: Member) -> list[str]:
-    """Return what makes a member listen at its new address."""
+    """Return the same advice in several lines."""
     return [
         f"{member.name} does not answer at {member.address} yet; let it listen there, in its node.toml:",
         "  [node]",
@@ -196,7 +196,7 @@ def listen_lines(member: Member) -> list[str]:
 
 
 class Stop(NamedTuple):
-    """What is left of the cluster while a member is stopped."""
+    """The state of the quorum while a member is stopped."""
 
     member: Member
     voters: int
@@ -219,7 +219,7 @@ class Stop(NamedTuple):
 
     @property
     def arithmetic(self) -> str:
-        """The numbers from which the answer follows."""
+        """The numbers behind the verdict, in words."""
         if not self.votes:
             return f"it is {with_article(self.member.kind)}, which does not count for the quorum"
         reasons = [
@@ -232,7 +232,7 @@ class Stop(NamedTuple):
 
     @property
     def next_step(self) -> str:
-        """What to do if it is not allowed."""
+        """The advice if the member cannot be stopped."""
         if self.voters - 1 < self.quorum:
             return "no voter of so small a cluster can be spared; add one: raftctl member add NAME --address HOST:PORT"
         return "repeat this when the others are back; see them: raftctl status"
@@ -251,7 +251,7 @@ class Stop(NamedTuple):
 
 
 def evaluate_stop(view: View, member: Member) -> Stop:
-    """Return what is left while `member` is stopped. `view` is that of a leader.
+    """Return the state of the quorum while `member` is stopped. `view` must come from a leader.
 
     Drained voters do not count: they may be stopped at the same time.
     """

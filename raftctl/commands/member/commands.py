@@ -238,7 +238,7 @@ def drain(
         change = change_of(ctx, cluster, found, MemberAction.DRAIN)
 
         def knows(status: NodeStatus) -> bool:
-            # A node of 0.1.0 keeps it and cannot show it.
+            # A node of 0.1.0 stores the drain, but its status does not show it.
             return status.tls is None or change.holds(build_view([status]))
 
         def still_needed(now: View) -> str:
@@ -341,7 +341,7 @@ def _check_can_lead(member: Member, leader: NodeStatus) -> None:
 
 
 def _check_room(cluster: Cluster, member: Member) -> None:
-    """Raise RefusedError if a member's disk is full. The leader may take it for down, if it cannot store the term."""
+    """Raise RefusedError if a member's disk is full. It may look down to the leader if it cannot store the term."""
     asked = cluster.ask([member.address], GetStatus(0), cluster.deadline.capped(ROUND_S))
     if any(answer.status.storage_state == FULL for answer in asked.answers.values()):
         raise RefusedError(

@@ -110,7 +110,7 @@ def add(
 
 
 def _check_kind(member: Member, *, observer: bool) -> None:
-    """Raise ConflictError if an observer should become something else, or another member an observer."""
+    """Raise ConflictError if the command would change a member to or from an observer."""
     if observer != (member.kind == "observer"):
         raise ConflictError(
             f"{member.name} is already {with_article(member.kind)}",
@@ -161,7 +161,7 @@ def replace(
         require_yes(yes or dry_run, "replacing a member removes one, so without a terminal it needs --yes", again)
 
         def exchange(joins: MemberOperation) -> MemberChange:
-            """Return the change in which the new member gets its vote, and the old one goes."""
+            """Return the change in which the new member gets its vote, and the old one is removed."""
             leaves = [] if leaver is None else [MemberOperation(MemberAction.REMOVE, node_id=leaver.id)]
             what = f"the exchange of {old} for {new}"
             is_done = partial(_done, new=new, leaver=leaver)

@@ -41,7 +41,7 @@ FOLLOW: Final = "follow it: raftctl status --watch"
 
 
 class Checks(NamedTuple):
-    """The checks that an operator turns off: `force` that of the lag, and the cluster's name that of the quorum."""
+    """Turns safety checks off: `force` the lag check, and the cluster's name the quorum check."""
 
     force: bool = False
     accept_quorum_loss: str = ""
@@ -53,8 +53,8 @@ ALL_CHECKS: Final = Checks()
 class MemberChange(NamedTuple):
     """A change of the members that a command makes. `what` names it in messages: "the removal of n3".
 
-    `holds` says of a view whether it was made. Repeating its operations is safe: if nothing is left to do, the leader
-    answers with `changed` False, once the earlier change is committed.
+    `holds` returns whether a view shows the change. Repeating its operations is safe: if nothing is left to do, the
+    leader answers with `changed` False, once the earlier change is committed.
     """
 
     ctx: CommandContext
@@ -107,8 +107,8 @@ class MemberChange(NamedTuple):
     def make(self, view: View) -> tuple[View, bool]:
         """Make the change. Return the leader's view after it, and whether this changed anything.
 
-        `view` is the leader's last one. If an answer is lost, the members' status shows whether the change was made. If
-        it was not, it is proposed again, until the deadline.
+        `view` is the leader's latest view. If an answer is lost, the members' status shows whether the change was made.
+        If it was not, it is proposed again, until the deadline.
         """
         lost: UnknownOutcomeError | None = None
 
@@ -162,10 +162,10 @@ def wait_everywhere(
     what: str,
     missing: Callable[[View], str] = lambda view: "",
 ) -> View:
-    """Return the view when there is a leader and `holds` is true of every member that answers.
+    """Wait until there is a leader and `holds` is true for every member that answers. Return the view.
 
-    `what` names the change, which was already made. `missing` returns what else to wait for, from a view with a leader;
-    empty: nothing. Raises UnknownOutcomeError at the deadline.
+    `what` names the change, which was already made. `missing` gets a view with a leader, and returns what else to wait
+    for, or "". Raises UnknownOutcomeError at the deadline.
     """
     report = ctx.progress()
     waiting = "no member has answered since"
@@ -209,7 +209,7 @@ def wait_everywhere(
 
 
 def emit_change(ctx: CommandContext, schema: str, member: str, *, changed: bool, text: str, **more: Any) -> None:
-    """Print what a change did, or would do: `text` says it."""
+    """Print the result of a change or of its dry run. `text` is the line for people."""
     record, line = ctx.changed(changed, printable(text), printable(text))
     ctx.output.emit(Report(schema, {"member": member, **record, **more}, line, names=[member]))
 

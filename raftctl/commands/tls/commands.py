@@ -230,7 +230,7 @@ def renew(
 def _without_member(
     ctx: CommandContext, authority: "Pki", chosen: Sequence[Certificate], cluster_file: str
 ) -> list[str]:
-    """Return the nodes among the holders that are not members; none if the members are not known."""
+    """Return the names of the chosen nodes that are not members. The list is empty if no node answers."""
     nodes = [found.identity.name for found in chosen if found.identity.kind == NODE]
     places = find_places(ctx, authority, own_cluster_file(ctx, authority, cluster_file)) if nodes else None
     return [] if places is None or places.silent else [name for name in nodes if name not in places.found]
@@ -298,12 +298,12 @@ def revoke(
     ctx.output.emit(Report("tls.revoke", record, line, names=[value for _, value in entries]))
     pending = None
     if places is not None:
-        # By its name, the check would also revoke a certificate that the node has got since.
+        # Repeating the command with the node's name would also revoke a newer certificate.
         check = ctx.again() if node is None else ctx.again(which=node.serial)
         pending = _say_where_it_holds(ctx, authority, places, digest, which, check, is_repeated=not entries)
     is_node = any(c.identity.name == which and c.identity.kind == NODE for c in authority.issued)
     if is_node and (damage := authority.damage()):
-        raise damage  # that may have been another certificate of this node
+        raise damage  # the damaged file may be another certificate of this node
     if pending is not None:
         raise pending
 
@@ -360,8 +360,8 @@ def _say_where_it_holds(
 ) -> UnknownOutcomeError | None:
     """Say whether a revocation holds on every node, and if not, how to copy the new access.toml there.
 
-    Return the error if the command was repeated and a node may still not have the revocation. The first time, this is
-    no error, so that a script can continue and copy the file.
+    Return the error if the command was repeated and a node may still not have the revocation. The first run does
+    not fail, so that a script can continue and copy the file.
     """
     found = places.found
     unprotected = [name for name, place in found.items() if place.mode == "off"]
@@ -406,7 +406,7 @@ def _say_where_it_holds(
 
 
 def _entries(authority: "Pki", which: str) -> list[tuple[str, str]]:
-    """Return what to write for a name or a serial number. Raises NotFound."""
+    """Return the entries of access.toml that revoke a name or a serial number. Raises NotFound."""
     owned = [c for c in authority.issued if c.identity.name == which]
     clients = {c.identity.name for c in owned if c.identity.kind != NODE}
     clients |= {token.identity.name for token in authority.access.tokens}

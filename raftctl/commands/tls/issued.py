@@ -30,7 +30,7 @@ PREFIX: Final = Opt("--prefix", "Allow only keys that begin with PREFIX. May be 
 
 
 def find_pki(cluster_file: str, directory: str | None) -> "Pki":
-    """Return the authority that a command line means."""
+    """Return the authority in `directory`, or else the one beside the cluster file."""
     return open_pki(directory) if directory else open_pki_beside(cluster_file)
 
 
@@ -132,7 +132,7 @@ def _say_what_to_copy(ctx: CommandContext, pki: "Pki", found: Sequence[Identity]
 
 
 def check_new_client(pki: "Pki", name: str, *, needs_directory: bool = True) -> None:
-    """Raise CommandError if no client of this name can get a certificate or a token."""
+    """Raise CommandError if a client with this name cannot get a certificate or a token."""
     if pki.access.names(name):
         raise RefusedError(
             f"{name} was revoked",
@@ -145,7 +145,7 @@ def check_new_client(pki: "Pki", name: str, *, needs_directory: bool = True) -> 
 
 
 def _check(pki: "Pki", identity: Identity, current: Certificate | None, *, replaces: bool) -> None:
-    """Raise CommandError if this identity cannot get a certificate, or `current` belongs to another one."""
+    """Raise CommandError if this identity cannot get a certificate, or `current` has a different identity."""
     name = identity.name
     if identity.kind == CLIENT:
         check_new_client(pki, name, needs_directory=current is None)

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class NodeMachine:
-    """What is known of one node's machine."""
+    """The location of one node's files, and the state of its TLS."""
 
     name: str
     host: str = HOST
@@ -39,14 +39,14 @@ class NodeMachine:
     is_here: bool = False
     """Whether the data directory is on this machine, and is this node's."""
     access: str | None = None
-    """The SHA-256 of the access.toml that the node uses, "" if it has none; None: the node did not say."""
+    """The SHA-256 of the access.toml that the node uses, "" if it has none; None: unknown."""
     mode: str = ""
-    """How the node protects its connections, as in `TlsStatus`; empty: it did not say."""
+    """How the node protects its connections, as in `TlsStatus`; empty: unknown."""
     refuses: bool = False
     """Whether the node refuses this command's own credentials, because they were revoked."""
 
     def has(self, digest: str) -> bool | None:
-        """Return whether the node uses the access.toml with this SHA-256; None: it did not say."""
+        """Return whether the node uses the access.toml with this SHA-256; None: unknown."""
         return None if self.access is None else self.access == digest
 
     def copy(self, directory: str, files: str) -> str:
@@ -74,7 +74,7 @@ class NodeMachines:
     """By name: the members, if a node answered, else the nodes of the cluster file."""
     file: ClusterFile | None
     silent: str = ""
-    """Why no node said anything; "" if one did."""
+    """Why no node answered; "" if any did."""
 
     def copy(self, sources: Mapping[str, Path], files: str) -> list[str]:
         """Return the lines that say how to copy files to nodes. `sources` has the directory of each node's files.
@@ -94,22 +94,22 @@ class NodeMachines:
         return lines
 
     def copy_access(self, pki: "Pki", digest: str = "") -> list[str]:
-        """Return the lines that say how to copy access.toml to every node that does not use the one with `digest`."""
+        """Return the lines that say how to copy access.toml to every node whose file does not have this `digest`."""
         names = [name for name, place in self.found.items() if not digest or place.access != digest]
         return self.copy(dict.fromkeys(names or ["each node"], pki.directory), pki.access_file.name)
 
 
 def find_cluster_file(ctx: CommandContext, cluster_file: str) -> ClusterFile | None:
-    """Return the cluster file, if there is one: certificates can be made without it."""
+    """Return the cluster file, or None if it does not exist. Certificates can be made without it."""
     if not os.path.exists(cluster_file):
         return None
     return load_cluster_file(cluster_file, data_dirs=False, warn=ctx.note)
 
 
 def own_cluster_file(ctx: CommandContext, pki: "Pki", cluster_file: str) -> ClusterFile | None:
-    """Return the cluster file, or else the one beside the authority, if it is of the authority's cluster.
+    """Return the cluster file, or else the one beside the authority, if it belongs to the authority's cluster.
 
-    Its nodes are asked from then on, unless the user has named others.
+    Its nodes become the default endpoints.
     """
     beside = os.path.join(os.path.dirname(os.path.abspath(pki.directory)), "cluster.toml")
     found = (find_cluster_file(ctx, path) for path in (cluster_file, beside))
@@ -136,8 +136,8 @@ def own_caller(ctx: CommandContext, pki: "Pki") -> Caller | None:
 def find_places(ctx: CommandContext, pki: "Pki", file: ClusterFile | None) -> NodeMachines:
     """Return where the nodes are, from the nodes themselves, else from the cluster file.
 
-    Nodes that do not answer are no error: certificates are also made before a cluster runs. If the credentials in use
-    were revoked, those of another client of the authority are used, if it has one.
+    Silent nodes are not an error, because certificates are also made before a cluster runs. If the credentials in use
+    were revoked, this uses those of another client of the authority, if there is one.
     """
     places = NodeMachines(
         {} if file is None else {node.name: _place_in_file(file, node.name) for node in file.nodes}, file
@@ -161,7 +161,7 @@ def find_places(ctx: CommandContext, pki: "Pki", file: ClusterFile | None) -> No
 
 
 def _ask_who_refuses(ctx: CommandContext, cluster: Cluster, file: ClusterFile | None) -> dict[str, NodeMachine]:
-    """Return the places of the asked nodes if some refuse this command because it was revoked; else none.
+    """Return the places of the endpoints if any refuses the credentials as revoked; otherwise an empty dict.
 
     The cluster file may have old addresses, and nodes that are not members.
     """
@@ -218,7 +218,7 @@ def _ask(cluster: Cluster, pki: "Pki", file: ClusterFile | None) -> dict[str, No
 
 
 def _credentials(pki: "Pki", *, revoked: bool = False) -> str:
-    """Return the directory of a client of this authority that may ask nodes for their status; "" without any.
+    """Return the directory of a client of this authority that may ask nodes for their status; "" if there is none.
 
     `revoked`: accept a client whose certificate is no longer valid.
     """
