@@ -68,7 +68,7 @@ def root(
 @app.command("format")
 def format_command(
     cluster_file: Annotated[Path, _path("--cluster-file", "FILE", "The cluster.toml.")],
-    name: Annotated[str, typer.Option("--name", metavar="NODE", help="The name of its node to format.")],
+    name: Annotated[str, typer.Option("--name", metavar="NODE", help="The name of the node to format.")],
     data_dir: Annotated[Path | None, _path("--data-dir", "DIR", "Where; without it the file's data_dir.")] = None,
 ) -> None:
     """Write the data directory of one of a new cluster's nodes.
@@ -165,7 +165,9 @@ def join(
 @config_app.command("check")
 def config_check(
     config: Annotated[Path | None, _path("--config", "FILE", "The file to check.")] = None,
-    data_dir: Annotated[Path | None, _path("--data-dir", "DIR", f"Check the {data_files.SETTINGS} in there.")] = None,
+    data_dir: Annotated[
+        Path | None, _path("--data-dir", "DIR", f"Check the {data_files.SETTINGS} in this directory.")
+    ] = None,
 ) -> None:
     """Check a node.toml, and print every setting and the origin of its value.
 

@@ -270,10 +270,10 @@ class Pki:
                     f"there is no authority in {self.directory}",
                     f"{path} does not exist",
                     "name its directory with --pki DIR, or its cluster with -f DIR/cluster.toml; "
-                    "a cluster that has none yet: raftctl tls init -f cluster.toml",
+                    "if the cluster has no authority yet: raftctl tls init -f cluster.toml",
                     code="E_TLS_FILES",
                 ) from error
-            raise _unusable(path, "it does not exist; certificates are made where the key is") from error
+            raise _unusable(path, "it does not exist; make certificates on the machine that has the key") from error
         except OSError as error:
             raise _unusable(path, error.strerror or str(error)) from error
         except ValueError as error:
@@ -304,7 +304,7 @@ def trust(pki: Pki, *, dry_run: bool) -> bool:
     changed = _next_signer(pki) is None
     if changed and len(pki.authorities) > 1:
         raise RefusedError(
-            "the last change of the authority is not over",
+            "the last change of the authority is not finished",
             f"{pki.authorities_file} still has the former one",
             f"end it: raftctl tls init --rotate forget {pki.option}",
         )
@@ -340,7 +340,7 @@ def forget(pki: Pki, *, dry_run: bool) -> bool:
         raise RefusedError(
             "the next authority does not sign yet",
             "only the one that signs would be trusted, and the next one would be lost",
-            f"go on with it: raftctl tls init --rotate sign {pki.option}",
+            f"switch to it: raftctl tls init --rotate sign {pki.option}",
         )
     own = signer.certificate.issuer
     late = [name for name, found in pki.current.items() if found.issuer != own and pki.is_valid(found)]

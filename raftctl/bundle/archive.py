@@ -154,7 +154,7 @@ class BundleReader:
             moment = datetime.fromisoformat(self.manifest.created_at)
             self.created = (moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp()
         except (ValueError, OverflowError) as error:
-            raise self.damaged(MANIFEST, f"created_at is no time: {error}") from error
+            raise self.damaged(MANIFEST, f"created_at is not a time: {error}") from error
 
     def _content(self) -> bytes:
         try:

@@ -26,13 +26,13 @@ RESERVED_BYTES: Final = 4 * 1024 * 1024
 
 CONTENTS: Final = """\
 manifest.json                when this was made, what is missing, and the SHA-256 of each file
-node-ID/status.json          what the node said of itself and of the others, with its counters
+node-ID/status.json          the node's status and counters, and its view of the other members
 node-ID/details.json         its machine, disk, settings, and how fast it works
-node-ID/daemon.log           the newest lines of its log that are no events
+node-ID/daemon.log           the newest lines of its log, without events
 node-ID/events.jsonl         what happened on it, oldest first
 node-ID/snapshots.json       the snapshots that it keeps
 node-ID/log.jsonl            the newest committed entries of its Raft log
-node-ID/log-statistics.json  what these entries are made of
+node-ID/log-statistics.json  statistics of these entries
 """
 
 README: Final = "README.txt"

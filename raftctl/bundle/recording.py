@@ -81,7 +81,7 @@ class RecordedNode:
             case wire.GetLog():
                 return self._entries_in(request)
             case _:
-                raise self._missing(f"answer to {type(request).__name__}", "it has what commands that only read need")
+                raise self._missing(f"answer to {type(request).__name__}", "a bundle supports only commands that read")
 
     @cached_property
     def _status(self) -> wire.NodeStatus:

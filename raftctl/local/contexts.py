@@ -199,7 +199,7 @@ def _find_current(contexts: Contexts, misplaced: Sequence[str]) -> None:
     if len(names) == 1:
         contexts.current = names[0]
     elif misplaced:
-        which = "several contexts" if names else f"{misplaced[0]!r}, which is no context"
+        which = "several contexts" if names else f"{misplaced[0]!r}, which is not a context"
         contexts.flaws.append(f"current names {which}; choose one: raftctl context use NAME")
 
 
@@ -375,5 +375,5 @@ def find_context(contexts: Contexts, name: str, path: str) -> EndpointSource:
 def _text(path: str, data: Mapping[str, Any], key: str) -> str:
     value = data.get(key, "")
     if not isinstance(value, str):
-        raise UsageError(f"{path}: {key} is not a text", f"it is {value!r}", "fix the file, or remove it")
+        raise UsageError(f"{path}: {key} is not a string", f"it is {value!r}", "fix the file, or remove it")
     return value

@@ -261,7 +261,7 @@ def wait_for_answers(
             raise UnknownOutcomeError(
                 f"{', '.join(f'{n.name} at {n.address}' for n in silent)} did not answer within {deadline.seconds:g} s",
                 "the processes were started and still run",
-                f"see {quote(os.path.join(silent[0].data_path, LOG_FILE))}; repeat the command to go on waiting",
+                f"see {quote(os.path.join(silent[0].data_path, LOG_FILE))}; repeat the command to keep waiting",
                 code="E_TIMEOUT",
             )
 

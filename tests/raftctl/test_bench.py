@@ -84,7 +84,7 @@ def test_a_run_is_compared_with_an_earlier_one(cluster: FakeCluster, cli: Cli, t
     assert record["ratios"]["p50_ms"] is None
     table = cli(f"{BENCH} --depth 1 --compare {file}")
     assert [line.split()[0] for line in table.out.splitlines()] == ["RUN", "this", "earlier", "ratio"]
-    assert "the earlier run was another one" in table.err
+    assert "the earlier run had other options" in table.err
 
 
 @pytest.mark.parametrize(

@@ -117,7 +117,7 @@ def test_a_misplaced_current_is_read(cli: Cli, file: Path, text: str) -> None:
         ('[b]\nendpoints = ["b:1"]\n', "b is unknown and has no effect; for a context, write [contexts.b]"),
         ('[contexts.b]\nendpoints = ["b:1"]\ncredental = "/c"\n', "contexts.b.credental is unknown"),
         ('current = "b"\n[contexts.b]\nendpoints = ["127.0.0.1:1"]\ncurrent = "c"\n', "current is there twice"),
-        ('[contexts.b]\nendpoints = ["b:1"]\ncurrent = "c"\n', "current names 'c', which is no context"),
+        ('[contexts.b]\nendpoints = ["b:1"]\ncurrent = "c"\n', "current names 'c', which is not a context"),
     ],
 )
 def test_what_has_no_effect_is_said(

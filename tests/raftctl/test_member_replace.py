@@ -131,7 +131,7 @@ def test_access_that_is_refused_while_a_learner_catches_up_is_exit_7(
     first = cli(command)
     assert (first.code, changes(cluster)[0]) == (7, ["add_learner"])
     assert (first.error, why in first.err) == ("E_UNKNOWN", True)
-    again = first.err.partition("then repeat the command to go on: raftctl ")[2].partition(";")[0]
+    again = first.err.partition("then repeat the command to continue: raftctl ")[2].partition(";")[0]
     assert cli(again).code == 9
     cluster.interfere = lambda node, request: None
     assert cli(again).code == 0
@@ -214,7 +214,7 @@ def test_without_waiting_only_what_can_be_done_now_is_done(cluster: FakeCluster,
         "caught up\n"
     )
     assert "raftnode run --data-dir DIR" in again.err
-    followed, _, go_on = again.err.splitlines()[-1].removeprefix("follow it: ").partition("; go on when its lag is ")
+    followed, _, go_on = again.err.splitlines()[-1].removeprefix("follow it: ").partition("; continue when its lag is ")
     assert followed == "raftctl status --watch"
     assert changes(cluster) == [["add_learner"]]
     cluster.interfere = lambda _node, _request: None

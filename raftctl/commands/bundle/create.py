@@ -30,9 +30,7 @@ def create(
     *,
     lines: Annotated[
         int,
-        Opt(
-            "-n/--lines", "Of each node, take the last N log entries and lines of its log.", "N", bounds=(0, LINES_MAX)
-        ),
+        Opt("-n/--lines", "Save the last N log entries and log lines of each node.", "N", bounds=(0, LINES_MAX)),
     ] = 1000,
     values: Annotated[bool, Opt("--values", "Include keys and values.")] = False,
     force: Annotated[bool, FORCE] = False,
@@ -163,7 +161,7 @@ def _readme(view: View, asked: Answers[StatusResult], manifest: Manifest) -> str
     values = "with" if manifest.values else "without"
     parts = [
         [
-            f"What the nodes said at {manifest.created_at}, {values} keys and values. "
+            f"The state of the nodes at {manifest.created_at}, {values} keys and values. "
             "Made by: raftctl bundle create FILE"
         ],
         plain_lines(report, wide=True),

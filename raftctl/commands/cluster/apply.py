@@ -136,7 +136,7 @@ def joining_lines(ctx: CommandContext, file: ClusterFile, view: View, step: Step
     node = file.node(step.member)
     assert node is not None, "only nodes of the file join"
     unknown = "" if data_dir_of(file, node) else ", with its data directory in place of DIR"
-    machine = f"on the machine of {step.member}{unknown} (joining says how to move old data away):"
+    machine = f"on the machine of {step.member}{unknown} (if there is old data, joining explains how to move it):"
     certificate = certificate_hint(ctx, step.member, file.path)
     return [machine, *certificate, *(f"  {line}" for line in step_commands(ctx, file, view, step))]
 
@@ -213,7 +213,7 @@ def apply(
                 if any(step.action is Action.REMOVE for step in steps):
                     require_yes(
                         yes,
-                        "removing members needs --yes when there is no terminal to confirm on",
+                        "removing members needs --yes without a terminal",
                         f"see the steps: raftctl cluster plan -f {quote(cluster_file)}; then give --yes",
                     )
                 _take(ctx, cluster, file, view, steps[0], yes=yes)

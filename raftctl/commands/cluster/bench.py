@@ -40,17 +40,19 @@ COLUMNS: Final = {
 def bench(
     ctx: CommandContext,
     *,
-    op: Annotated[str, Opt("--op", "Writes, or reads.", "WHICH", ("put", "get"))] = "put",
+    op: Annotated[str, Opt("--op", "Whether to write or to read.", "WHICH", ("put", "get"))] = "put",
     consistency: Annotated[str, CONSISTENCY] = "linearizable",
     connections: Annotated[int, Opt("--connections", "How many connections.", "N", bounds=(1, CONNECTIONS_MAX))] = 100,
     depth: Annotated[
         int, Opt("--depth", "How many requests are in flight on each.", "N", bounds=(1, CONNECTIONS_MAX))
     ] = 1,
     seconds: Annotated[
-        float, Opt("--seconds", "How long, such as 5 or 1m.", "DURATION", convert=positive_duration)
+        float, Opt("--seconds", "How long to run, such as 5 or 1m.", "DURATION", convert=positive_duration)
     ] = 5.0,
     keys: Annotated[int, Opt("--keys", "How many keys are written or read.", "N", bounds=(1, KEYS_MAX))] = 1000,
-    value_bytes: Annotated[int, Opt("--value-bytes", "How long a value is.", "N", bounds=(0, VALUE_BYTES_MAX))] = 256,
+    value_bytes: Annotated[
+        int, Opt("--value-bytes", "The size of each value.", "N", bounds=(0, VALUE_BYTES_MAX))
+    ] = 256,
     processes: Annotated[
         int, Opt("--processes", "How many processes share the connections.", "N", bounds=(1, PROCESSES_MAX))
     ] = 1,
@@ -125,7 +127,7 @@ def _emit(ctx: CommandContext, load: "Load", figures: "Figures", earlier: "Earli
         rows = [["this", *rows[0]], ["earlier", *before], ["ratio", *ratio]]
         if (load.op, load.connections, load.depth) != (earlier.op, earlier.connections, earlier.depth):
             ctx.note(
-                f"the earlier run was another one: {earlier.op}, {counted(earlier.connections, 'connection')} "
+                f"the earlier run had other options: {earlier.op}, {counted(earlier.connections, 'connection')} "
                 f"of {earlier.depth}"
             )
     ctx.output.emit(Report(SCHEMA, record, columns=columns, rows=rows, names=[str(figures.per_second)]))

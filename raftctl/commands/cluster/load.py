@@ -405,5 +405,5 @@ def benchmark_failed(figures: Figures) -> CommandError:
     return Unreachable(
         "the requests of the benchmark failed",
         f"{figures.errors} failed ({kinds}), {len(figures.latencies)} were answered",
-        "see how the cluster is: raftctl status",
+        "check the cluster: raftctl status",
     )

@@ -111,7 +111,7 @@ def up(
         return (
             f"interrupted: {f'{running} keep running' if running else 'nothing was started'}",
             "no leader was seen yet",
-            f"see how they are: raftctl status {reach}; stop them: {stop}",
+            f"check them: raftctl status {reach}; stop them: {stop}",
         )
 
     report = None
@@ -131,7 +131,7 @@ def up(
                 _offer_other_credentials(error, file, credentials)
             # Only one node is at fault; the others keep running.
             if len(started) > 1:
-                run = f"{', '.join(started)} were started; see which run"
+                run = f"{', '.join(started)} were started; see which of them run"
                 error.details = (*error.details, f"{run}: raftctl cluster list -f {quote(cluster_file)}")
             raise
     for n in picked:
@@ -217,7 +217,7 @@ def _check_data(file: ClusterFile, nodes: Sequence[ClusterNode]) -> None:
     if lost.witnesses:
         reason, way = "no other node has met it in a cluster with data", ""
     else:
-        reason = "no other node says whether it had any"
+        reason = "no other node shows whether it had data"
         way = f"{MOUNT}; if it had data, {AS_NEW_MEMBER}; only if the cluster has never run, "
     raise NotFound(what, reason, f"{way}format it: {format_command(file, node)}", code="E_NO_DATA_DIR")
 
@@ -281,7 +281,7 @@ def down(
         left = wait_for_end(running, deadline)
         if left and kill:
             killed = [n.name for n in left]
-            note(f"killing what still runs after {ctx.timeout:g} s: {', '.join(killed)}")
+            note(f"killing the nodes that still run after {ctx.timeout:g} s: {', '.join(killed)}")
             for each in left:
                 send_signal(each.data_path, signal.SIGKILL)
             left = wait_for_end(left, Deadline(5.0))

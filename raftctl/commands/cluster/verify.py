@@ -122,7 +122,7 @@ def _state_differences(view: View, member: Member) -> list[Difference]:
         found.append(Difference("term", (member.name,), text))
     if _membership(status) != _membership(leader):
         look = f"raftctl member list -e {quote(member.address)}"
-        text = f"{member.name} knows other members than {leader.node_name}: see {look}"
+        text = f"{member.name} and {leader.node_name} list different members: see {look}"
         found.append(Difference("configuration", (member.name,), text))
     elif _entries_differ(status, leader):
         text = (

@@ -114,7 +114,7 @@ def check_stranger(view: View, address: str, trust: "Trust | None", member: int 
         raise RefusedError(
             f"a node that is no longer a member still runs at {address}",
             f"{listens}, and its id is never used again",
-            "stop it, and move its data out of the data directory before the new node gets that",
+            "stop it, and move its data away before the new node uses that data directory",
         )
     if there.node_id != member and any(m.id == there.node_id and m.address != address for m in view.members):
         raise RefusedError(f"a member answers at {address} already", listens, next_step)
@@ -140,7 +140,7 @@ def change_when_caught_up(
     def left() -> tuple[str, str, str]:
         what = f"{name} stays a learner, unless it caught up at this moment"
         if lost is not None:
-            what = f"{name} may have got its vote, or may still"
+            what = f"{name} may have become a voter, or may still become one"
         return f"interrupted: {what}", f"last known: {known}", _go_on(name, again)
 
     with tell_if_interrupted(left), access_explained(name, again, lambda: lost, added=added):
@@ -198,7 +198,7 @@ def access_explained(
         if lost() is None and not added:
             error.why, error.next_step = f"{error.why}; {name} is still a learner", advice
             raise
-        what = f"{name} was added, and is still a learner" if lost() is None else f"{name} may have got its vote"
+        what = f"{name} was added, and is still a learner" if lost() is None else f"{name} may have become a voter"
         # The exit code of `error` would mean that nothing was done.
         raise UnknownOutcomeError(what, f"{error.what}: {error.why}", advice) from error
 
@@ -219,7 +219,7 @@ def _look_again(cluster: Cluster, member: Member) -> tuple[View, Member] | None:
 
 
 def _go_on(name: str, again: str) -> str:
-    return f"repeat the command to go on: {again}; or remove the learner: raftctl member remove {quote(name)}"
+    return f"repeat the command to continue: {again}; or remove the learner: raftctl member remove {quote(name)}"
 
 
 def progress_text(view: View, member: Member) -> str:
@@ -254,4 +254,4 @@ def start_hint(
     if added:
         return [f"{name} does not answer yet; on its machine run:", join, start, *certificate]
     first = f"{name} does not answer yet; start it on its machine:"
-    return [first, start, "or, where it has not joined yet:", join, start, *certificate]
+    return [first, start, "or, if it has not joined yet:", join, start, *certificate]

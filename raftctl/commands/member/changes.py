@@ -234,7 +234,7 @@ class Stop(NamedTuple):
     def next_step(self) -> str:
         """The advice if the member cannot be stopped."""
         if self.voters - 1 < self.quorum:
-            return "no voter of so small a cluster can be spared; add one: raftctl member add NAME --address HOST:PORT"
+            return "the cluster is too small to spare a voter; add one: raftctl member add NAME --address HOST:PORT"
         return "repeat this when the others are back; see them: raftctl status"
 
     def record(self) -> dict[str, Any]:

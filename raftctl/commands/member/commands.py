@@ -155,7 +155,7 @@ def remove(
         found = find_one_member(view, member)
         require_yes(
             yes or dry_run,
-            "removing a member needs --yes when there is no terminal to confirm on",
+            "removing a member needs --yes without a terminal",
             "see what it would do with --dry-run; then give --yes",
         )
         change = change_of(ctx, cluster, found, MemberAction.REMOVE, Checks(force, accept_quorum_loss))

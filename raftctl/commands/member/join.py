@@ -212,7 +212,7 @@ def _emit_begun(
         ctx.note(*start_hint(ctx, view, member.name, member.address, added=added))
     text = f"{progress_text(view, member)}{stays}"
     change.emit(added, text, id=member.id, address=member.address, replaced=None, done=False, next=ctx.to_paste(again))
-    ctx.note(f"follow it: raftctl status --watch; go on when its lag is small: {again}")
+    ctx.note(f"follow it: raftctl status --watch; continue when its lag is small: {again}")
 
 
 def _leaver(view: View, old: str, present: Member | None) -> Member | None:
@@ -235,7 +235,7 @@ def _leaver(view: View, old: str, present: Member | None) -> Member | None:
     if present is not None and present.kind == leaver.kind == "voter" and view.voters % 2:
         # An even number of voters comes from member add: the new member already has a vote, so only remove the old one.
         raise RefusedError(
-            f"{present.name} has a vote already, so it cannot take that of {leaver.name}",
+            f"{present.name} has a vote already, so it cannot replace {leaver.name}",
             f"{view.voters - 1} of {view.voters} voters would be left",
             f"name a new member; or, if that is what you want: raftctl member remove {quote(leaver.name)}",
         )

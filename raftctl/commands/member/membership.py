@@ -259,7 +259,7 @@ def say_how_to_revoke(ctx: CommandContext, name: str) -> None:
     """Say that a removed member's certificate stays valid, and how to revoke it."""
     if ctx.trust is not None:
         ctx.note(
-            f"until it is revoked or ends, the certificate of {name} lets in whoever has it, with every right; "
+            f"the certificate of {name} gives full access until it is revoked or ends; "
             f"unless {name} joins again, revoke it: {ctx.with_authority(f'raftctl tls revoke {quote(name)}')}"
         )
 

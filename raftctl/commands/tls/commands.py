@@ -192,7 +192,7 @@ def renew(
     """
     if every == bool(names):
         raise UsageError(
-            "it is not clear whose certificates to renew",
+            "it is not clear which certificates to renew",
             "give either names or --all",
             "see who has one: raftctl tls status --pki DIR",
         )
@@ -217,7 +217,7 @@ def renew(
         names_gone, option = " ".join(map(quote, gone)), authority.option
         ctx.note(
             f"left out, because no member has that name: {', '.join(gone)}",
-            f"if such a node is to join, renew its certificate by name: raftctl tls renew {names_gone} {option}",
+            f"if such a node will join, renew its certificate by name: raftctl tls renew {names_gone} {option}",
             *(f"if {name} is gone for good, revoke it: raftctl tls revoke {quote(name)} {option}" for name in gone),
         )
     wanted = [(c.identity, days or max(1, int((c.not_after - c.not_before) // DAY_S))) for c in chosen]
@@ -274,7 +274,7 @@ def revoke(
         if own is not None and _revokes(entries, own):
             make = f"raftctl tls client NAME --role admin {authority.option}"
             ctx.note(
-                f"warning: you are {own.identity.name}: nodes that get the new access.toml refuse you; make yourself "
+                f"warning: you are {own.identity.name}: nodes that get the new access.toml refuse you; make "
                 f"other credentials before you copy it: {make}"
             )
         if entries and not dry_run:
@@ -378,7 +378,7 @@ def _say_where_it_holds(
             else "it holds: every node has the new access.toml"
         )
         return None
-    said = f" ({', '.join(silent)} did not say)" if silent and not places.silent else ""
+    said = f" ({', '.join(silent)} did not answer)" if silent and not places.silent else ""
     again = f"then see whether it holds: {check}"
     is_error = is_repeated and ctx.names_endpoints
     ctx.note(

@@ -122,7 +122,7 @@ def _say_what_to_copy(ctx: CommandContext, pki: "Pki", found: Sequence[Identity]
     nodes = {node.name: pki.directory / node.name for node in found if node.kind == NODE}
     if nodes:
         ctx.note(
-            "copy them to the nodes; those that speak TLS already take them up without a restart:",
+            "copy them to the nodes; nodes that already use TLS load them without a restart:",
             *find_places(ctx, pki, own_cluster_file(ctx, pki, cluster_file)).copy(nodes, "*"),
         )
     for client in found:
@@ -158,7 +158,7 @@ def _check(pki: "Pki", identity: Identity, current: Certificate | None, *, repla
         raise RefusedError(
             f"{name} has another certificate already",
             f"it is for {grants(current.identity)}, not for {grants(identity)}",
-            "give another name" + (", or --replace to make it one with these" if is_client else ""),
+            "give another name" + (", or --replace to change its rights" if is_client else ""),
             code="E_EXISTS",
         )
 

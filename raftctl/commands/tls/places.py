@@ -90,7 +90,7 @@ class NodeMachines:
         if without_data_dir:
             lines.append(f"  replace {UNKNOWN_DIR} with the data directory of {', '.join(without_data_dir)} there")
             if self.silent:
-                lines.append(f"  a running node says where it is, but {self.silent}")
+                lines.append(f"  a running node reports its data directory, but {self.silent}")
         return lines
 
     def copy_access(self, pki: "Pki", digest: str = "") -> list[str]:
@@ -190,7 +190,7 @@ def _ask(cluster: Cluster, pki: "Pki", file: ClusterFile | None) -> dict[str, No
     view = take_view(cluster, ROUND_S)
     if view.name != pki.cluster:
         raise CommandError(
-            "the nodes that answer are of another cluster",
+            "the nodes that answer belong to another cluster",
             f"{view.name}, not {pki.cluster}",
             f"name a node of {pki.cluster} with -e",
         )
