@@ -158,14 +158,8 @@ def _emit(ctx: CommandContext, file: ClusterFile, *, changed: bool) -> None:
         cluster={"id": file.given_id, "name": file.name},
         nodes=[{"id": n.id, "name": n.name, "address": n.address, "data_dir": n.data_path} for n in file.nodes],
     )
-    ctx.output.emit(
-        Report(
-            "cluster.init",
-            *record,
-            [Column("NAME"), Column("ID"), Column("ADDRESS"), Column("DATA DIRECTORY")],
-            [[n.name, str(n.id), n.address, n.data_path] for n in file.nodes],
-            names=[n.name for n in file.nodes],
-        )
-    )
+    columns = [Column(title) for title in ("NAME", "ID", "ADDRESS", "DATA DIRECTORY")]
+    rows = [[n.name, str(n.id), n.address, n.data_path] for n in file.nodes]
+    ctx.output.emit(Report("cluster.init", *record, columns, rows, names=[n.name for n in file.nodes]))
     if changed:
         ctx.note(f"start it: raftctl cluster up -f {quote(str(file.path))}")
