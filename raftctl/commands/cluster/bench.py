@@ -75,7 +75,7 @@ def bench(
 
     Example: raftctl cluster bench --op put --connections 100 --seconds 5 -o json
     """
-    from raftctl.commands.cluster.figures import read_earlier
+    from raftctl.commands.cluster.figures import SCHEMA, read_earlier
     from raftctl.commands.cluster.load import PREFIX, Load, Nodes, benchmark_failed, each_key, put_each, run_load
 
     earlier = None if compare is None else read_earlier(compare)
@@ -83,7 +83,13 @@ def bench(
         view = view_with_leader(cluster)
     assert view.leader is not None, "view_with_leader gives a view with a leader"
     if dry_run:
-        _would_run(ctx, view.leader.node_name, connections * depth, keys)
+        leader, in_flight = view.leader.node_name, connections * depth
+        would = (
+            f"would keep {counted(in_flight, 'request')} in flight to the leader {escape_text(leader)}; "
+            f"it writes {counted(keys, 'key')} under {PREFIX.decode()} and removes them"
+        )
+        record = ctx.changed(True, would=would, leader=leader, in_flight=in_flight, keys=keys)
+        ctx.output.emit(Report(SCHEMA, *record, names=[leader]))
         return
     load = Load(
         op, consistency, connections, depth, seconds, keys, b"x" * value_bytes, processes=min(processes, connections)
@@ -156,15 +162,3 @@ def _remove_keys(ctx: CommandContext, guard: ClusterGuard, keys: int, *, settled
     except CommandError as error:
         error.why += f"; some keys of the benchmark may be left under {PREFIX.decode()}"
         raise
-
-
-def _would_run(ctx: CommandContext, leader: str, in_flight: int, keys: int) -> None:
-    from raftctl.commands.cluster.figures import SCHEMA
-    from raftctl.commands.cluster.load import PREFIX
-
-    would = (
-        f"would keep {counted(in_flight, 'request')} in flight to the leader {escape_text(leader)}; "
-        f"it writes {counted(keys, 'key')} under {PREFIX.decode()} and removes them"
-    )
-    record = ctx.changed(True, would=would, leader=leader, in_flight=in_flight, keys=keys)
-    ctx.output.emit(Report(SCHEMA, *record, names=[leader]))
