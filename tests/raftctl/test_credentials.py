@@ -399,7 +399,7 @@ def test_the_certificate_of_a_removed_member_is_named(secured: FakeCluster, cli:
         got = cli(f"member {command} --yes --credentials {alice}")
         assert got.code == 0, got.err
         assert f"tls revoke {gone} --pki {alice.parent}\n" in got.err
-        assert f"the certificate of {gone} " in got.err
+        assert f"the certificate of {gone} gives full access until it is revoked" in got.err
 
 
 def test_only_the_certificates_of_members_are_renewed_together(
