@@ -262,7 +262,7 @@ def _rebuild(data_dir: str, uncommitted: bool, damaged: bool, progress: Callable
                 "include them: --entries all",
                 code="E_EMPTY",
             )
-        _check_has_keys(data_dir, reader, extent.base, to)
+        _check_has_keys(reader, found.identity, extent.base, to)
         machine = SessionMachine(KvMachine())
         covers = replay(reader, extent, to, machine, lambda index: progress(index, to))
         identity = found.identity
@@ -279,22 +279,20 @@ def _rebuild(data_dir: str, uncommitted: bool, damaged: bool, progress: Callable
         )
 
 
-def _check_has_keys(data_dir: str, reader: Any, base: Any, to: int) -> None:
+def _check_has_keys(reader: Any, identity: Any, base: Any, to: int) -> None:
     """Refuse the directory of an embedded machine, because the key-value store would ignore its commands."""
     from raftctl.inspect.log_entries import call_of
-    from raftctl.inspect.snapshot_contents import read_machine
-    from raftnode.storage.filesystem import RealFilesystem
-    from raftnode.storage.snapshot_file import read_chunks
 
-    if base is not None and read_machine(read_chunks(base, RealFilesystem())):
-        instead = f"or copy its newest snapshot, which ends at entry {base.index}: {base.path}"
-    elif base is None and any(entry.is_command and call_of(entry.data) for entry in reader.entries(1, to)):
-        instead = "or copy the whole directory while the program is stopped"
+    if identity is not None:
+        is_embedded = identity.machine is not None
     else:
-        return
-    raise RefusedError(
-        f"cannot build a snapshot from {data_dir}",
-        "it belongs to an embedded machine, and only its own program can run the commands in the log",
-        f"start the program and leave out --data-dir, {instead}",
-        code="E_MACHINE",
-    )
+        # The key-value store refuses the snapshot of a machine, so only a log without a snapshot needs a look.
+        is_embedded = base is None and any(entry.is_command and call_of(entry.data) for entry in reader.entries(1, to))
+    if is_embedded:
+        newest = f", or copy its newest snapshot, which ends at entry {base.index}: {base.path}" if base else ""
+        raise RefusedError(
+            f"cannot build a snapshot from {reader.path}",
+            "it belongs to an embedded machine, and only its own program can run the commands in the log",
+            f"start the program and leave out --data-dir{newest}",
+            code="E_MACHINE",
+        )

@@ -106,8 +106,6 @@ class StateLoader:
         self._install(self._versions.get(header.version), self._state)
 
     def _new_state(self, header: MachineHeader) -> Machine:
-        if not header.version and header.name == self._own.name:
-            return self._versions[self._own.version].cls()
-        if reason := conflict(self._own, MachineId(header.name, header.version, (header.shape,)), "the snapshot"):
+        if reason := conflict(self._own, header.id, "the snapshot"):
             raise SerializationError(reason)
-        return self._versions[header.version].cls()
+        return self._versions[header.version or self._own.version].cls()

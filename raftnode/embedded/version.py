@@ -41,7 +41,8 @@ class Version:
         self.shape: int = shape_of(fields, [(name, each.shape) for name, each in commands.items()])
         self.header = MachineHeader(self.name, self.number, self.shape)
         self._by_type: dict[type, Signature] = {each.call_type: each for each in self.commands.values()}
-        self._decode = msgspec.msgpack.Decoder(reduce(operator.or_, self._by_type, type(None))).decode
+        calls: Any = reduce(operator.or_, self._by_type, type(None))
+        self._decode = msgspec.msgpack.Decoder(calls).decode
 
     def read(self, command: bytes) -> tuple[Signature, Any] | None:
         """Return the command that these bytes call, and its `call_type`; None: this version has no such call."""

@@ -33,8 +33,10 @@ class MachineId(msgspec.Struct, frozen=True, array_like=True):
     shapes: tuple[Number, ...]
 
     def __str__(self) -> str:
-        older = f" (and from {self.version - len(self.shapes) + 1} on)" if len(self.shapes) > 1 else ""
-        return f"{_word(self.name)} version {self.version}{older}"
+        oldest = self.version - len(self.shapes) + 1
+        between = f" to {self.version - 1}" if oldest < self.version - 1 else ""
+        older = f" (it also runs {oldest}{between})" if oldest < self.version else ""
+        return f"{_word(self.name)} version {self.version}{older}" if self.version else _word(self.name)
 
 
 def conflict(own: MachineId | None, other: MachineId | None, whose: str) -> str | None:
@@ -48,6 +50,9 @@ def conflict(own: MachineId | None, other: MachineId | None, whose: str) -> str 
         return None if own is other else both
     if own.name != other.name:
         return both
+    if not other.version:
+        # It comes from a snapshot that was taken before the first call.
+        return None
     own_shapes = {own.version - age: shape for age, shape in enumerate(own.shapes)}
     other_shapes = {other.version - age: shape for age, shape in enumerate(other.shapes)}
     if not (common := sorted(own_shapes.keys() & other_shapes.keys())):
@@ -129,8 +134,13 @@ class MachineHeader(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=
     version: Number
     shape: Number
 
+    @property
+    def id(self) -> MachineId:
+        """The machine that can run only this version."""
+        return MachineId(self.name, self.version, (self.shape,))
+
     def __str__(self) -> str:
-        return f"{_word(self.name)} version {self.version}" if self.version else _word(self.name)
+        return str(self.id)
 
 
 class MachinePiece(msgspec.Struct, frozen=True, array_like=True, gc=False, tag="piece"):

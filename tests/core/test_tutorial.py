@@ -35,6 +35,13 @@ def test_each_step_is_short_and_in_the_list() -> None:
     assert sorted(listed) == [step.name for step in steps]
 
 
+def test_the_page_shows_the_counter_as_it_is() -> None:
+    """It has fifteen lines of code."""
+    code = (TUTORIAL / "counter.py").read_text().split("\n\n", 1)[1]
+    assert code in (TUTORIAL / "README.md").read_text()
+    assert len(list(filter(None, code.splitlines()))) == 15
+
+
 def test_one_node_applies_what_it_committed() -> None:
     """Step 1."""
     assert run_step("one_node.py") == [

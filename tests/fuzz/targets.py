@@ -15,6 +15,7 @@ from tests.fuzz.bundle_targets import bundle_targets
 from tests.fuzz.command_targets import command_targets
 from tests.fuzz.link_targets import SayingNode, link_targets
 from tests.fuzz.live import LiveReplica
+from tests.fuzz.machine_targets import machine_targets
 from tests.fuzz.storage_targets import storage_targets
 from tests.fuzz.target import Target
 from tests.fuzz.tls_targets import tls_targets
@@ -34,4 +35,4 @@ def targets() -> Iterator[list[Target]]:
         SayingNode() as node,
     ):
         rooms = (wire_targets(live), storage_targets(), command_targets(Path(directory)), link_targets(node))
-        yield [*chain(*rooms), *tls_targets(Path(directory)), *bundle_targets(Path(directory))]
+        yield [*chain(*rooms), *tls_targets(Path(directory)), *bundle_targets(Path(directory)), *machine_targets()]

@@ -228,18 +228,6 @@ def inspect(
     if not separator:
         raise UsageError("--separator cannot be empty", "a key has no such parts", "leave it out for '/'")
     stored, sha256, contents = read_snapshot(ctx, file, data_dir, depth=depth, separator=separator)
-    if contents.machine is not None:
-        record = {
-            **head_record(stored),
-            "sha256": sha256,
-            "configuration": members_record(stored.configuration),
-            "machine": _machine_record(contents),
-            "sessions": contents.sessions,
-            "results": contents.results,
-            "result_bytes": contents.result_bytes,
-        }
-        ctx.output.emit(Report("snapshot.inspect", record, _title(record, _machine_text(contents))))
-        return
     heaviest = sorted(contents.prefixes.items(), key=lambda item: (-item[1].total_bytes, item[0]))
     others = Weight()
     for _, weight in heaviest[limit:]:
@@ -260,6 +248,10 @@ def inspect(
         "prefixes": [{**bytes_field("prefix", p), **_weight_record(w)} for p, w in heaviest[:limit]],
         "others": {"prefixes": len(heaviest[limit:]), **_weight_record(others)},
     }
+    if contents.machine is not None:
+        record["machine"] = _machine_record(contents)
+        ctx.output.emit(Report("snapshot.inspect", record, _title(record, _machine_text(contents))))
+        return
     rows = [[escape_key(p) or "(no prefix)", *_weight_row(w)] for p, w in heaviest[:limit]]
     if heaviest[limit:]:
         rows.append([f"({len(heaviest[limit:])} others)", *_weight_row(others)])
@@ -329,7 +321,8 @@ def verify(ctx: CommandContext, file: Annotated[str, FILE]) -> None:
         "ok": True,
         **head_record(stored),
         "sha256": sha256,
-        **({"machine": _machine_record(contents)} if contents.machine else {"keys": contents.total.keys}),
+        "keys": contents.total.keys,
+        **({"machine": _machine_record(contents)} if contents.machine else {}),
         "sessions": contents.sessions,
     }
     state = _machine_text(contents) if contents.machine else counted(contents.total.keys, "key")

@@ -23,9 +23,9 @@ from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
 from raftctl.commands.cluster.securing import issue_all, new_pki
 from raftctl.commands.snapshot.files import head_record, opened, sha256_of
-from raftctl.commands.snapshot.restoring import level_of, restore_node
+from raftctl.commands.snapshot.restoring import level_of, machine_of, restore_node
 from raftctl.inspect.comparison import KeyPage, KeysFound, first_surplus, item_text, page_query, read_page
-from raftctl.inspect.snapshot_contents import keys_needed, read_machine, read_ttls
+from raftctl.inspect.snapshot_contents import keys_needed, read_ttls
 from raftctl.local.cluster_files import local_credentials
 from raftctl.local.credentials import load_credentials
 from raftctl.local.processes import Child, raftnode_command, start_node, wait_for_answers, wait_for_leader
@@ -177,10 +177,12 @@ def rehearse(
 
     Example: raftctl snapshot rehearse backup.snap
     """
-    with opened(file, None) as (_, chunks):
-        if machine := read_machine(chunks):
+    with opened(file, None) as (stored, _):
+        if machine := machine_of(stored):
             raise keys_needed(
-                file, machine, "make a directory with raftctl snapshot restore, and start the program on it"
+                file,
+                machine,
+                "restore it, and start the program on that directory; see: raftctl snapshot restore --help",
             )
     with (
         tell_if_interrupted(lambda: LEFT),

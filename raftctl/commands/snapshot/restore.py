@@ -7,7 +7,7 @@ from typing import Annotated
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.commands.snapshot.files import head_record, opened, sha256_of
-from raftctl.commands.snapshot.restoring import level_of, restore_node
+from raftctl.commands.snapshot.restoring import level_of, machine_of, restore_node
 from raftctl.inspect.data_dir import storage_errors
 from raftctl.inspect.rescue import SKIP_TOKENS
 from raftctl.local.cluster_files import find_lost_data, load_cluster_file
@@ -91,7 +91,9 @@ def restore(
         snapshot=head_record(stored),
     )
     ctx.output.emit(Report("snapshot.restore", *record, names=[path]))
-    if not dry_run:
+    if not dry_run and (machine := machine_of(stored)):
+        ctx.note(f"when every node is restored from the same file, start the program of {machine} on each directory")
+    elif not dry_run:
         start = f"start them: raftctl cluster up -f {quote(cluster_file)}, or on each machine"
         if not cluster.is_on_one_machine:
             start = "and has its node.toml and the directory tls, start each on its machine"

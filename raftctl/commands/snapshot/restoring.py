@@ -1,13 +1,14 @@
-"""Makes a data directory from a snapshot file, with the feature level of the snapshot."""
+"""Makes a data directory from a snapshot file, with the feature level and the machine of the snapshot."""
 
 from typing import Any
 
 from raftctl.cli.context import CommandContext
 from raftctl.inspect.data_dir import of_later_version, storage_errors
-from raftctl.inspect.snapshot_contents import read_level
+from raftctl.inspect.snapshot_contents import read_level, read_machine
 from raftctl.output.progress import ProgressDisplay
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.interrupts import interruptible
+from raftnode.wire.calls import MachineHeader
 from raftnode.wire.entries import FEATURE_LEVEL
 
 
@@ -23,6 +24,15 @@ def level_of(stored: Any) -> int:
     return level
 
 
+def machine_of(stored: Any) -> MachineHeader | None:
+    """Return the embedded machine of a StoredSnapshot; None: it has keys. Raises CommandError."""
+    from raftnode.storage.filesystem import RealFilesystem
+    from raftnode.storage.snapshot_file import read_chunks
+
+    with storage_errors():
+        return read_machine(read_chunks(stored, RealFilesystem()))
+
+
 def restore_node(
     ctx: CommandContext, stored: Any, cluster: ClusterFile, node: ClusterNode, path: str, skip_indexes: int = 0
 ) -> None:
@@ -30,6 +40,7 @@ def restore_node(
     from raftnode.storage.restore import restore_data_dir
     from raftnode.wire.peer import encode_member_context
 
+    machine = machine_of(stored)
     with (
         interruptible(),
         storage_errors(),
@@ -46,5 +57,6 @@ def restore_node(
             voters={n.id: encode_member_context(n.name, n.address) for n in cluster.voters},
             skip_indexes=skip_indexes,
             level=level_of(stored),
+            machine=None if machine is None else (machine.name, machine.version, (machine.shape,)),
             progress=progress.at,
         )

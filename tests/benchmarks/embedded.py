@@ -1,0 +1,110 @@
+"""Compares raftnode.embedded with PySyncObj in one run: python -m tests.benchmarks.embedded [--seconds N] [--kills N]
+
+Each cluster has three processes on loopback, and the calls come from within them. Install PySyncObj first.
+"""
+
+import argparse
+import importlib.util
+import json
+import select
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+from typing import Any, Final
+
+from tests.benchmarks.embedded_worker import KINDS
+from tests.support.processes import free_ports
+
+IN_FLIGHT: Final = (1, 100, 1000)
+PATIENCE_SECONDS: Final = 60.0
+
+
+class Workers:
+    """Three processes of embedded_worker.py."""
+
+    def __init__(self, kind: str, path: Path) -> None:
+        self._kind, self._path = kind, path
+        self._addresses = [f"127.0.0.1:{port}" for port in free_ports(3)]
+        self._processes: dict[int, subprocess.Popen[str]] = {}
+
+    def start(self) -> int:
+        """Start those that do not run. Return the leader, once each has made a call."""
+        for number in {0, 1, 2} - self._processes.keys():
+            words = [sys.executable, "-m", "tests.benchmarks.embedded_worker", self._kind, str(self._path), str(number)]
+            self._processes[number] = subprocess.Popen(
+                [*words, *self._addresses], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+            )
+        for _ in range(10):
+            leads = [self.ask(number, "leads") for number in range(3)]
+            if leads.count(True) == 1:
+                return leads.index(True)
+        raise RuntimeError(f"{self._kind} has no steady leader")
+
+    def ask(self, number: int, *words: object) -> Any:
+        process = self._processes[number]
+        print(json.dumps(words), file=process.stdin, flush=True)
+        if not select.select([process.stdout], [], [], PATIENCE_SECONDS)[0]:
+            raise TimeoutError(f"{self._kind} has not answered {words[0]} within {PATIENCE_SECONDS:g} s")
+        return json.loads(process.stdout.readline())
+
+    def kill(self, *numbers: int) -> float:
+        """Kill these processes, or all. Return when that was."""
+        victims = [self._processes.pop(number) for number in numbers or list(self._processes)]
+        for process in victims:
+            process.kill()
+        now = time.monotonic()
+        for process in victims:
+            process.communicate()
+        return now
+
+    def lost(self) -> int:
+        """Return how many acknowledged calls the cluster lacks."""
+        return self.ask(self.start(), "lost")
+
+
+def measure(kind: str, seconds: float, kills: int) -> dict[str, str]:
+    """Return the figures of one library."""
+    figures: dict[str, str] = {}
+    with tempfile.TemporaryDirectory() as directory:
+        workers = Workers(kind, Path(directory))
+        try:
+            for count in IN_FLIGHT:
+                rate = workers.ask(workers.start(), "rate", count, seconds)
+                figures[f"calls per second, {count:,} in flight"] = f"{rate:,.0f}"
+            pauses = []
+            for _ in range(kills):
+                leader = workers.start()
+                follower = (leader + 1) % 3
+                workers.ask(leader, "record")
+                pauses.append(workers.ask(follower, "next_call", workers.kill(leader)))
+            figures["kill -9 of the leader to the next call, median"] = f"{statistics.median(pauses):.2f} s"
+            figures["acknowledged calls lost, leader killed"] = str(before := workers.lost())
+            for _ in range(kills):
+                workers.ask(workers.start(), "record")
+                workers.kill()
+            figures["acknowledged calls lost, all killed"] = str(workers.lost() - before)
+        finally:
+            workers.kill()
+    return figures
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--seconds", type=float, default=5.0, help="how long each rate is measured")
+    parser.add_argument("--kills", type=int, default=5, help="how often the leader, and then all nodes, are killed")
+    options = parser.parse_args()
+    if options.kills < 1 or not 0 < options.seconds < PATIENCE_SECONDS / 2:
+        parser.error(f"--kills must be at least 1, and --seconds between 0 and {PATIENCE_SECONDS / 2:g}")
+    if importlib.util.find_spec("pysyncobj") is None:
+        parser.error(f"PySyncObj is missing: {sys.executable} -m pip install pysyncobj")
+    columns = [measure(kind, options.seconds, options.kills) for kind in KINDS]
+    print(f"| | {' | '.join(KINDS)} |\n| --- |{' ---: |' * len(KINDS)}")
+    for row in columns[0]:
+        print(f"| {row} | {' | '.join(column[row] for column in columns)} |")
+
+
+if __name__ == "__main__":
+    main()
