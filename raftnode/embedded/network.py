@@ -1,7 +1,7 @@
 """How an embedded node's calls reach the leader: directly if this node leads, else as any client's do."""
 
 import asyncio
-from typing import TypeVar, cast
+from typing import Final, TypeVar, cast
 
 from raftnode.client.async_network import AsyncioNetwork
 from raftnode.client.errors import ConnectionFailed
@@ -10,6 +10,9 @@ from raftnode.client.long_poll import LongPoll
 from raftnode.client.transport import Deadline
 from raftnode.embedded.thread import NodeThread
 from raftnode.wire.client import Answer, AnyRequest, Failed, Request
+
+ABANDONED_MAX: Final = 10_000
+"""How many requests may wait for a stuck node after their callers gave up. Further ones are not sent."""
 
 T = TypeVar("T")
 
@@ -29,7 +32,7 @@ class NodeNetwork(AsyncioNetwork):
         if address != node.status.address:
             return await super().call(address, request, deadline, dial_s, poll)
         loop = self.scope().loop
-        if node.unanswered >= node.settings.requests_in_flight_max:
+        if node.unanswered - len(self._waiting) >= ABANDONED_MAX:
             raise ConnectionFailed(address, f"this node has not answered {node.unanswered} requests: its disk may hang")
         answer = node.send(cast(AnyRequest, request))
         timer = loop.call_later(deadline.remaining(), _give_up, answer)

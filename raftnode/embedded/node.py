@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import math
 import os
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from types import TracebackType
@@ -9,6 +10,7 @@ from typing import Any, Concatenate, Final, Generic, ParamSpec, Self, TypeVar
 
 from msgspec.structs import astuple
 
+from raftnode.client.arguments import check_seconds
 from raftnode.client.cluster import Dispatcher
 from raftnode.client.errors import ClientClosed, ClientError, NotDone, OutcomeUnknown, Refused
 from raftnode.client.guard import ClusterGuard, load_trust
@@ -33,6 +35,7 @@ from raftnode.wire.client import (
     TransferLeadership,
     TriggerSnapshot,
 )
+from raftnode.wire.codes import Refusal
 
 LONG_S: Final = 60.0
 """How long a new member may take to catch up, and a snapshot to be written, by default."""
@@ -55,7 +58,9 @@ class Node(Generic[M]):
     end, a leader hands over and the node closes its files. Both raise NodeFailed.
 
     Commands run in the program's event loop. Sockets and files are served by a thread, so a slow disk does not delay
-    the program. Each call ends within the setting `limits.request_timeout`, unless it has a `timeout`.
+    the program. That thread also calls the machine's `dump()` and `load()`, never during a command.
+
+    Each call ends within the setting `limits.request_timeout`, unless it has a `timeout`.
     """
 
     def __init__(
@@ -271,13 +276,22 @@ class Node(Generic[M]):
         """
         if not isinstance(name, str) or not isinstance(address, str):
             raise TypeError("a member's name and address must be str")
-        if isinstance(timeout, bool) or not 0 < timeout < float("inf"):
-            raise ValueError(f"timeout must be a number of seconds above 0, not {timeout!r}")
+        deadline = Deadline(check_seconds("timeout", timeout))
         action = MemberAction.ADD_OBSERVER if observer else MemberAction.ADD_LEARNER
         added = await self._change(MemberOperation(action, name=name, address=address))
         if not observer:
-            await self._change(MemberOperation(MemberAction.PROMOTE, _find(added.members, name).id), wait=timeout)
+            await self._promote(_find(added.members, name).id, deadline)
         await self._follow()
+
+    async def _promote(self, member: int, deadline: Deadline) -> None:
+        while True:
+            try:
+                # A leader holds a request only for a while.
+                await self._change(MemberOperation(MemberAction.PROMOTE, member), min(deadline.remaining(), LONG_S))
+                return
+            except Refused as error:
+                if error.reason_code != Refusal.NOT_CAUGHT_UP or deadline.passed:
+                    raise
 
     async def remove_member(self, name: str) -> None:
         """Remove a member for good. Raises Refused if there is none, or if the cluster would lose its quorum."""
@@ -295,8 +309,8 @@ class Node(Generic[M]):
     async def snapshot(self, *, timeout: float = LONG_S) -> SnapshotInfo:
         """Save this node's state on its disk, and shorten its log. The node also does this regularly."""
         dispatcher, _ = self._begin()
-        address = self.status().address
-        return (await self._ask(dispatcher.call_node(address, TriggerSnapshot(0), Deadline(timeout)))).snapshot
+        deadline = Deadline(check_seconds("timeout", timeout))
+        return (await self._ask(dispatcher.call_node(self.status().address, TriggerSnapshot(0), deadline))).snapshot
 
     async def _id_of(self, name: str) -> int:
         dispatcher, deadline = self._begin()
@@ -304,7 +318,7 @@ class Node(Generic[M]):
 
     async def _change(self, operation: MemberOperation, wait: float = 0.0) -> MembersChanged:
         dispatcher, deadline = self._begin()
-        request = ChangeMembers(0, [operation], wait_ms=round(wait * 1000))
+        request = ChangeMembers(0, [operation], wait_ms=math.ceil(wait * 1000))
         return await self._ask(dispatcher.call_leader(request, Deadline(wait + deadline.seconds)))
 
     async def _follow(self) -> None:

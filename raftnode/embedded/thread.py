@@ -12,6 +12,7 @@ If the program blocks its loop, the node stops too, and the other nodes choose a
 import asyncio
 import contextlib
 import logging
+import signal
 import threading
 import time
 from collections import deque
@@ -32,6 +33,7 @@ from raftnode.daemon.log import LogWriter
 from raftnode.daemon.loop import Runtime, new_event_loop
 from raftnode.daemon.places import connections_possible
 from raftnode.daemon.run import serve
+from raftnode.daemon.signals import handled
 from raftnode.daemon.standstill import StandstillWatch
 from raftnode.embedded.adapter import Adapter
 from raftnode.embedded.errors import MachineFailed
@@ -188,6 +190,8 @@ class NodeThread:
     # In the node's thread.
 
     def _run(self) -> None:
+        # Signals are for the program's threads. And a closed connection must not end a program that heeds SIGPIPE.
+        signal.pthread_sigmask(signal.SIG_BLOCK, {*handled(), signal.SIGCHLD, signal.SIGPIPE, signal.SIGXFSZ})
         failure = None
         try:
             with denials_explained(str(self._opening.path)):

@@ -94,6 +94,41 @@ def test_calls_share_fsyncs_and_a_cancelled_one_harms_nothing(alone: Alone, disk
     asyncio.run(main())
 
 
+def test_more_calls_than_one_connection_may_have_need_no_second_try(alone: Alone) -> None:
+    async def main() -> None:
+        async with alone(settings={"limits": {"requests_in_flight": 2, "request_timeout": 60}}) as node:
+            await node.apply(Counters.add, "x")
+            await asyncio.gather(*(node.refresh() for _ in range(20)))
+            assert node._network.guard.activity.retries == 0
+
+    asyncio.run(main())
+
+
+def test_the_node_takes_no_signal_of_the_program(alone: Alone) -> None:
+    """A program may wait for them with sigwait(), or let SIGPIPE end it."""
+
+    async def main() -> None:
+        async with alone():
+            (thread,) = (thread for thread in threading.enumerate() if thread.name == "raftnode a")
+            status = Path(f"/proc/self/task/{thread.native_id}/status").read_text()
+            blocked = int(status.partition("SigBlk:")[2].split()[0], 16)
+            assert all(blocked >> (number - 1) & 1 for number in (signal.SIGTERM, signal.SIGCHLD, signal.SIGPIPE))
+
+    asyncio.run(main())
+
+
+class Interrupted(Machine):
+    @command
+    def work(self) -> None:
+        raise KeyboardInterrupt
+
+
+def test_ctrl_c_in_a_command_reaches_the_program_and_ends_the_node(alone: Alone, tmp_path: Path) -> None:
+    with pytest.raises(KeyboardInterrupt):
+        run_once(alone(Interrupted()), Interrupted.work)
+    assert open_files(tmp_path) == []
+
+
 class Where(Machine):
     @command
     def thread(self) -> int:

@@ -49,6 +49,7 @@ def test_members_join_from_a_snapshot_and_are_removed(tmp_path: Path) -> None:
                 await a.add_member("b", own, timeout=0.05)
             machine = Counters()
             _, b = await asyncio.gather(a.add_member("b", own), nodes.start("b", machine, join=there, address=own))
+            await a.add_member("b", own, timeout=float("inf"))
             c = await nodes.start("c", Counters(), join=there, address=address(), observer=True)
             assert await c.apply(Counters.add, "x") == 2
             await b.refresh()
