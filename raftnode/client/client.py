@@ -50,6 +50,9 @@ class Client:
     or ClientClosed after `close()`. Keys and values are bytes, or str as UTF-8. `timeout` is for one call; the default
     is the client's. A call fails at once if no endpoint listens and no node has ever answered. The logger
     `raftnode.client` reports lost connections, new leaders and repeated requests.
+
+    With thousands of threads, Python and the kernel can delay a call by seconds beyond its timeout. Use AsyncClient for
+    that many calls at once.
     """
 
     def __init__(

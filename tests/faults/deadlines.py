@@ -23,7 +23,7 @@ from typing import NamedTuple, get_args
 from raftnode.client.fanout import ask_all
 from raftnode.client.transport import Deadline
 from raftnode.wire.client import GetStatus
-from tests.support.callers import ENDLESS, Again, Burst, Callers, ClientKind, ClockWatcher, Ended, callers
+from tests.support.callers import ENDLESS, MANY_THREADS, Again, Burst, Callers, ClientKind, ClockWatcher, Ended, callers
 from tests.support.processes import ProcessCluster, running_cluster
 from tests.support.proxy import ProxyNetwork, proxied_cluster
 
@@ -172,7 +172,7 @@ class Row:
     ended: Ended
     again: Again
     machine_s: float
-    """How late this machine is without a client: an idle process, or as many sleeps at once (`sleeps_late`)."""
+    """How late this machine is without a client: an idle process, or plain waits (`sleeps_late`, `Ended.floor_s`)."""
     outage_s: float | None
     """How long after the calls were made a node led that the fault left alone; None: not before the timeout."""
 
@@ -238,6 +238,9 @@ def line(cells: Sequence[str]) -> str:
 
 def sleeps_late(burst: Burst, process: Callers, endpoints: Sequence[str]) -> float:
     """Return how late plain sleeps end if there are as many at once as the burst has calls."""
+    if burst.client == "Client" and burst.calls >= MANY_THREADS:
+        # Such a burst measures its own floor: see `Ended.floor_s`.
+        return 0.0
     process.prepare(endpoints, replace(burst, operations=("sleep",), timeout=1.0))
     process.call()
     late = process.ended().late_s
@@ -265,7 +268,7 @@ def measure(
         machine = clock.worst_s()
     settled(cluster)
     again = [process.again() for process in used]
-    return [Row(fault, b, e, a, machine, outage) for b, e, a in zip(bursts, ended, again, strict=True)]
+    return [Row(fault, b, e, a, max(machine, e.floor_s), outage) for b, e, a in zip(bursts, ended, again, strict=True)]
 
 
 def cut_off(network: ProxyNetwork) -> Happening:
