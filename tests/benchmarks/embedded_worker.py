@@ -18,6 +18,7 @@ KINDS: Final[dict[str, dict[str, object]]] = {
     "raftnode": {},
     "PySyncObj": {},
     "PySyncObj, tuned": {"autoTickPeriod": 0.001, "appendEntriesPeriod": 0.002},
+    "PySyncObj, tuned, no batches": {"autoTickPeriod": 0.001, "appendEntriesUseBatch": False},
 }
 """The columns, with the settings that differ from the defaults."""
 
