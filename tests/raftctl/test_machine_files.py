@@ -65,8 +65,10 @@ def test_a_snapshot_shows_its_machine_and_no_keys(cli: Cli, tmp_path: Path, verb
     assert (record["machine"]["name"], record["machine"]["version"], record["keys"]) == ("Store", 1, 0)
 
 
-def test_a_rehearsal_is_refused_because_it_reads_keys(cli: Cli, tmp_path: Path) -> None:
-    assert cli(f"snapshot rehearse {make_snapshot(tmp_path)} --no-compare").error == "E_MACHINE"
+def test_the_commands_that_read_keys_are_refused(cli: Cli, tmp_path: Path) -> None:
+    file = make_snapshot(tmp_path)
+    assert cli(f"kv export --snapshot {file}").error == "E_MACHINE"
+    assert cli(f"snapshot rehearse {file} --no-compare").error == "E_MACHINE"
 
 
 @pytest.mark.parametrize("calls", [0, 1])

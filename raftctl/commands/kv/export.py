@@ -10,7 +10,7 @@ from raftctl.cluster import Cluster
 from raftctl.commands.kv.export_file import ExportWriter, Item, seekable
 from raftctl.commands.kv.store import read_with_ttls, resolve_prefix
 from raftctl.commands.kv.values import decode_key
-from raftctl.inspect.snapshot_contents import read_ttls, store_parts
+from raftctl.inspect.snapshot_contents import keys_needed, read_ttls, store_parts
 from raftctl.output.text import escape_key
 from raftnode.client.transport import Deadline
 from raftnode.config.errors import CommandError, ConditionFalse, UsageError
@@ -132,6 +132,8 @@ def _from_snapshot(ctx: CommandContext, file: str, prefix: bytes, writer: Export
     from raftctl.commands.snapshot.files import opened, read_snapshot
 
     checked = read_snapshot(ctx, file)
+    if machine := checked.contents.machine:
+        raise keys_needed(file, machine, "give a snapshot of the key-value store")
     progress = ctx.progress()
     writer.begin(checked.stored.cluster_id, prefix)
     # The times follow all keys, in the same order. A second reader has each at hand when its key comes.
