@@ -27,17 +27,32 @@ MISSED = 'reason="no leader: node'
 """What a follower says that asks for votes because it has heard nothing from its leader."""
 
 HOLD_UP = """
-import os, random, select, signal, sys
+import os, pathlib, random, select, signal, sys, time
 node, runs, rests = int(sys.argv[1]), float(sys.argv[2]), float(sys.argv[3])
+def used():
+    return int(pathlib.Path(f"/proc/{node}/schedstat").read_text().split()[0]) / 1e9
+def wants_to_run():
+    return pathlib.Path(f"/proc/{node}/stat").read_text().rpartition(") ")[2][0] == "R"
+def is_over(wait):
+    return select.select([0], [], [], wait)[0]
 try:
-    while not select.select([0], [], [], runs)[0]:
-        os.kill(node, signal.SIGSTOP)
-        select.select([0], [], [], random.uniform(0.8, 1.2) * rests)
+    began, before = time.monotonic(), used()
+    while not is_over(runs):
+        while (left := runs - (used() - before)) > 0 and wants_to_run() and not is_over(max(left, runs / 10)):
+            pass
+        rest = began + runs + random.uniform(0.8, 1.2) * rests - time.monotonic()
+        if rest > 0:
+            os.kill(node, signal.SIGSTOP)
+            is_over(rest)
+        began, before = time.monotonic(), used()
         os.kill(node, signal.SIGCONT)
 finally:
     os.kill(node, signal.SIGCONT)
 """
-"""Holds up a process until standard input ends. A thread of the test would have to wait for its clients."""
+"""Holds up a process until standard input ends. A thread of the test would have to wait for its clients.
+
+The time in which the process waits for a processor counts as rest. Otherwise the machine's load would divide its share.
+"""
 
 
 @contextlib.contextmanager
@@ -77,7 +92,7 @@ async def write(cluster: ProcessCluster, credentials: Path | None) -> int:
     async with asyncio.TaskGroup() as group:
         for number in range(CLIENTS):
             group.create_task(work(number, connected))
-        for _ in range(CLIENTS):
+            # One after another: on a loaded machine, this process cannot finish all handshakes at once in time.
             await connected.acquire()
         with little_time(cluster):
             busy.set()
