@@ -79,6 +79,19 @@ class Listener:
             with socket.socket(fileno=os.dup(listening.fileno())) as same:
                 same.listen(ACCEPT_QUEUE)
 
+    async def drain(self) -> None:
+        """Accept no more, and wait until each accepted connection has its protocol. Call `close()` afterwards.
+
+        asyncio's loop leaves a connection open if its server closes in between, which matters if the process goes on.
+        """
+        loop = asyncio.get_running_loop()
+        if isinstance(loop, asyncio.BaseEventLoop):
+            for listening in self._server.sockets:
+                loop.remove_reader(listening.fileno())
+            # One turn of the loop makes the transport, and the next one gives it to the protocol.
+            for _ in range(3):
+                await asyncio.sleep(0)
+
     def close(self) -> None:
         """Accept no more. A second call does nothing."""
         for server in (self._server, *self._copies):

@@ -244,6 +244,7 @@ class NodeThread:
     async def serving(self, replica: Replica) -> None:
         if not self._must_stop:
             await self._stop.wait()
+        await self._runtime.drain()
         self._runtime.stop()
 
     def _obstacle(self, version: int) -> str | None:
@@ -352,6 +353,11 @@ class _LocalRuntime(Runtime):
     def is_running(self) -> bool:
         """Whether the replica may still be used."""
         return not self._stopped
+
+    async def drain(self) -> None:
+        """Accept no more connections, before `stop()`."""
+        for listener in (self._listener, *self._further):
+            await listener.drain()
 
     def close_port(self) -> None:
         """Close the port, also if the node could not start."""

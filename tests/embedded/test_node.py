@@ -18,6 +18,7 @@ import pytest
 
 from raftnode.client import AsyncClient, NotDone, OutcomeUnknown, Refused
 from raftnode.config.errors import CommandError
+from raftnode.daemon.listener import Listener
 from raftnode.daemon.loop import new_event_loop
 from raftnode.daemon.run import check_machine, open_data_dir
 from raftnode.embedded import Machine, Node, NodeFailed, command
@@ -271,6 +272,32 @@ def test_a_stuck_disk_stops_neither_the_loop_nor_a_call(alone: Alone, disk: Disk
             assert await node.apply(Counters.add, "x") == 3
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize("turns", range(4))
+def test_a_port_that_closes_while_it_accepts_leaves_no_connection_open(turns: int) -> None:
+    accepted: list[str] = []
+
+    class Closing(asyncio.Protocol):
+        def __init__(self) -> None:
+            accepted.append("open")
+
+        def connection_made(self, transport: asyncio.BaseTransport) -> None:
+            accepted.remove("open")
+            transport.close()
+
+    async def main() -> None:
+        listener = Listener("127.0.0.1:0")
+        await listener.bind(Closing)
+        await listener.serve()
+        with socket.create_connection(("127.0.0.1", listener.port)):
+            for _ in range(turns):
+                await asyncio.sleep(0)
+            await listener.drain()
+            listener.close()
+
+    asyncio.run(main())
+    assert accepted == []
 
 
 def test_a_cancelled_start_leaves_the_directory_free(alone: Alone) -> None:
