@@ -99,7 +99,7 @@ def test_a_data_directory_of_a_later_version_is_not_called_damaged(
     data_dir = tmp_path / "n1"
     with monkeypatch.context() as later:
         if module:
-            later.setattr(f"raftnode.storage.{module}.FORMAT_VERSION", 3)
+            later.setattr(f"raftnode.storage.{module}.FORMAT_VERSION", 4)
         make_data_dir(data_dir)
     if not module:
         wal = Wal.open(data_dir / "wal")
