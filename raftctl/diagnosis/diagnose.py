@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 
 from raftctl.cli.context import CommandContext
 from raftctl.diagnosis import members, nodes, record, settings, votes
-from raftctl.diagnosis.findings import Facts, Finding, Severity, by_urgency, count_findings, worst
+from raftctl.diagnosis.findings import Facts, Finding, Severity, by_urgency, count_findings, for_program, worst
 from raftctl.view.cluster_view import HEALTHY, View
 from raftctl.view.take import UNKNOWN_DIR
 from raftnode.client.errors import ConnectionDenied, NotAllowed, WrongCluster
@@ -65,7 +65,8 @@ CHECKS: Final[tuple[Check, ...]] = (
 
 def diagnose(facts: Facts, checks: Sequence[Check] = CHECKS) -> list[Finding]:
     """Return what is wrong, the most urgent first."""
-    return by_urgency(map(_explain_unknown, chain.from_iterable(check(facts) for check in checks)))
+    found = map(_explain_unknown, chain.from_iterable(check(facts) for check in checks))
+    return by_urgency(map(for_program, found) if facts.view.is_embedded else found)
 
 
 def _explain_unknown(finding: Finding) -> Finding:

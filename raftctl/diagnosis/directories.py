@@ -14,6 +14,7 @@ from raftctl.diagnosis.findings import (
     Severity,
     by_urgency,
     find_large_files,
+    for_program,
     renew_before_joining,
 )
 from raftctl.diagnosis.nodes import is_small_disk
@@ -54,6 +55,7 @@ def diagnose_directories(
     for directory in directories:
         node = running.get(directory.content.data_dir)
         occupant = occupants.get(directory.content.data_dir)
+        first = len(found)
         found += _data(directory)
         found += _obstacle(directory) if occupant is None else [address_taken(directory, occupant)]
         if directory.obstacle is None or directory.obstacle.code not in TLS_ERRORS:
@@ -62,6 +64,8 @@ def diagnose_directories(
         found += diagnose_running(directory, node) if node is not None and not directory.removed else ()
         if not any(finding.code == "disk.full" for finding in found):
             found += _disk(directory)
+        if directory.process is not None and directory.process.is_embedded:
+            found[first:] = map(for_program, found[first:])
     return by_urgency(found)
 
 

@@ -1,6 +1,7 @@
 """The facts about a cluster from which the doctor derives its findings, and the findings with their output."""
 
 import enum
+import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import chain
@@ -186,6 +187,19 @@ class Finding(NamedTuple):
         if self.next:
             lines += wrap(pad, f"next{machine}: ", width, f"{pad}  ", command=printable(self.next))
         return lines
+
+
+def for_program(finding: Finding) -> Finding:
+    """Return a finding about embedded nodes without the commands that work only for the daemon."""
+
+    def reworded(text: str) -> str:
+        text = re.sub(r"raftnode run --data-dir ", "run the program that embeds the node, on ", text)
+        return re.sub(r"systemctl (\w+) raftnode", r"\1 the program that embeds the node", text)
+
+    evidence, command = tuple(map(reworded, finding.evidence)), finding.next
+    if (words := reworded(command)) != command:
+        evidence, command = (*evidence, words.replace(" && ", "; then ")), ""
+    return finding._replace(next=command, evidence=evidence)
 
 
 def by_urgency(findings: Iterable[Finding]) -> list[Finding]:

@@ -16,7 +16,7 @@ nothing differs, and nothing has to be read.
 import hashlib
 import math
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple, TypeVar
 
@@ -278,14 +278,33 @@ class Comparison:
         """Compare the key space of the members whose logs are equal."""
         found = self.keys
         self._tick("comparing the keys")
-        if self._keys_agree(found):
+        if self._keys_agree(found, self._compare_times):
             return
         start: bytes | None = b""
         while start is not None and self.active:
             start = self._compare_page(found, start)
             self._tick(f"compared {counted(found.count, 'key')}")
 
-    def _keys_agree(self, found: KeysFound) -> bool:
+    def compare_machines(self) -> None:
+        """Compare the states of embedded machines. Only their digests can be read."""
+        self._tick("comparing the machines")
+        if self._keys_agree(self.keys, self._compare_states):
+            return
+        if not self.differences:
+            for side in self.active:
+                side.unchecked = "the members gave no digests of their machines after the same entry"
+
+    def _compare_states(self, digests: Answers[KeysDigest]) -> None:
+        known = {s.name: digests.answers[s.address].sha256.hex() for s in self.active if s.address in digests.answers}
+        groups = group_by_content(known)
+        if len(groups) > 1 and len(known) == len(self.active):
+            text = "; ".join(f"{', '.join(group.names)}: sha256 {known[group.names[0]][:12]}" for group in groups)
+            wrong = wrong_members(groups)
+            cause = "a command may not be deterministic, or the program changed the machine outside a command"
+            members = tuple(sorted(wrong or known))
+            self._note(Difference("keys", members, f"the machine: {text}; {cause}", undecided=not wrong))
+
+    def _keys_agree(self, found: KeysFound, if_not: Callable[[Answers[KeysDigest]], None]) -> bool:
         """Return whether every member calculates the same digest of its keys after the same entry.
 
         While clients write, this must be an entry that no member has applied yet.
@@ -304,7 +323,7 @@ class Comparison:
             if agreed := self._agreed(digests):
                 found.count, found.index, found.agreed = agreed.count, index, agreed.sha256.hex()
                 return True
-            self._compare_times(digests)
+            if_not(digests)
             if all(failed.code is not ErrorCode.BUSY for failed in digests.failed.values()):
                 break
         return False

@@ -36,6 +36,8 @@ class NodeProcess:
     """The listen address in its node.toml; empty: the address that the members know."""
     damage: str = ""
     """Why the node would refuse to start on its data. Only checked if no process uses the directory."""
+    is_embedded: bool = False
+    """Whether a program runs the node. It may give settings and credentials that are not in the directory."""
 
 
 def find_process(data_dir: str) -> NodeProcess | None:
@@ -61,6 +63,7 @@ def find_process(data_dir: str) -> NodeProcess | None:
         is_stopped=process is not None and is_stopped(process),
         listen=listen,
         damage=_find_damage(data_dir) if process is None else "",
+        is_embedded=identity.machine is not None,
     )
 
 
@@ -140,7 +143,7 @@ def read_node_directory(data_dir: str) -> NodeDirectory:
     certificate, certificate_problem = _read_certificate(tls, access)
     failure, removed = _read_last_run(data_dir)
     process = find_process(data_dir)
-    may_start = not settings_problem and not removed
+    may_start = not settings_problem and not removed and not (process is not None and process.is_embedded)
     return NodeDirectory(
         content,
         process,

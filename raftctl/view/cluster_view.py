@@ -148,6 +148,11 @@ class View(NamedTuple):
     problems: tuple[Problem, ...]
 
     @property
+    def is_embedded(self) -> bool:
+        """Whether the nodes run inside a program, and not as the daemon."""
+        return any(m.status is not None and m.status.machine is not None for m in self.members)
+
+    @property
     def reasons(self) -> tuple[str, ...]:
         """Why the cluster is not healthy, in sentences."""
         if not self.is_new:

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import os
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 from typing import Any
@@ -35,6 +36,10 @@ class Registers(Machine):
         total = int(self.values.get(key, "0")) + by
         self.values[key] = str(total)
         return total
+
+    @command
+    def diverge(self) -> None:
+        self.values["process"] = str(os.getpid())
 
     @command
     def grow(self, kibibytes: int) -> None:

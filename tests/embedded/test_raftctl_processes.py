@@ -60,19 +60,31 @@ def test_a_saved_snapshot_is_restored_for_the_program_only(cluster: Programs, tm
     restored = Programs(tmp_path, size=1)
     restored.data_dir("n1").rename(tmp_path / "unused")
     restored.cluster_file.write_text(restored.cluster_file.read_text().replace("[cluster]", '[cluster]\nid = "new"'))
-    cluster.raftctl("snapshot", "restore", str(tmp_path / "backup.snap"), "-f", str(restored.cluster_file), "--name=n1")
+    restore = ["snapshot", "restore", str(tmp_path / "backup.snap"), "-f", str(restored.cluster_file), "--name=n1"]
+    assert "start the program of Registers" in cluster.raftctl(*restore).stderr
     run = python_module("raftnode", "run", "--data-dir", str(restored.data_dir("n1")))
     done = subprocess.run(run, capture_output=True, text=True, timeout=60)
-    assert done.returncode != 0, done.stderr
+    assert done.returncode == EXIT_CONFLICT
+    assert "the machine Registers version 1, and this program has the key-value store" in done.stderr
     try:
         restored.start()
         assert restored.call("n1", "incr", "visits") == 3
         assert restored.stop("n1") == 0
     finally:
         restored.kill()
-    done = subprocess.run(run, capture_output=True, text=True, timeout=60)
-    assert done.returncode == EXIT_CONFLICT
-    assert "the machine Registers version 1, and this program has the key-value store" in done.stderr
+
+
+def test_the_advice_for_a_node_that_is_down_names_the_program(cluster: Programs) -> None:
+    down = next(name for name in cluster.names if name != cluster.wait_leader())
+    cluster.stop(down)
+    for words in (["doctor"], ["doctor", "--data-dir", str(cluster.data_dir(down))]):
+        found = json.dumps(record(cluster, *words))
+        assert ("raftnode run" in found, "the program that embeds the node" in found) == (False, True), found
+    cluster.start(down)
+    cluster.wait_follows(down)
+    said = cluster.raftctl("member", "replace", down, "late", "--address", address(), "--no-wait", "--yes").stderr
+    assert ("raftnode run" in said, 'Node(..., name="late", join="' in said) == (False, True), said
+    cluster.raftctl("member", "remove", "late", "--yes")
 
 
 def test_members_are_added_and_replaced(cluster: Programs) -> None:
@@ -87,6 +99,13 @@ def test_members_are_added_and_replaced(cluster: Programs) -> None:
     members = cluster.statuses()[cluster.wait_leader()].members
     assert {member.name: member.kind for member in members} == dict.fromkeys(("n1", "n2", "n3", "n5"), "voter")
     assert cluster.call("n5", "read", "visits") == "2"
+
+
+def test_cluster_verify_finds_machines_that_differ(tmp_path: Path) -> None:
+    with running_programs(tmp_path, size=2) as cluster:
+        cluster.call("n1", "diverge")
+        done = cluster.raftctl("cluster", "verify", check=False)
+        assert ("E_DIFFERENT" in done.stderr, "may not be deterministic" in done.stderr) == (True, True), done
 
 
 def test_with_credentials_a_follower_forwards_calls_and_raftctl_needs_a_certificate(tmp_path: Path) -> None:

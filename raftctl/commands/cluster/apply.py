@@ -150,6 +150,8 @@ def step_commands(ctx: CommandContext, file: ClusterFile, view: View, step: Step
         there = [member.address for member in view.members if member.up]
         directory = data_dir_of(file, node)
         join = join_command(there, node.name, node.address, directory, observer=step.kind == "observer")
+        if view.is_embedded:
+            return [join, f"# then start the program that embeds {name}, on that directory"]
         return [join, f"raftnode run --data-dir {quote(directory or 'DIR')}"]
     options = {Action.REMOVE: ["--yes"], Action.UPDATE: ["--address", quote(step.address)]}.get(step.action, [])
     return [ctx.to_paste(" ".join(["raftctl", "member", step.action.value, name, *options]))]

@@ -65,7 +65,7 @@ def verify(ctx: CommandContext) -> None:
         comparison.differences.extend(differences)
         comparison.identify()
         comparison.compare_logs(max(m.status.first_log_index for m in view.members if m.status is not None), target)
-        comparison.compare_keys()
+        (comparison.compare_machines if view.is_embedded else comparison.compare_keys)()
     verdicts = {m.name: _verdict(m.name, comparison) for m in view.members}
     ctx.output.emit(_report(view, target, comparison, verdicts))
     _check_equal(view, comparison, verdicts)
@@ -218,7 +218,7 @@ def _report(view: View, target: int, comparison: Comparison, verdicts: dict[str,
             f"  log   entries {log.first} to {log.last}, sha256 {log_sha256}"
             if log_sha256
             else f"  log   no entry up to {target} is left in all logs: a snapshot has taken their place",
-            f"  keys  {keys.count}"
+            ("  state" if view.is_embedded else f"  keys  {keys.count}")
             + (f" at entry {keys.index}, sha256 {keys_sha256}" if keys_sha256 else ", read while they changed"),
         ]
     return Report("cluster.verify", record, "\n".join(lines), COLUMNS, table_rows(COLUMNS, members), names=[verdict])

@@ -251,6 +251,9 @@ def start_hint(
     join = f"  {join_command(there, name, address, data_dir)}"
     start = f"  raftnode run --data-dir {quote(data_dir or 'DIR')}"
     certificate = certificate_hint(ctx, name)
+    if view.is_embedded:
+        node = f'  Node(..., name="{name}", join="{",".join(there)}", address="{address}")'
+        return [f"{name} does not answer yet; on its machine, start the program with:", node, *certificate]
     if added:
         return [f"{name} does not answer yet; on its machine run:", join, start, *certificate]
     first = f"{name} does not answer yet; start it on its machine:"
