@@ -1,4 +1,4 @@
-"""What the caller's machine holds at the start of a node: the arguments of `RaftNode.restore()`."""
+"""The state of the caller's machine when a node starts: the arguments of `RaftNode.restore()`."""
 
 import warnings
 from dataclasses import dataclass
@@ -13,8 +13,8 @@ class Applied:
 
     Attributes:
         index: The last entry that the machine has applied; None: the log's snapshot point.
-        term: That entry's term; None: as the log has it.
-        configuration: The members in force there; None: those that are stored.
+        term: That entry's term; None: take it from the log.
+        configuration: The members in force there; None: the stored members.
     """
 
     index: int | None = None

@@ -1,4 +1,4 @@
-"""Checks of what a caller passes in, made before anything changes, so that a mistake does not stop the node.
+"""Checks a caller's arguments before anything changes, so that a mistake does not stop the node.
 
 Callers catch ValueError and TypeError. The subclasses here tell the node that nothing was changed. Any other ValueError
 or TypeError comes from a storage or a clock in the middle of a change, and stops the node.

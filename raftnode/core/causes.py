@@ -12,7 +12,7 @@ class RoleCause(StrEnum):
     words: str
 
     def __new__(cls, code: str, words: str = "") -> Self:
-        """Give the member its words: the code itself, unless others are given."""
+        """Create the member. Its words default to the code."""
         cause = str.__new__(cls, code)
         cause._value_ = code
         cause.words = words or code

@@ -94,7 +94,7 @@ def on_configuration_committed(state: RaftState) -> None:
     if configuration.joint:
         append_configuration(state, leave_joint(configuration))
     elif state.node_id not in configuration.voters and index > 0:
-        # The change that takes this leader's vote away is committed: its last act is to name a successor.
+        # The change that takes this leader's vote away is committed, so it names a successor and steps down.
         transfer.name_successor(state)
         reason = RoleReason(RoleCause.MEMBERS, f"the change at entry {index} took its vote")
         become_follower(state, state.current_term, None, reason)

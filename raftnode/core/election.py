@@ -112,7 +112,7 @@ def handle_request_vote_response(state: RaftState, peer: NodeId, response: Reque
     elif response.term == state.current_term:
         _count(state, peer, response.vote_granted, response.reason)
     elif not response.vote_granted:
-        # A voter that protects its leader answers in its own, earlier term: no vote, but a reason for the operator.
+        # A voter that protects its leader answers in its earlier term. Keep its reason for the operator.
         state.refusals[peer] = response.reason
 
 
@@ -168,7 +168,7 @@ def _may_vote(state: RaftState, request: RequestVoteRequest | PreVoteRequest) ->
 
 
 def _ask(state: RaftState) -> None:
-    """Ask the voters that have not answered yet, for what this node's role needs."""
+    """Request a vote or a pre-vote, depending on the role, from the voters that have not answered yet."""
     if state.role is NodeRole.CANDIDATE:
         request_votes(state)
     elif state.role is NodeRole.PRE_CANDIDATE:

@@ -30,7 +30,7 @@ class Observation(msgspec.Struct, frozen=True, gc=False):
 
 
 def observe(node: RaftNode) -> Observation:
-    """Return what `check()` compares, of `node` as it is now."""
+    """Return the current state of `node` that `check()` compares."""
     state = node._state
     log, progress = state.log, state.progress
     match: tuple[tuple[NodeId, int], ...] = ()
@@ -71,7 +71,7 @@ def check(previous: Observation | None, current: Observation) -> None:
 
 
 def _broken_in(now: Observation) -> str | None:
-    """Return what is impossible in one state."""
+    """Return a violation in one state."""
     if not now.snapshot_index <= now.applied_index <= now.commit_index <= now.last_log_index:
         return "snapshot <= applied <= commit <= last does not hold"
     if now.last_log_term > now.term:
@@ -92,7 +92,7 @@ def _broken_in(now: Observation) -> str | None:
 
 
 def _broken_between(old: Observation, now: Observation) -> str | None:
-    """Return what cannot have happened between two states."""
+    """Return a violation between two states."""
     if now.term < old.term:
         return f"the term fell from {old.term}"
     if now.term == old.term and old.voted_for is not None and now.voted_for != old.voted_for:

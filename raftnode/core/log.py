@@ -67,7 +67,7 @@ class RaftLog:
         return min(self._commits.commit_index, self.last_index) if self._commits is not None else 0
 
     def note_commit(self, index: int) -> None:
-        """Let the storage keep the commit index, if it does."""
+        """Pass the commit index to the storage, if the storage keeps it."""
         if self._commits is not None:
             self._commits.note_commit(index)
 

@@ -207,14 +207,14 @@ def decode_configuration(data: bytes) -> Configuration:
     """Return the configuration in a CONFIGURATION entry's data. Raises SerializationError."""
     try:
         configuration = _decoder.decode(data)
-    except (msgspec.MsgspecError, RecursionError) as error:  # the latter on a deeply nested surplus field
+    except (msgspec.MsgspecError, RecursionError) as error:  # the latter for a deeply nested unknown field
         raise SerializationError(f"not a configuration: {error}") from error
     check_configuration(configuration)
     return configuration
 
 
 MEMBERS_MAX: Final = 1000
-"""The most members: each node keeps a connection to every other one."""
+"""The limit on members, because each node keeps a connection to every other one."""
 
 
 def check_configuration(configuration: Configuration) -> None:

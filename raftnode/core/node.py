@@ -134,7 +134,7 @@ class RaftNode:
     Errors: NotLeader, ProposalRejected, InvalidRequest, GroupNotFound, ValueError and TypeError refuse one call, and
     nothing has changed. An exception in the middle of a change stops the node: a StorageError, an InvariantError, or
     any other one of a storage, a clock or an rng. Further calls raise ShutdownError, except those that only look at its
-    state in memory, such as `status()`. To go on, make a new RaftNode from the same storage.
+    state in memory, such as `status()`. To continue, make a new RaftNode from the same storage.
 
     Threads: a node has no lock. One thread calls it at a time; in asyncio, one task, without an `await` between
     `take_ready()` and the last of its duties. Reentrancy: `storage`, `clock` and `rng` must not call the node.
@@ -322,7 +322,7 @@ class RaftNode:
         """Return the committed entries `lo`..`hi`, both included; `hi` is clamped to the commit index.
 
         Raises LogCompacted if `lo` was discarded, ValueError if `lo` is below 1. If the storage cannot read them, it
-        raises StorageError: that changes nothing, and the node goes on.
+        raises StorageError: that changes nothing, and the node keeps running.
         """
         return self._read_range(lo, hi, None)
 
@@ -735,7 +735,7 @@ class RaftNode:
     def handle_pre_vote_response(self, peer: NodeId, response: PreVoteResponse) -> None:
         """Count a pre-vote; a majority starts the election.
 
-        An answer from another group, a node that is not a member, or to the question of another term has no effect.
+        An answer from another group, a node that is not a member, or to a pre-vote for another term has no effect.
         """
         _check_kind(response, PreVoteResponse)
         if self._is_stray(peer, response.group_id):
@@ -799,7 +799,7 @@ class RaftNode:
     def report_unreachable(self, peer: NodeId) -> None:
         """Note that the connection to `peer` broke, so what is in flight to it may be lost.
 
-        A leader then sends it one request at a time until it answers. Optional: otherwise the heartbeats find out.
+        A leader then sends it one request at a time until it answers. Optional: otherwise heartbeats detect the loss.
         """
         progress = self._state.progress.get(check_node_id("peer", peer))
         if progress is not None:

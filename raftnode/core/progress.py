@@ -64,7 +64,7 @@ class Progress:
         self.acked_round = 0
         """The newest broadcast round that it answered."""
         self.match_round = 0
-        """The newest round when `match_index` last grew. Later rounds are answered by a log that reached that index."""
+        """The newest round when `match_index` last grew. Answers to later rounds come from a log with that index."""
         self.log_end: int | None = None
         """Where its log ends, as given in a refusal of a round after `match_round`; None: no such refusal."""
         self.cannot_store = ""
@@ -84,7 +84,7 @@ class Progress:
         self.snapshot_index = 0
         """In SNAPSHOT: the member needs a snapshot that covers at least this index."""
         self.snapshot_due = now
-        """When a snapshot may be asked for, for the first time or again."""
+        """The earliest time of the next request for a snapshot."""
         self.catch_up_target: int | None = None
         """Catch-up round (thesis 4.2.1): the leader's last index when the round began."""
         self.catch_up_started = now

@@ -27,7 +27,7 @@ def quorum_value(of: Callable[[NodeId], float], configuration: Configuration) ->
 
 
 def vote_result(votes: Mapping[NodeId, bool], voters: Collection[NodeId]) -> VoteResult:
-    """Return the ballot's outcome among `voters`; votes of others do not count. No voters: WON (nobody objects)."""
+    """Return the ballot's outcome among `voters`; votes of others do not count. Without voters it is WON."""
     if not voters:
         return VoteResult.WON
     quorum = len(voters) // 2 + 1

@@ -47,7 +47,7 @@ def tick(state: RaftState, now: float) -> None:
 
 
 def excuse_silence(state: RaftState, seconds: float) -> None:
-    """Leave `seconds` out of the time for which no majority has answered."""
+    """Subtract `seconds` from the time without an answer from a majority."""
     now = state.clock()
     state.excused_until = min(now, _silent_since(state, now) + seconds)
 
@@ -162,7 +162,7 @@ def can_wait(state: RaftState, peer: NodeId, response: AppendEntriesResponse) ->
 
 
 def member_caught_up(state: RaftState, progress: Progress, now: float) -> None:
-    """Act on a member's match index: measure a learner's catch-up, go on with a transfer to this member."""
+    """Act on a member's match index: measure a learner's catch-up, continue a transfer to this member."""
     if progress.peer in state.configuration.learners:
         progress.measure_catch_up(state.log.last_index, now, state.config.election_timeout_min)
     transfer.proceed(state)
@@ -239,7 +239,7 @@ def check_entries(request: AppendEntriesRequest) -> list[tuple[int, Configuratio
 
 
 def _store(state: RaftState, entries: list[LogEntry], configurations: list[tuple[int, Configuration]]) -> None:
-    """Append what is not there yet. Only a conflict shortens the log, and never below the commit index."""
+    """Append the missing entries. Only a conflict shortens the log, and never below the commit index."""
     log = state.log
     skip = 0
     if entries[0].index <= log.last_index:

@@ -32,7 +32,7 @@ def become_follower(state: RaftState, term: int, leader_id: NodeId | None, reaso
         state.current_term = term
         state.voted_for = None
     if state.role is NodeRole.LEADER or state.election_deadline <= now:
-        # Otherwise the timeout goes on: a candidate that cannot win must not keep another from trying (§5.2).
+        # Otherwise the timeout keeps running: a candidate that cannot win must not keep another from trying (§5.2).
         state.postpone_election(now)
     _leave_role(state)
     state.leader_id = leader_id
@@ -157,7 +157,7 @@ def _leave_role(state: RaftState) -> None:
     state.round_wanted = False
     state.commit_broadcast_deadline = None
     if state.transfer_target is not None:
-        # Whether the target took over shows when the next leader is known.
+        # The outcome of the transfer is reported when the next leader is known.
         state.transfer_awaited, state.transfer_target, state.transfer_sent = state.transfer_target, None, False
     for peer in state.promotions:
         state.promotion_outcomes.append(PromotionOutcome(peer, False, "this node stopped leading"))

@@ -14,7 +14,7 @@ from raftnode.core.types import NodeId, NodeRole
 def wants_chunk(state: RaftState, request: InstallSnapshotRequest) -> bool:
     """Return whether this chunk is the next one of a snapshot that this node would put in force.
 
-    Raises InvalidRequest. `handle_install()` keeps to the answer, even if the sender becomes acceptable in between.
+    Raises InvalidRequest. `handle_install()` decides the same, even if the sender becomes acceptable in between.
     """
     _check(request)
     wanted = (

@@ -127,7 +127,7 @@ class RaftState:
         self.incoming_snapshot: tuple[SnapshotIdentity, int] | None = None
         """The snapshot that is arriving, and the next offset in it."""
         self.unwanted_chunk: InstallSnapshotRequest | None = None
-        """The chunk that the caller was last told not to store."""
+        """The last chunk that `wants_chunk()` refused."""
 
         # Volatile, on candidates.
         self.ballot: dict[NodeId, bool] = {}

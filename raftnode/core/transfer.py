@@ -40,7 +40,7 @@ def proceed(state: RaftState) -> None:
 
 
 def expire(state: RaftState, now: float) -> None:
-    """Give up at the deadline: this node goes on leading and takes proposals again."""
+    """Give up at the deadline: this node keeps leading and accepts proposals again."""
     if state.transfer_target is not None and now >= state.transfer_deadline:
         end_transfer(state, f"node {state.transfer_target} did not take over in {state.config.election_timeout_max} s")
 

@@ -79,7 +79,7 @@ class NoDataDir(DataDirError):
 
 
 class DataDirDamaged(DataDirError):
-    """A data directory has lost something that was in it, or holds damaged data."""
+    """A data directory has missing or damaged data."""
 
     def __init__(self, path: str, reason: str) -> None:
         super().__init__(path, reason, _NEW_MEMBER)
@@ -315,7 +315,7 @@ class DataDir:
         """
         boots = self._boots_before() + 1
         try:
-            # In this order: a crash between the two must not look like a start of an older version.
+            # The order matters: a crash between the two must not look like a start of an older version.
             for name in (data_files.WATERMARK_BOOT, data_files.BOOTS):
                 _write_document(self._fs, posixpath.join(self.path, name), boots)
         except NoSpaceError as error:

@@ -13,7 +13,7 @@ def sync_names(descriptor: int) -> None:
     """Make the names in an open directory durable, as far as its file system can.
 
     Some file systems, such as the shared folders of VirtualBox, have no fsync for directories. There a new name is
-    durable when the host writes it, and nothing can be done to hasten that. Raises OSError.
+    durable when the host writes it, and that cannot be forced. Raises OSError.
     """
     try:
         os.fsync(descriptor)
@@ -33,7 +33,7 @@ def pass_to_owner(path: str, descriptor: int | None = None) -> None:
     with suppress(OSError):
         owner = os.stat(os.path.dirname(os.path.abspath(path)))
         made = os.lstat(path) if descriptor is None else os.fstat(descriptor)
-        # Never a file with a second name elsewhere: the directory's owner may have put a hard link to it here.
+        # Skip a file with several names, because the directory's owner may have put a hard link to it here.
         if made.st_uid == 0 != owner.st_uid and (stat.S_ISDIR(made.st_mode) or made.st_nlink == 1):
             if descriptor is None:
                 os.lchown(path, owner.st_uid, owner.st_gid)

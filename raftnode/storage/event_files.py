@@ -1,10 +1,10 @@
-"""What happened on a node, as JSON lines in files that are rotated.
+"""A node's events, as JSON lines in rotated files.
 
     events/events-00000000001000000001.jsonl    named after the sequence number of its first event
     events/alive                                when the node last worked; blank if it is idle
 
 Raft does not depend on this record. So each event is written at once, but without an fsync: it survives the process,
-but a power failure may lose the last events. If a write fails, the node goes on. The event stays in memory, and is
+but a power failure may lose the last events. If a write fails, the node continues. The event stays in memory, and is
 written with a later one.
 
 All events in the files are in memory too, so that no reader waits for the disk.
@@ -53,7 +53,7 @@ class StoredEvent(msgspec.Struct, frozen=True):
 
 
 class KeptEvent(NamedTuple):
-    """An event as it is kept in memory: its line, and what a search looks at."""
+    """An event as it is kept in memory: its line, and the fields for searches."""
 
     sequence: int
     type: str
@@ -81,7 +81,7 @@ class EventFiles:
         file_bytes: int = FILE_BYTES,
         files_max: int = FILES_MAX,
     ) -> None:
-        """Read what is there, without changing it."""
+        """Read the existing files, without changing them."""
         self.problem = ""
         self._directory = directory
         self._fs = fs
@@ -101,7 +101,7 @@ class EventFiles:
         return self._files[-1].events[-1].sequence if self._files else 0
 
     def append(self, event: StoredEvent) -> None:
-        """Keep an event, and write it if the disk takes it."""
+        """Keep an event, and try to write it."""
         kept = _kept(event, _line_of(event))
         if not self._files or self._files[-1].size_bytes + len(kept.line) > self._file_bytes:
             self._begin_file(kept.sequence)
@@ -109,7 +109,7 @@ class EventFiles:
         self.save()
 
     def save(self) -> None:
-        """Write what is not on the disk yet, if the disk takes it."""
+        """Try to write the events that are not on the disk yet."""
         if self._fs is None:
             return
         try:
@@ -122,7 +122,7 @@ class EventFiles:
             self.problem = ""
 
     def note_alive(self, ts: str) -> None:
-        """Keep the time `ts`, as RFC 3339 text, if the disk takes it; empty: erase it. The file's size stays."""
+        """Try to save the time `ts`, as RFC 3339 text; empty: erase it. The file's size stays."""
         if self._fs is None or not self._files:
             return
         with suppress(StorageError):
@@ -138,7 +138,7 @@ class EventFiles:
         return posixpath.join(self._directory, ALIVE)
 
     def after(self, sequence: int) -> Iterator[KeptEvent]:
-        """Give the events after a number, oldest first."""
+        """Yield the events after a number, oldest first."""
         for file in self._files:
             if file.events[-1].sequence > sequence:
                 yield from file.events[bisect_right(file.events, sequence, key=_sequence) :]
@@ -192,7 +192,7 @@ class _EventFile:
         """Whether a part of a line follows there."""
 
     def load(self, data: bytes, after: int) -> None:
-        """Take the events after a number. A line that is torn or damaged is left out."""
+        """Load the events after a number. A line that is torn or damaged is left out."""
         offset = 0
         for line in data.splitlines(keepends=True):
             offset += len(line)
@@ -206,13 +206,13 @@ class _EventFile:
         self.size_bytes, self._ragged = self._end, self._end < len(data)
 
     def append(self, event: KeptEvent) -> None:
-        """Add an event, which is still to be written."""
+        """Add an event without writing it."""
         self.events.append(event)
         self.size_bytes += len(event.line)
         self.unwritten += 1
 
     def write(self, fs: Filesystem) -> None:
-        """Write what is not written yet. Raises StorageError; then all of that is still to be written."""
+        """Write the unwritten events. Raises StorageError, and they then stay unwritten."""
         data = b"".join(event.line for event in self.events[-self.unwritten :])
         file = self._open(fs)
         try:

@@ -17,7 +17,7 @@ from raftnode.core.errors import StorageError
 from raftnode.storage.directory import pass_to_owner, sync_names
 
 PART_SUFFIX: Final = ".part"
-"""Ends the name of an unfinished file, which is ignored and removed at the next start."""
+"""The suffix of an unfinished file, which is ignored and removed at the next start."""
 
 WHOLE_BYTES_MAX: Final = 64 << 20
 """The largest file that `read_whole()` reads. The files of events are the largest, with up to 16 MiB."""
@@ -71,7 +71,7 @@ class File(Protocol):
         """Return the length in bytes."""
 
     def is_in_place(self) -> bool:
-        """Return whether its path still leads to it: False only if the file is certain to be removed or replaced."""
+        """Return whether its path still names this file. False only if it was certainly removed or replaced."""
 
     def close(self) -> None:
         """Close the file. Harmless when repeated."""
@@ -254,7 +254,7 @@ class RealFile:
         except (FileNotFoundError, NotADirectoryError):
             return False
         except OSError:
-            # A directory that may not be entered for a while, for example, proves nothing.
+            # Other errors, such as a denied permission, do not prove that the file is gone.
             return True
 
     def close(self) -> None:
@@ -267,7 +267,7 @@ class RealFile:
 
 
 class RealLock:
-    """A flock(2) on an open file. The system gives it back when the process ends, however it ends."""
+    """A flock(2) on an open file. The system releases it when the process ends, however it ends."""
 
     __slots__ = ("_file",)
 
@@ -315,7 +315,7 @@ class RealFilesystem:
         if not os.path.isdir(path):
             self._call("make the directory", path, lambda: os.mkdir(path, 0o700))
             pass_to_owner(path)
-        # Also if it exists: the process that made it may have died before it was durable.
+        # Do this even if it exists: the process that made it may have died before it was durable.
         self.sync_directory(parent)
 
     def rename(self, source: str, target: str) -> None:
@@ -360,7 +360,7 @@ class RealFilesystem:
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
             file.truncate(0)
-            # On a full disk the file stays empty: the lock holds all the same.
+            # On a full disk the file stays empty: the lock still holds.
             with suppress(NoSpaceError):
                 file.pwrite(holder.encode(), 0)
         except BlockingIOError as error:

@@ -44,7 +44,7 @@ _T = TypeVar("_T")
 
 
 class Damage(msgspec.Struct, frozen=True):
-    """Something that differs from what was written. `index` is the first log entry that it concerns; 0: none.
+    """Data that differs from what was written. `index` is the first log entry that it concerns; 0: none.
 
     `is_whole`: nothing is damaged, but this version cannot read it. A later one wrote it.
     """
@@ -69,7 +69,7 @@ class TermRun(msgspec.Struct, frozen=True):
 
 
 class Verification(msgspec.Struct, frozen=True):
-    """What reading all of a data directory found."""
+    """The result of reading a whole data directory."""
 
     identity: NodeIdentity | None
     boots: int
@@ -82,7 +82,7 @@ class Verification(msgspec.Struct, frozen=True):
     snapshots: list[StoredSnapshot]
     torn_tail: Cut | None
     unfinished: list[str]
-    """Files that were never finished and count for nothing."""
+    """Unfinished files, which are ignored."""
     damage: list[Damage]
 
 
@@ -91,7 +91,7 @@ def check_place(path: str, fs: Filesystem) -> None:
     if not fs.is_directory(path):
         there = "it is not a directory" if fs.exists(path) else "it does not exist"
         raise DataDirError(path, there, f"check the path; {MOUNT}")
-    # Listed, not looked up: a directory that may not be read would look empty.
+    # List the directory, because with lookups an unreadable directory would look empty.
     if not {data_files.IDENTITY, data_files.WAL, data_files.SNAPSHOTS}.intersection(fs.list_directory(path)):
         raise DataDirError(path, "it holds neither identity.json, wal nor snapshots", f"check the path; {MOUNT}")
 
@@ -112,7 +112,7 @@ class DataDirReader:
         found = self.damage
         for look in range(LOOKS):
             self.damage = [*found]
-            # The log first: a snapshot is durable before the log is cut, and an old one goes after that.
+            # Read the log first: a snapshot is durable before the log is cut, and an old one is removed after that.
             self.wal = self._examine_wal()
             self.snapshots = self._snapshot_heads()
             # Between the two, a running node may have taken a snapshot of entries that were not in the log yet.
@@ -132,7 +132,7 @@ class DataDirReader:
         return max(self.wal.commit_index, self.snapshots[0].index if self.snapshots else 0)
 
     def entries(self, first: int, last: int) -> Iterator[LogEntry]:
-        """Give the entries from `first` to `last` that are there. Raises WalDamaged."""
+        """Yield the stored entries from `first` to `last`. Raises WalDamaged."""
         for entry in self.wal.load_entries_after(max(first, self.wal.readable_from) - 1):
             if entry.index > last:
                 return

@@ -37,7 +37,7 @@ _NEEDED: Final = {
     data_files.SETTINGS: os.R_OK,
     data_files.TLS: os.R_OK,
 }
-"""What a node needs to do with its files. Other files in a data directory do not matter to it."""
+"""The permissions that a node needs for its files. Other files in a data directory do not matter to it."""
 
 
 def foreign_file(data_dir: str) -> str:
@@ -95,7 +95,7 @@ def denials_explained(data_dir: str = "") -> Iterator[None]:
 
 
 def _explain(error: BaseException, data_dir: str) -> tuple[str, str] | None:
-    """Return why permission was denied and what helps; None if the owner is not the reason."""
+    """Return why permission was denied and how to fix it; None if the owner is not the reason."""
     cause: BaseException | None = error
     while cause is not None and not isinstance(cause, OSError):
         cause = cause.__cause__ or cause.__context__

@@ -1,4 +1,4 @@
-"""Decides whether a node that other machines reach may run without TLS, because it comes from 0.1.0, which had none.
+"""Decides whether a node on a network may run without TLS because it was upgraded from 0.1.0, which had no TLS.
 
 Later versions refuse such a start, unless node.toml allows it: a certificate may be missing because a mount failed. But
 an upgrade must not stop a node whose data directory only 0.1.0 has used. The first start after the upgrade leaves a

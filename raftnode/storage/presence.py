@@ -1,6 +1,6 @@
 """Notices that the data directory of a running node was emptied or replaced, or that its disk was unmounted.
 
-A process goes on writing to its open files after their names are gone. The node would acknowledge entries that its next
+A process keeps writing to its open files after their names are gone. The node would acknowledge entries that its next
 start cannot find, and count as a voter that has stored them.
 """
 
@@ -21,9 +21,9 @@ class DataDirLost(StorageError):
 
 
 class Presence:
-    """The files of a running node, as the names in its data directory lead to them.
+    """Checks that the paths in a running node's data directory still name its files.
 
-    A missing snapshot is no loss, because the node can take another one: see `Snapshots.replace_missing()`.
+    A missing snapshot is not a loss, because the node can take another one: see `Snapshots.replace_missing()`.
     """
 
     def __init__(self, data_dir: DataDir, wal: Wal, fs: Filesystem | None = None) -> None:
@@ -36,7 +36,7 @@ class Presence:
             raise DataDirLost(self._data_dir.path, reason)
 
     def cause_of(self, error: Exception) -> Exception:
-        """Return why a running node fails: a file that cannot be written may only be the first to show the loss."""
+        """Return why a running node fails: a failed write may be only a symptom of a lost directory."""
         reason = self._find_loss() if isinstance(error, StorageError) else ""
         return DataDirLost(self._data_dir.path, reason) if reason else error
 
@@ -55,6 +55,6 @@ class Presence:
         except MissingFileError as error:
             return str(error)
         except (DataDirError, StorageError):
-            # The directory cannot be read now. That is no loss, and the next write to a failed disk ends the node.
+            # The directory cannot be read now. That is not a loss, and the next write to a failed disk ends the node.
             return ""
         return ""

@@ -23,7 +23,7 @@ UNKNOWN_MEMBERS: Final = make_configuration([1])
 
 
 class Machine(Protocol):
-    """What a replay needs of the state machine."""
+    """The part of a state machine that a replay uses."""
 
     def apply(self, index: int, data: bytes) -> object:
         """Apply the command of log entry `index`."""

@@ -135,7 +135,7 @@ def check_unused(path: StrPath) -> None:
 
 
 def _move(fs: RealFilesystem, part: str, path: str) -> None:
-    """Move the contents of `part` to `path`, all or nothing. Of two at once, one finds the first name taken."""
+    """Move the contents of `part` to `path`, all or nothing. If two restores race, one fails at the first name."""
     pairs = [(posixpath.join(part, name), posixpath.join(path, name)) for name in _MADE]
     try:
         for made, place in pairs:

@@ -64,7 +64,7 @@ _AHEAD_BYTES: Final = 1 << 19
 LATER_ADVICE: Final = (
     "nothing is damaged if a later version of raftnode ran here: run that version again, or a newer one"
 )
-"""For data that is whole, but in a form that this version does not know."""
+"""The advice for undamaged data in a form that this version does not know."""
 
 
 class OtherFormat(StorageError):
@@ -314,7 +314,7 @@ class Window:
         return True
 
     def blank_from(self, offset: int) -> int:
-        """Return from where on, at or after `offset`, the file holds only zeros."""
+        """Return the first position, at or after `offset`, from which the file holds only zeros."""
         found = offset
         while offset < self.size:
             part = self.read(offset, _AHEAD_BYTES)
@@ -348,7 +348,7 @@ class SegmentScan:
         return self._window.size
 
     def groups(self) -> Iterator[list[BatchAt]]:
-        """Give each whole sync's batches in order. Raises WalDamaged."""
+        """Yield each whole sync's batches in order. Raises WalDamaged."""
         window, salt = self._window, self._head.salt
         group: list[BatchAt] = []
         offset, remaining = self.end, 0

@@ -84,12 +84,12 @@ class StoredSnapshot(msgspec.Struct, frozen=True):
 
     @property
     def meta(self) -> SnapshotMeta:
-        """What it covers, for `RaftNode.restore()`."""
+        """The entry and the members that it covers, for `RaftNode.restore()`."""
         return SnapshotMeta(self.index, self.term, self.configuration)
 
 
 class SnapshotHead(msgspec.Struct, frozen=True, array_like=True):
-    """What a snapshot's head block says. `configuration` is encoded."""
+    """The content of a snapshot's head block. `configuration` is encoded."""
 
     format_version: int
     index: int
@@ -127,7 +127,7 @@ class BlockWriter:
 
 
 class BlockReader:
-    """Takes a snapshot's bytes in pieces of any size and gives the data chunks. Raises Malformed."""
+    """Parses a snapshot's bytes, in pieces of any size, into data chunks. Raises Malformed."""
 
     def __init__(self) -> None:
         self._buffer = bytearray()
@@ -215,7 +215,7 @@ class BlockReader:
 
 
 def read_head(path: str, fs: Filesystem) -> StoredSnapshot:
-    """Return what a snapshot file's head and end say, whatever the file is called. Raises SnapshotDamaged."""
+    """Describe a snapshot file by its head and end, whatever its name is. Raises SnapshotDamaged."""
     reader = BlockReader()
     file = fs.open(path)
     try:
@@ -250,7 +250,7 @@ def _stored(head: SnapshotHead, size: int, created_at: str, path: str, checksum:
 
 
 def _read_end(data: bytes, offset: int) -> tuple[int, str]:
-    """Return the checksum and the time in a file's last bytes, which stand at `offset`. Raises Malformed."""
+    """Return the checksum and the time in a file's last bytes, which begin at `offset`. Raises Malformed."""
     if len(data) != _END.size:
         raise Malformed(offset + len(data), "the file ends early")
     end_length, checksum, length, crc, created_at = _END.unpack(data)
@@ -260,7 +260,7 @@ def _read_end(data: bytes, offset: int) -> tuple[int, str]:
 
 
 def read_chunks(stored: StoredSnapshot, fs: Filesystem) -> Iterator[bytes]:
-    """Give the machine's chunks, each checked. Raises SnapshotDamaged, perhaps only at the end."""
+    """Yield the machine's chunks, each checked. Raises SnapshotDamaged, perhaps only at the end."""
     reader = BlockReader()
     file = fs.open(stored.path)
     offset = 0

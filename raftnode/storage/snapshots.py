@@ -33,11 +33,11 @@ _NAME: Final = re.compile(r"snapshot-(\d{20})-(\d{20})\.snap")
 
 
 class SnapshotRejected(InvalidRequest):
-    """What a peer sent is not the snapshot that it announced. Nothing of it was kept; start again from 0."""
+    """A peer's data is not the snapshot that it announced. Nothing of it was kept; start again from 0."""
 
 
 class SnapshotLoader(Protocol):
-    """What loads a snapshot into a machine: a Loader of raftnode.machine.protocol. Both raise SerializationError."""
+    """Loads a snapshot into a machine: a Loader of raftnode.machine.protocol. Its methods raise SerializationError."""
 
     def feed(self, chunk: bytes) -> None: ...
     def finish(self) -> None: ...
@@ -102,7 +102,7 @@ class SnapshotStore:
         self._fs.sync_directory(self._path)
 
     def list(self) -> builtins.list[StoredSnapshot]:
-        """Return what is stored, newest first. Raises SnapshotDamaged if a head is damaged."""
+        """Return the stored snapshots, newest first. Raises SnapshotDamaged if a head is damaged."""
         return [self._stored(path) for path in self._paths()]
 
     def find(self, index: int, term: int) -> StoredSnapshot | None:
@@ -148,7 +148,7 @@ class SnapshotStore:
         return SnapshotReceiver(self, self._snapshot_path(index, term), index, term, size_hint, loader)
 
     def chunks(self, stored: StoredSnapshot) -> Iterator[bytes]:
-        """Give the machine's chunks, each checked. Raises SnapshotDamaged, perhaps only at the end."""
+        """Yield the machine's chunks, each checked. Raises SnapshotDamaged, perhaps only at the end."""
         return read_chunks(stored, self._fs)
 
     def verify(self, stored: StoredSnapshot) -> None:
@@ -291,7 +291,7 @@ class SnapshotWriter:
         file = self._open_file()
         file.pwrite(data, self._offset)
         self._offset += len(data)
-        # Wait for the disk often and briefly instead of long at the end.
+        # Sync often, to avoid one long wait at the end.
         if self._offset - self._synced >= _SYNC_BYTES:
             file.sync()
             self._synced = self._offset

@@ -121,7 +121,7 @@ class Wal(LogStorage):
     def examine(cls, path: StrPath, fs: Filesystem | None = None) -> tuple["Wal", StorageError | None]:
         """Read a log as far as it is whole, changing nothing; return it, and what stopped the reading.
 
-        For a look at a log that may be damaged, or that another process writes to.
+        Use it to inspect a log that may be damaged, or that another process writes to.
         """
         wal = cls(fspath(path), fs or RealFilesystem(), SEGMENT_BYTES, ROOM_BYTES, read_only=True)
         stopped: StorageError | None = None
@@ -173,7 +173,7 @@ class Wal(LogStorage):
 
     @property
     def hard_state_durable(self) -> bool:
-        """Whether the term and the vote are on the disk as `load_hard_state()` gives them."""
+        """Whether the term and the vote are on the disk as `load_hard_state()` returns them."""
         return self._staged_hard_state is None
 
     @property
@@ -218,7 +218,7 @@ class Wal(LogStorage):
         return self._hard_state
 
     def load_entries_after(self, index: int) -> Iterator[LogEntry]:
-        """Give the entries above `index`, in order. Each batch is read when it is needed."""
+        """Yield the entries above `index`, in order. Each batch is read when it is needed."""
         self._check()
         if index < self._snapshot.index:
             raise LogCompacted(index + 1, self.first_index)
@@ -378,7 +378,7 @@ class Wal(LogStorage):
             self._remove_unneeded()
 
     def save_watermark(self) -> bool:
-        """Write down how far the log has come, without an fsync. Return whether that is done.
+        """Record the end of the log, without an fsync. Return whether it was recorded.
 
         Call it within a second after a `sync()` or `note_commit()`. It does nothing while something is staged.
         """
@@ -418,7 +418,7 @@ class Wal(LogStorage):
         )  # fmt: skip
 
     def _write_watermark(self, *, durable: bool = False) -> None:
-        """Record how far the log has come. Call this only if nothing is staged, because all of it must be durable."""
+        """Record the end of the log. Call this only if nothing is staged, because all of it must be durable."""
         self._watermark.advance(self._sync_count, self._commit, self._newest()[0], durable=durable)
 
     def _begin_segment(self, sequence: int) -> None:
@@ -443,7 +443,7 @@ class Wal(LogStorage):
         self._fs.sync_directory(self._path)
         self._segments[sequence] = Segment(self._fs.open(path, writable=True), head)
         self._end.begin(HEAD_BYTES)
-        # Durably: otherwise the loss of this segment would look like a crash right before it was made.
+        # Make this durable: otherwise the loss of this segment would look like a crash right before it was made.
         self._write_watermark(durable=True)
 
     def _create_part(self, path: str, content: bytes) -> File:
@@ -501,7 +501,7 @@ class Wal(LogStorage):
         try:
             cut = opening.read()
         finally:
-            # Also after damage: `examine()` shows what is whole before it, and `close()` closes the files.
+            # Do this even after damage: `examine()` shows the intact part, and `close()` closes the files.
             self._segments, self._index = opening.segments, opening.index
             self._snapshot, self._hard_state, self._last = opening.snapshot, opening.hard_state, opening.last_index
             self._commit = opening.commit_index

@@ -1,4 +1,4 @@
-"""Opening the write-ahead log: its segments are replayed into the state that they lead to.
+"""Opening the write-ahead log: its segments are replayed to rebuild its state.
 
 A torn tail was never wholly written, and is cut. Anything that a crash cannot leave is damage, and raises WalDamaged
 with the file, offset and index.

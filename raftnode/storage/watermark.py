@@ -1,7 +1,7 @@
-"""Records how far the log has come, so that a log that has lost its end is noticed even if it looks whole.
+"""Records the end of the log, to detect a log that has lost its end but still looks whole.
 
 If a log was cut between two writes, or its newest segments are gone, the rest looks like a whole, shorter log. The file
-`high-watermark` says how far the log had come, at most a second before. It is written in place, mostly without an
+`high-watermark` says where the log ended, at most a second before. It is written in place, mostly without an
 fsync, and names only data that was already durable. After a crash it may be old, torn or missing. Then it proves too
 little, but never too much.
 
@@ -42,7 +42,7 @@ class Watermark(msgspec.Struct, frozen=True, array_like=True):
 
 
 NOTHING: Final = Watermark(ahead=2**63 - 1)
-"""What is known without the file. Any snapshot may be ahead of the log."""
+"""The mark if there is no file. Any snapshot may be ahead of the log."""
 
 
 class WatermarkFile:
@@ -60,7 +60,7 @@ class WatermarkFile:
         self.mark, self._ahead = mark, mark.ahead
 
     def advance(self, write: int, commit: int, segment: int, *, durable: bool = False) -> None:
-        """Record how far the log has come; all of that is durable. On a full disk the old mark stays, or none."""
+        """Record the end of the durable log. On a full disk the old mark stays, or none."""
         mark = Watermark(write, commit, segment, self._ahead)
         if mark != self.mark:
             with suppress(NoSpaceError):
@@ -81,7 +81,7 @@ class WatermarkFile:
     def close(self) -> None:
         """Close the file. Harmless when repeated."""
         if self._file is not None:
-            # NFS may report a full disk only now. Then the file only proves less.
+            # NFS may report a full disk only now. The mark is then older, which is safe.
             with suppress(NoSpaceError):
                 self._file.close()
 

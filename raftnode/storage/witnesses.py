@@ -49,7 +49,7 @@ def cluster_beside(path: Path) -> tuple[ClusterFile, ClusterNode] | None:
 def cluster_of(identity: NodeIdentity, path: Path) -> tuple[ClusterFile, ClusterNode] | None:
     """Return the cluster that a node with the directory `path` has formed, and the node; None if it joined later."""
     nodes = founders(identity.configuration, path.parent)
-    # The others have their directories on machines of their own.
+    # The others have their directories on other machines.
     own = [replace(node, data_dir=path if node.id == identity.node_id else None) for node in nodes]
     cluster = _cluster(identity, tuple(own))
     node = cluster.node(identity.node_name)
