@@ -160,7 +160,8 @@ def check_machine(data_dir: DataDir, own: MachineTuple | None) -> None:
     """Raise CommandError if the directory is of another machine than this program's."""
     found = data_dir.identity.machine
     if reason := machine_conflict(own, found, "it"):
-        start = "run its node with raftnode run" if found is None else "start the program that has its machine"
+        daemon = "run its node (raftnode run --data-dir DIR)"
+        start = daemon if found is None else "start the program that has its machine"
         advice = f"{start}, or use another directory"
         raise ConflictError(f"cannot use the data directory {data_dir.path}", reason, advice, code="E_MACHINE")
 

@@ -27,13 +27,15 @@ Parts = list[str | None]
 
 
 def messages(source: str) -> Iterator[tuple[int, Parts]]:
-    """Give every text in a module that is no docstring, with None in place of values, and its line."""
+    """Give every text in a module that is not a docstring or a pattern, with None for values, and its line."""
     nodes: list[ast.AST] = [ast.parse(source)]
     for node in nodes:
         if isinstance(node, ast.JoinedStr):
             yield node.lineno, [part.value if isinstance(part, ast.Constant) else None for part in node.values]
         elif isinstance(node, ast.Constant) and isinstance(node.value, str):
             yield node.lineno, [node.value]
+        elif isinstance(node, ast.Call) and ast.unparse(node.func) == "re.sub":
+            nodes += node.args[1:]
         elif not (isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)):
             nodes += ast.iter_child_nodes(node)
 
