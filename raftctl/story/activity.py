@@ -19,6 +19,8 @@ from raftnode.wire.codes import RoleCause, role_cause
 
 MOMENT_S: Final = 0.001
 
+_POWERLESS: Final = (RoleCause.CHECK_QUORUM, RoleCause.FULL_DISK)
+
 
 class Doing(enum.StrEnum):
     """What a node does. The value is its sign in a picture."""
@@ -81,7 +83,8 @@ def find_activities(events: Iterable[EventRecord]) -> list[NodeSpans]:
     """Return what each node did, by name. `events` are those of all nodes in one order."""
     events = with_names(events)
     heard = {event.node for event in events}
-    running = _running(events)
+    told = {node for node, first in {e.node: e.type for e in reversed(events)}.items() if first != "node.started"}
+    """The nodes whose own events have begun. They know best what they did."""
     found: dict[str, NodeSpans] = {}
     contacts, runs = _Contacts(), Runs()
     paused: dict[str, float] = {}
@@ -95,10 +98,11 @@ def find_activities(events: Iterable[EventRecord]) -> list[NodeSpans]:
     def activity(node: str) -> NodeSpans:
         return found.setdefault(node, NodeSpans(node, [], -INF if node in heard else INF))
 
-    for event, run in zip(events, running, strict=True):
+    for event in events:
         at = seconds_of(event)
         own = activity(event.node)
         runs.take(event, at)
+        told.add(event.node)
         if event.type == "node.started":
             _add_start(own, runs, event)
         else:
@@ -124,7 +128,7 @@ def find_activities(events: Iterable[EventRecord]) -> list[NodeSpans]:
         for node, since, doing in _seen(event, at):
             # Only a change of the leader shows that a leader no longer leads, and it shows nothing about other nodes.
             is_news = (activity(node).latest is Doing.LEADS) == (event.type == "leader.changed")
-            if node in run or (doing is Doing.FOLLOWS and not is_news):
+            if node in told or (doing is Doing.FOLLOWS and not is_news):
                 continue
             is_unheard = event.type == "member.impaired" and heard_ago(event) is None
             if is_unheard and own.spans:
@@ -144,14 +148,14 @@ def find_activities(events: Iterable[EventRecord]) -> list[NodeSpans]:
                     other.note(at, Doing.UNKNOWN)
     for other in found.values():
         _end_untold(other, runs)
-    # Followers know who leads, but only the leader knows who follows.
-    blind = {Doing.LEADS: contacts.blind(), Doing.FOLLOWS: _without_leader(found.values())}
+    # A leader reports a lost follower late or never, so no event shows until when a node followed.
+    blind = dict.fromkeys((Doing.LEADS, Doing.ABSENT), contacts.blind()) | {Doing.FOLLOWS: [(-INF, INF)]}
     seen = (_without(activity, blind) if activity.is_missing else activity for activity in found.values())
-    return sorted(_joined(seen), key=lambda found: _natural(found.node))
+    return by_name(seen)
 
 
-def _joined(activities: Iterable[NodeSpans]) -> list[NodeSpans]:
-    """Return one activity for all members that had the same name one after another."""
+def by_name(activities: Iterable[NodeSpans]) -> list[NodeSpans]:
+    """Return one activity for all members that had the same name one after another, in the order of the names."""
     found: dict[str, NodeSpans] = {}
     for later in activities:
         node = without_id(later.node)
@@ -161,7 +165,7 @@ def _joined(activities: Iterable[NodeSpans]) -> list[NodeSpans]:
         for span in later.spans:
             earlier.note(*span)
         earlier.untold += later.untold
-    return list(found.values())
+    return sorted(found.values(), key=lambda activity: _natural(activity.node))
 
 
 def blind_times(events: Iterable[EventRecord]) -> list[tuple[float, float]]:
@@ -199,6 +203,8 @@ class _Contacts:
                 changes.append((runs.ran_until(event.node) + MOMENT_S, False))
             case "node.stopped" | "node.failed":
                 changes.append((at, False))
+            case "transfer.begun" if data.get("by") == "shutdown":
+                changes.append((at, False))
             case "node.paused":
                 was_in_contact = bool(changes) and changes[-1][1]
                 paused_at = at - (number_of(event, "seconds") or 0.0)
@@ -225,19 +231,15 @@ class _Contacts:
         return [*found, (since, INF)] if since < INF else found
 
 
-def _without_leader(activities: Iterable[NodeSpans]) -> list[tuple[float, float]]:
-    """Return the times in which no node with known events led."""
-    spans = (pair for a in activities if not a.is_missing for pair in pairwise([*a.spans, Span(INF, Doing.UNKNOWN)]))
-    return times_outside((span.begun, later.begun) for span, later in spans if span.doing is Doing.LEADS)
-
-
-def times_outside(times: Iterable[tuple[float, float]]) -> list[tuple[float, float]]:
-    """Return the times before, between and after `times`, which may overlap."""
-    found, since = [], -INF
-    for begun, ended in sorted(times):
-        if since < begun:
-            found.append((since, begun))
-        since = max(since, ended)
+def without_known_leader(activities: Iterable[NodeSpans]) -> list[tuple[float, float]]:
+    """Return the times in which no node with known events led, after the first leader was elected."""
+    spans = ((a, *pair) for a in activities for pair in pairwise([*a.spans, Span(INF, Doing.UNKNOWN)]))
+    led = sorted((s.begun, later.begun, s.begun >= a.missing_until) for a, s, later in spans if s.doing is Doing.LEADS)
+    found, since = [], led[0][0] if led else INF
+    for begun, ended, is_known in led:
+        if is_known:
+            found += [(since, begun)] if since < begun else []
+            since = max(since, ended)
     return [*found, (since, INF)] if since < INF else found
 
 
@@ -254,21 +256,6 @@ def _without(activity: NodeSpans, unseen: Mapping[Doing, Sequence[tuple[float, f
             if ended < until:
                 seen.note(ended, span.doing)
     return seen
-
-
-def _running(events: Sequence[EventRecord]) -> list[frozenset[str]]:
-    """Return for each event the nodes that ran then, because their next event is not that of a start.
-
-    They know best what they did. This is also true of nodes without a later event: they answer, or are the only nodes
-    with events.
-    """
-    running = frozenset(event.node for event in events)
-    found = []
-    for event in reversed(events):
-        found.append(running)
-        if (event.type != "node.started") != (event.node in running):
-            running ^= {event.node}
-    return found[::-1]
 
 
 def _add_start(own: NodeSpans, runs: Runs, event: EventRecord) -> None:
@@ -304,8 +291,8 @@ def _take_own(own: NodeSpans, event: EventRecord, at: float) -> None:
             before, seconds = own.latest, number_of(event, "seconds") or 0.0
             own.note(at - seconds, Doing.ABSENT)
             own.note(at, before)
-        case "role.changed" if data.get("was") == "leader" and role_cause(event) == RoleCause.CHECK_QUORUM:
-            # The node noticed late that it had no followers.
+        case "role.changed" if data.get("was") == "leader" and role_cause(event) in _POWERLESS:
+            # The node noticed late that it could not commit.
             own.note(at - (number_of(event, "no_writes_seconds") or 0.0), Doing.SEEKS)
         case "role.changed" if role_cause(event) == RoleCause.PAUSED and own.latest is Doing.LEADS:
             # It has not led since the end of its pause.

@@ -144,6 +144,8 @@ class Case:
         election = self.elections[0] if self.elections else None
         if election is None or election.handed_over or election.asked or election.absent or self.having(*_HELD_UP):
             return 0.0
+        if election.winner == election.before:
+            return 0.0
         begun = self._lost_at
         if election.is_untold and election.outage is None:
             # The nodes with known events were away when it was lost.
@@ -161,12 +163,6 @@ class Case:
         """When its leader was lost."""
         election = self.elections[0]
         return election.outage.begun if election.outage else election.begun
-
-    @property
-    def without_leader(self) -> float:
-        """How many seconds a leader that was lost had none itself, as a timeline shows it; 0: no event shows it."""
-        followed_at = self.elections[0].followed_at if self.elections else INF
-        return followed_at - self._lost_at if followed_at < INF else 0.0
 
     @property
     def absence(self) -> float:
@@ -257,6 +253,8 @@ class Cases:
     def __init__(self, runs: Runs, added: Mapping[str, float]) -> None:
         """`added`: when each member was added."""
         self.found: list[Case] = []
+        self.stopping: dict[str, float] = {}
+        """When a leader began to stop, which takes seconds if no other node takes over."""
         self._latest: dict[tuple[str, str, str], Case] = {}
         """The latest case by the node, the kind, and the fault, or the subject of a warning."""
         self._apart: dict[str, list[Case]] = {}
@@ -284,6 +282,10 @@ class Cases:
         if event.type == "member.impaired" and event.term < self._term:
             # Ignore a former leader that does not know yet that the others have left it.
             return
+        is_full = (full := self._latest.get((event.node, "", "full"))) is not None and "full" in full.open
+        if is_full and data.get("state") == "down" and heard_ago(event) is None:
+            # A leader that cannot store its term has not asked anybody yet.
+            return
         if event.type in _OWN:
             self.add(event.node, event, at)
         elif event.type in _OF_OTHERS:
@@ -308,11 +310,14 @@ class Cases:
             # The leader has not heard from the member since it began to lead it.
             since = self._elected if event.term == self._term else INF
             begun = min(begun, max(since, self._added.get(node, -INF)))
+        if event.type == "node.stopped":
+            begun = self.stopping.get(node, at)
         is_first = event.data.get("after") == "first"
         # By their own clocks, the others may have been connected to the node just before.
         ran_before = self._seen.get(node, at) < at - CLOCKS_BEAR_S
         if event.type == "node.started":
             self._end_run(node)
+            self.stopping.pop(node, None)
             if not is_first or ran_before:
                 begun = self._runs.gaps(node)[-1].ended
             elif (contact := self._latest.get((node, "", "contact"))) is not None:
@@ -327,7 +332,9 @@ class Cases:
         case.events.append(event)
         case.closes(_CLOSES.get(event.type, ""), at)
         if event.type in _OPENS and node not in self._removed:
-            case.opens("full" if fault == "full" else _OPENS[event.type], at)
+            # Events may be the first thing that a full disk does not take.
+            since = case.begun if fault == "full" and not case.lasted else at
+            case.opens("full" if fault == "full" else _OPENS[event.type], since)
         if event.type in ("member.impaired", "member.recovered"):
             self._judged(node, event, at)
         if event.type == "member.recovered":

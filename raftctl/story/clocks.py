@@ -182,6 +182,9 @@ def _elections(runs: Iterable[_Run]) -> dict[int, list[_Sight]]:
     """Return what nodes recorded of each election, by its term, if more than one did."""
     runs = list(runs)
     winners = {event.term: event for run in runs for event in run.events if _has_won(event)}
+    asked = {(e.node, e.term): seconds_of(e) for run in runs for e in run.events if e.data.get("now") == "candidate"}
+    # A winner with a full or slow disk counts its votes long after they were given.
+    slow = {term for term, e in winners.items() if seconds_of(e) - asked.get((e.node, term), INF) > SAME_S}
     found: dict[int, dict[int, _Sight]] = {}
     for run in runs:
         for position, event in enumerate(run.events):
@@ -192,7 +195,7 @@ def _elections(runs: Iterable[_Run]) -> dict[int, list[_Sight]]:
             elif event.type != "leader.changed" or (winner is not None and event.node == winner.node):
                 continue
             elif event.data.get("to") is None:
-                if not has_voted:
+                if not has_voted or event.term in slow:
                     continue
                 # With its vote it leaves the leader that it had.
                 late = 0.0

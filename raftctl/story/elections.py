@@ -99,12 +99,17 @@ class Election:
     @property
     def handed_over(self) -> bool:
         """Whether the leader before asked the next one to take over."""
-        return any(event.type in ("transfer.begun", "transfer.requested") for event in self.events)
+        return any(event.type in ("transfer.begun", "transfer.requested") for event in self._earlier)
+
+    @property
+    def _earlier(self) -> list[EventRecord]:
+        """Its events without those of the winner's term, in which the next transfer may have begun."""
+        return [event for event in self.events if not self.term or event.term < self.term]
 
     @property
     def transfer(self) -> EventRecord | None:
         """The event of a leader that handed over on request, or because no node could reach it; else None."""
-        begun = (event for event in self.events if event.type == "transfer.begun")
+        begun = (event for event in self._earlier if event.type == "transfer.begun")
         return next((event for event in begun if event.data.get("by") != "shutdown"), None)
 
 

@@ -17,11 +17,10 @@ from raftnode.wire.codes import RoleCause, role_cause, role_details
 
 UNEXPLAINED: Final = "no event says why"
 
+ENDED_FULL: Final = "its process ended before it recorded that it had room"
+
 TIMES_MAX: Final = 5
 """The most times that are listed one by one."""
-
-LATER_S: Final = 0.5
-"""If a node found the leader so much later than the others were in contact with it, both times are given."""
 
 STEP_S: Final = 1.0
 """If a member was changed so much later than the incident began, the text says how much."""
@@ -34,7 +33,10 @@ _FAILURES: Final = {
     "bug": "it met a programming error",
 }
 
-_AFTER: Final = {"crash": "after an unclean end (a kill, a crash or a lost data directory)", "stop": "after a stop"}
+_AFTER: Final = {
+    "crash": "after an unclean end (a kill, a crash, or a stop that it could not record)",
+    "stop": "after a stop",
+}
 
 _HELD_UP: Final[Mapping[str, str]] = {
     RoleCause.SLOW_DISK: "slow disk",
@@ -56,7 +58,7 @@ def tell(case: Case, heard: Collection[str]) -> Story | None:
     if not case.events and not case.elections:
         return None
     if case.kind == CHANGE:
-        return about_members(case, with_times=True)
+        return about_members(case)
     if case.kind:
         times = f", {len(case.events)} times" if len(case.events) > 1 else ""
         return Story(case.kind, f"{case.node} recorded {case.kind}{times}: {_details(case.events)}")
@@ -94,7 +96,7 @@ def _about_refusal(case: Case) -> Story | None:
     if not refused:
         return None
     by = _names(dict.fromkeys(event.node for event in refused))
-    return Story("node.refused", f"{by} refused {case.node}: {_reason(refused[-1])}", f"{case.node} was refused")
+    return Story("node.refused", f"{by} refused {case.node}: {reason_of(refused[-1])}", f"{case.node} was refused")
 
 
 def _about_end(case: Case) -> Story | None:
@@ -102,20 +104,19 @@ def _about_end(case: Case) -> Story | None:
     node, starts = case.node, case.having("node.started")
     after = [str(event.data.get("after")) for event in starts]
     if failed := case.having("node.failed"):
-        why = _FAILURES.get(str(failed[0].data.get("cause")), "it failed")
-        return Story("node.failed", f"{node} stopped itself because {why}: {failed[0].data.get('error')}", why)
+        return about_failure(failed[0])
     if "failure" in after:
-        return Story("node.failed", f"{node} stopped itself because of a failure, which no event names")
+        return about_start(starts[after.index("failure")])
     if "crash" in after:
         # No event dates the end of the process, which may have hung first. A node that stops because its data
         # directory was moved away cannot record that there.
-        cause = f"{node} was killed, its machine went down, or its data directory was gone"
+        cause = _killed(node)
         silent = "stopped answering, and " if case.away and not case.is_away_longer else ""
         return Story("node.crashed", f"{node} {silent}was started again at {starts[-1].ts} {_AFTER['crash']}", cause)
     if "unknown" in after:
-        return Story("node.restarted", f"{node} was started again; no event says how it had ended")
+        return about_start(starts[after.index("unknown")])
     if "stop" in after:
-        return Story("node.restarted", f"{node} was restarted", f"{node} was restarted")
+        return Story("node.restarted", f"{node} was stopped and started again", f"{node} was restarted")
     if case.having("node.stopped"):
         return Story("node.stopped", f"{node} was stopped", f"{node} was stopped")
     if not starts:
@@ -127,9 +128,34 @@ def _about_end(case: Case) -> Story | None:
     if case.ran_before:
         cause = f"{node} had lost its data"
         return Story("node.wiped", f"{cause}: it had run before, and {began}", cause)
-    if entry:
-        return Story("node.restored", f"{node} was started for the first time, with a snapshot of entry {entry}")
-    return Story("node.started", f"{node} was started for the first time")
+    return about_start(starts[0]) if entry else Story("node.started", f"{node} was started for the first time")
+
+
+def about_failure(event: EventRecord) -> Story:
+    """Return why a node stopped itself."""
+    why = _FAILURES.get(str(event.data.get("cause")), "it failed")
+    return Story("node.failed", f"{event.node} stopped itself because {why}: {event.data.get('error')}", why)
+
+
+def about_start(event: EventRecord) -> Story:
+    """Return what the event of a start says alone. A node with a new data directory may have run with another one."""
+    node, entry = event.node, event.data.get("snapshot_index")
+    match event.data.get("after"):
+        case "first" if entry:
+            return Story("node.restored", f"{node} was started from a snapshot of entry {entry}")
+        case "first":
+            return Story("node.started", f"{node} was started with an empty data directory")
+        case "failure":
+            return Story("node.failed", f"{node} was started again after a failure, which no event names")
+        case "crash":
+            return Story("node.crashed", f"{node} was started again {_AFTER['crash']}", _killed(node))
+        case "stop":
+            return Story("node.restarted", f"{node} was started again {_AFTER['stop']}")
+    return Story("node.restarted", f"{node} was started again; no event says how it had ended")
+
+
+def _killed(node: str) -> str:
+    return f"{node} was killed, its machine went down, or its data directory was gone"
 
 
 def _about_cluster(case: Case, starts: Sequence[EventRecord]) -> Story:
@@ -150,7 +176,7 @@ def _about_stall(case: Case) -> Story | None:
     """Return what prevented a node from working, if anything."""
     node = case.node
     if full := case.having("storage.full") or (case.having("member.impaired") if case.fault == "full" else []):
-        cause, why = f"the disk of {node} was full", _reason(full[0]).removeprefix(f"{node} takes no entries: ")
+        cause, why = f"the disk of {node} was full", reason_of(full[0]).removeprefix(f"{node} takes no entries: ")
         return Story("storage.full", f"{cause}: {why}", cause)
     if paused := case.having("node.paused"):
         cause, seconds = f"the process of {node} did not run", _longest(paused, "seconds")
@@ -168,6 +194,8 @@ def _about_leader(case: Case, heard: Collection[str]) -> Story:
     """Return why the leader was lost, as far as its own and the others' events show it."""
     election = case.elections[0]
     before, winner = election.before, election.winner
+    if election.handed_over and not winner:
+        return Story("leader.lost", f"{before} began to hand over")
     if transfer := election.transfer:
         return Story("leader.transferred", *_about_transfer(before, transfer))
     if election.asked:
@@ -199,7 +227,7 @@ def _about_leader(case: Case, heard: Collection[str]) -> Story:
         if is_heard and not election.is_untold
         else f"{UNEXPLAINED}, and the events of {before}{' from that time' * is_heard} are missing"
     )
-    if not winner and (lost := [_reason(event) for event in said if event.type == "quorum.lost"]):
+    if not winner and (lost := [reason_of(event) for event in said if event.type == "quorum.lost"]):
         return Story("quorum.lost", f"{before}, which led, was lost, and a majority is missing: {lost[0]}; {unheard}")
     return Story("leader.lost", f"{before}, which led, was lost{_sign_of_loss(said, before)}; {unheard}")
 
@@ -207,13 +235,8 @@ def _about_leader(case: Case, heard: Collection[str]) -> Story:
 def _cut_off(case: Case) -> str:
     """Return why a leader was lost although it was running."""
     # After a cut, the network determines how soon nodes connect again.
-    if case.cut_off and any(gap.is_least and gap.ended == case.times[1] for gap in case.gaps):
-        return "it was cut off until its process ended"
     if case.cut_off and ends_run(case.gaps, case.times[1]):
-        return f"it was cut off until its process ended, {lasting(case.cut_off)} later"
-    if case.cut_off and case.without_leader - case.cut_off >= LATER_S:
-        again = f"had a leader again after {lasting(case.without_leader)}"
-        return f"it was cut off, in contact again after {lasting(case.cut_off)}, and {again}"
+        return "it was cut off until its process ended"
     return f"it was cut off, and in contact again after {lasting(case.cut_off)}" if case.cut_off else UNEXPLAINED
 
 
@@ -235,11 +258,11 @@ def _about_transfer(before: str, transfer: EventRecord) -> tuple[str, str]:
     """Return why a leader handed over, with and without details."""
     data = transfer.data
     if data.get("by") == "connections":
-        return f"{before} handed over: {_reason(transfer)}", f"nobody could connect to {before}"
+        return f"{before} handed over: {reason_of(transfer)}", f"nobody could connect to {before}"
     if data.get("by") == "drain":
         return f"{before} handed over, because it was drained", f"{before} was drained"
     if data.get("by") == "disk":
-        return f"{before} handed over: {_reason(transfer)}", f"the disk of {before} was full"
+        return f"{before} handed over: {reason_of(transfer)}", f"the disk of {before} was full"
     client = f" from {_host(data['client'])}" if data.get("client") else ""
     who = data.get("caller") or f"an operator{client}"
     return f"{before} handed over, because {who} asked it to", "an operator asked for it"
@@ -255,7 +278,7 @@ def about_stepping_down(node: str, events: Iterable[EventRecord]) -> tuple[str, 
         if event.type == "role.changed" and event.data.get("was") == "leader":
             if role_cause(event) == RoleCause.CHECK_QUORUM:
                 return "quorum.lost", f"{node} had no answer from a majority of the voters, and stopped leading"
-            return "leader.lost", f"{node} stopped leading: {role_details(event) or _reason(event)}"
+            return "leader.lost", f"{node} stopped leading: {role_details(event) or reason_of(event)}"
     return "leader.lost", ""
 
 
@@ -263,7 +286,9 @@ def _about_trouble(case: Case) -> Story | None:
     """Return what others or the node itself noticed, if the cause is not known."""
     node = case.node
     if cut_off := case.having("leader.unreachable"):
-        return Story("leader.unreachable", f"a majority could not connect to {node}, which led: {_reason(cut_off[0])}")
+        return Story(
+            "leader.unreachable", f"a majority could not connect to {node}, which led: {reason_of(cut_off[0])}"
+        )
     changes = case.having("leader.changed")
     if any(event.data.get(name) not in (None, node) for event in changes for name in ("from", "to")):
         led = next((event.data["from"] for event in changes if event.data.get("from") not in (None, node)), "")
@@ -277,16 +302,16 @@ def _about_trouble(case: Case) -> Story | None:
             text += "; it still had none when the others lost theirs"
         return Story("node.unreachable", f"{text}; {_who_answered(case)}", f"{node} had no leader")
     if lost := case.having("quorum.lost"):
-        return Story("quorum.lost", f"{node} had no majority of the voters: {_reason(lost[0])}")
+        return Story("quorum.lost", f"{node} had no majority of the voters: {reason_of(lost[0])}")
     if unsaved := case.having("events.not_saved"):
-        return Story("events.not_saved", f"{node} could not save its newest events: {_reason(unsaved[0])}")
+        return Story("events.not_saved", f"{node} could not save its newest events: {reason_of(unsaved[0])}")
     if impaired := case.having("member.impaired"):
         if impaired[0].data.get("state") == "down":
             return Story("node.unreachable", f"{node} did not answer {impaired[0].node}, which led; {UNEXPLAINED}")
-        return Story("node.impaired", f"{impaired[0].node} reported: {_reason(impaired[0])}")
+        return Story("node.impaired", f"{impaired[0].node} reported: {reason_of(impaired[0])}")
     if failed := [event for event in case.events if event.data.get("outcome") == "failed"]:
         to = failed[0].data.get("to")
-        return Story("transfer.failed", f"{node} could not hand over to {to}: {_reason(failed[0])}")
+        return Story("transfer.failed", f"{node} could not hand over to {to}: {reason_of(failed[0])}")
     if case.outages:
         held_up = any(event.data.get("cause") == "node" for event in case.having("writes.resumed"))
         cause = "was held up" if held_up else "had no answer from a majority of the voters"
@@ -296,7 +321,7 @@ def _about_trouble(case: Case) -> Story | None:
 
 def _who_answered(case: Case) -> str:
     """Return whether a node without a leader was in contact with others, according to its votes."""
-    reasons = [_reason(event) for event in case.having("quorum.lost")]
+    reasons = [reason_of(event) for event in case.having("quorum.lost")]
     # A node that was cut off often loses one campaign just before it hears from the leader again.
     lost = [seconds_of(event) for event in case.events if role_cause(event) == RoleCause.LOST]
     was_refused = any(begun <= at < ended - LATE_S for at in lost for begun, ended in case.parts)
@@ -306,8 +331,8 @@ def _who_answered(case: Case) -> str:
     return "for a time, it got too few votes" if any(map(NO_VOTE.search, reasons)) else UNEXPLAINED
 
 
-def about_members(case: Case, *, with_times: bool) -> Story:
-    """Return how a member was changed. `with_times`: also how much later each step was."""
+def about_members(case: Case) -> Story:
+    """Return how a member was changed."""
     steps: dict[tuple[str, str], str] = {}
     for event in case.events:
         kind, data = with_article(str(event.data.get("kind") or "member")), event.data
@@ -320,7 +345,7 @@ def about_members(case: Case, *, with_times: bool) -> Story:
             "member.drained": "was drained",
             "member.undrained": "may lead again",
         }[event.type]
-        later = seconds_of(event) - case.begun if with_times else 0.0
+        later = seconds_of(event) - case.begun
         steps.setdefault(
             (str(data.get("index")), event.type), f"{step} {lasting(later)} later" if later >= STEP_S else step
         )
@@ -370,27 +395,17 @@ def _how_it_ended(case: Case) -> list[str]:
         return [f"{node} was away for {'at least ' * case.is_away_longer}{lasting(case.away)}"]
     if node and any(event.data.get("after") == "crash" for event in case.having("node.started")):
         return [f"no event says how long {node} was away"]
-    if case.elections and case.elections[0].is_untold and not case.elections[0].handed_over:
-        if case.cut_off:
-            return [f"others saw {node} again after {lasting(case.cut_off)}"]
-        if case.elections[0].winner and not case.elections[0].asked and not case.having("node.started"):
-            return [f"no event says when {node} was back"]
     if "full" in case.lasted and not case.having("storage.full"):
         # A leader knows of another node's disk only while it leads, so it does not know for how long that was full.
         return [f"{node} had room again by {event.ts}" for event in case.having("member.recovered")[-1:]]
     if "full" in case.lasted:
-        lasted = lasting(case.lasted["full"])
-        if case.ended_with_run:
-            is_known = all(gap.started != case.last for gap in case.gaps)
-            return [f"{node} had no room until its process ended" + (f", {lasted} later" if is_known else "")]
-        return [f"{node} had room again after {lasted}"]
+        again = f"{node} could write to it again after {lasting(case.lasted['full'])}"
+        return [ENDED_FULL if case.ended_with_run else again]
     if "impaired" in case.lasted and all(
         event.type in ("member.impaired", "member.recovered") for event in case.events
     ):
-        if case.cut_off:
-            return []
         if case.elections:
-            return [f"{node} answered again after {lasting(case.recovered_at - case.begun)}"]
+            return []
         # If the leader lost its majority first, no event says when the node was back.
         return [f"this lasted {lasting(case.lasting)}"] if case.having("member.recovered") else []
     return []
@@ -408,7 +423,8 @@ def _longest(events: Sequence[EventRecord], name: str) -> str:
     return f"{longest} (the longest of {len(events)})" if len(events) > 1 else longest
 
 
-def _reason(event: EventRecord) -> str:
+def reason_of(event: EventRecord) -> str:
+    """Return the reason in a node's own words."""
     return str(event.data.get("reason") or UNEXPLAINED).replace("this node", event.node)
 
 

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from raftctl.story.activity import blind_times
+from raftctl.story.activity import NodeSpans, blind_times, without_known_leader
 from raftctl.story.cases import JOIN_S, Case, Cases
 from raftctl.story.elections import LEADERSHIP, Election, Elections
 from raftctl.story.incident_texts import Story, no_witness, tell, tell_repeated
@@ -129,6 +129,13 @@ def unknown_times(events: Sequence[EventRecord], outages: Sequence[Outage]) -> l
     return [times for times in blind_times(events) if not _is_known(*times, outages)] if missing_nodes(events) else []
 
 
+def unseen_times(activities: Sequence[NodeSpans], outages: Sequence[Outage]) -> list[tuple[float, float]]:
+    """Return the times in which a node without events may have led. Only a leader records that it cannot commit."""
+    until = max((activity.missing_until for activity in activities), default=-INF)
+    unseen = ((begun, min(ended, until)) for begun, ended in without_known_leader(activities) if begun < until)
+    return [times for times in unseen if not _is_known(*times, outages)]
+
+
 def _is_known(begun: float, ended: float, outages: Iterable[Outage]) -> bool:
     """Whether writes are known to have been impossible all the time."""
     return any(o.begun <= begun + CLOCKS_BEAR_S and ended <= o.ended + CLOCKS_BEAR_S for o in outages)
@@ -159,6 +166,8 @@ def _sort(events: Sequence[EventRecord]) -> list[Case]:
             removed.discard(str(event.data.get("member")))
         if event.type == "node.paused":
             paused[event.node] = at
+        if event.type == "transfer.begun" and event.data.get("by") == "shutdown":
+            cases.stopping[event.node] = at
         if event.type in LEADERSHIP:
             if event.node in removed:
                 # A removed node cannot find a leader, which is normal, and does not know what the members do.
@@ -183,19 +192,21 @@ def _sort(events: Sequence[EventRecord]) -> list[Case]:
     missing = missing_nodes(events)
     cases.finish(missing, max(map(seconds_of, events[-1:]), default=INF))
     without_writes = outages.found(missing)
-    _part(cases, held, without_writes)
+    # An election without a winner has no term yet.
+    lost_at = {o.term: o.begun for o in without_writes if (o.term or o.ended == INF) and not o.since_unknown}
+    _part(cases, held, lost_at)
     for election in held:
         departures.explain(election)
         if not election.is_untold:
             election.followed_at = _next(elections.follows.get(election.before, []), election.won)
-    return _without_signs(_with_outages(_join(cases.found, held, runs), without_writes, Contacts(events, missing)))
+    joined = _join(cases.found, held, runs, lost_at)
+    return _without_signs(_with_outages(joined, without_writes, Contacts(events, missing)))
 
 
-def _part(cases: Cases, elections: Iterable[Election], outages: Iterable[Outage]) -> None:
+def _part(cases: Cases, elections: Iterable[Election], lost_at: Mapping[int, float]) -> None:
     """Make cases of the nodes that lost a leader alone, while it could still commit."""
-    lost_at = {outage.term: outage.begun for outage in outages if outage.term and not outage.since_unknown}
     for election in elections:
-        for way in election.split(lost_at.get(election.term, -INF)):
+        for way in election.split(lost_at.get(election.term, -INF) if election.term else -INF):
             way.until = lost_at[election.term]
             cases.add_way(way).outlasts_leader = True
     cases.found.sort(key=lambda case: case.begun)
@@ -419,7 +430,7 @@ def _others(
 def _covers(begun: float, ended: float, outage: Outage) -> bool:
     """Whether a time includes the beginning of an outage, or half of it."""
     common = min(ended, outage.ended) - max(begun, outage.begun)
-    return begun <= outage.begun + MEASURED_S < ended + MEASURED_S or common > outage.seconds / 2
+    return common > 0 and (begun <= outage.begun + MEASURED_S or common > outage.seconds / 2)
 
 
 def _absences(case: Case) -> Iterator[tuple[float, float]]:
@@ -447,8 +458,8 @@ def _may_explain(case: Case, outage: Outage) -> bool:
     )
 
 
-def _join(cases: list[Case], elections: Sequence[Election], runs: Runs) -> list[Case]:
-    """Add each election to the case that caused it, or make a new case of it."""
+def _join(cases: list[Case], elections: Sequence[Election], runs: Runs, lost_at: Mapping[int, float]) -> list[Case]:
+    """Add each election to the case that caused it, or make a new case of it. `lost_at`: when writes had stopped."""
     found = dict.fromkeys(cases)
     about: dict[str, list[Case]] = {}
     for case in cases:
@@ -457,7 +468,7 @@ def _join(cases: list[Case], elections: Sequence[Election], runs: Runs) -> list[
     for election in elections:
         cause: Case | None = None
         if election.before:
-            cause = _find_cause(about.get(election.before, []), election)
+            cause = _find_cause(about.get(election.before, []), election, lost_at.get(election.term, election.begun))
         elif starts := [run for node in election.newcomers if (run := _last_run(about.get(node, []), election))]:
             cause = _together(starts)
             for case in starts:
@@ -473,6 +484,15 @@ def _join(cases: list[Case], elections: Sequence[Election], runs: Runs) -> list[
     return list(found)
 
 
+def _is_in_time(case: Case, at: float) -> bool:
+    """Whether a leader's fault may have caused its loss at this time."""
+    if case.fault == "contact" and case.having("member.impaired"):
+        # If another leader had missed it before, it has been back since.
+        return seconds_of(case.having("member.impaired")[-1]) >= at
+    is_dated = case.fault in ("pause", "slow", "full") or bool(case.away or case.having("node.stopped"))
+    return not is_dated or case.begun <= at + LOOK_S + MEASURED_S
+
+
 def _around(cases: Sequence[Case], election: Election) -> tuple[Sequence[Case], Sequence[Case]]:
     """Return the cases that began before an election was won, and those that began soon after it, oldest first."""
     index = bisect_right(cases, election.won, key=lambda case: case.begun)
@@ -484,16 +504,16 @@ def _last_run(cases: Sequence[Case], election: Election) -> Case | None:
     return next((case for case in reversed(_around(cases, election)[0]) if case.fault == "run"), None)
 
 
-def _find_cause(cases: Sequence[Case], election: Election) -> Case | None:
+def _find_cause(cases: Sequence[Case], election: Election, lost_at: float) -> Case | None:
     """Return the case that explains why the previous leader was replaced; None if none does. `cases`: oldest first."""
     if election.asked:
         return None
     # The case of a full disk explains why that leader handed over.
     if election.transfer is not None and election.transfer.data.get("by") != "disk":
         return None
-    latest, later = _around(cases, election)
+    latest, later = _around([case for case in cases if _is_in_time(case, lost_at)], election)
     # The others may have started to look for a leader later than the old leader noticed its loss.
-    begun = min([election.begun, *(way.times[0] for way in election.ways if way.node == election.before)])
+    begun = min([lost_at, election.begun, *(way.times[0] for way in election.ways if way.node == election.before)])
     lasted = [case for case in latest if case.open or case.last >= begun - CLOCKS_BEAR_S]
     # A leader that stops hands over first, and the next leader needs some time to see that the last one is missing.
     signs = {"member.impaired"} if election.was_closed or not election.handed_over else set[str]()

@@ -7,6 +7,7 @@ room on their disks, or had no contact with each other.
 import re
 from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Iterable, Sequence
+from math import comb
 from typing import Final, NamedTuple
 
 from raftctl.story.outages import LOOK_S, Outage, number_of
@@ -43,8 +44,8 @@ class Others(NamedTuple):
         """Return a statement for each reason. `either`: what follows if the incident's node did not run, too."""
         found = [f"{name_list(self.down)} did not run{either}"] if self.down else []
         if self.full:
-            disks = "the disks of {} were full" if len(self.full) > 1 else "the disk of {} was full"
-            found.append(disks.format(name_list(self.full)))
+            # A node finds out that it has room only when it has something to write.
+            found.append(f"{name_list(self.full)} had reported a full disk")
         if self.silent:
             found.append(f"{name_list(self.silent)} did not answer")
         if self.apart:
@@ -55,10 +56,12 @@ class Others(NamedTuple):
 def _no_contact(pairs: Collection[tuple[str, str]]) -> str:
     """Return which nodes had no contact with which."""
     nodes = sorted({node for pair in pairs for node in pair})
-    lone = next((node for node in nodes if all(node in pair for pair in pairs)), None)
-    if lone is None:
+    if len(nodes) > 2 and len(pairs) == comb(len(nodes), 2):
         return f"{name_list(nodes)} had no contact with each other"
-    return f"{lone} had no contact with {name_list(node for node in nodes if node != lone)}"
+    lone = max(nodes, key=lambda node: sum(node in pair for pair in pairs))
+    others = [node for node in nodes if {lone, node} in map(set, pairs)]
+    rest = [pair for pair in pairs if lone not in pair]
+    return f"{lone} had no contact with {name_list(others)}" + (f"; {_no_contact(rest)}" if rest else "")
 
 
 class Contacts:

@@ -33,9 +33,6 @@ STALLED_S: Final = 1.0
 LOOK_S: Final = 0.3
 """How much earlier than its last commit a leader may report that it could not commit."""
 
-FIRST_CHECK_S: Final = 2.5
-"""How soon after its election a leader first checks its members, with the default timeouts."""
-
 _SILENCE: Final = re.compile(r" for ([0-9.]+) s")
 
 
@@ -100,6 +97,7 @@ class _Reign:
     hands_over_since: float = INF
     powerless_since: float = INF
     """Since when it has led without a majority that can store entries, if that still lasts."""
+    has_stepped_down: bool = False
 
 
 class Outages:
@@ -313,8 +311,10 @@ class Outages:
         node = event.node
         if node in self._elected:
             self._elected.discard(node)
+            self._have_led.add(node)
             return
         reign = self._reign(node)
+        reign.has_stepped_down = True
         silent = number_of(event, "no_writes_seconds")
         if silent is None:
             # This is an earlier release, which recorded a long pause just before.
@@ -345,8 +345,8 @@ class Outages:
             if reign is not None and reign.is_measured and 0 <= reign.bound - until < LOOK_S:
                 # The node stored that time just before it was killed, and the next leader has heard from it later.
                 until = reign.bound
-            elif reign is not None and reign.is_measured and until == ended:
-                # The others noticed the end a moment after they had last heard from the node.
+            elif reign is not None and reign.is_measured:
+                # The node may have run for longer than the others heard from it.
                 until = min(until, reign.bound)
             self._close(event.node, until if reign is None else max(until, reign.changed_at), is_sure=True)
 
@@ -381,14 +381,6 @@ class Outages:
         if last is not None and last.until < INF:
             outages.append(self._between(last, None, missing))
         return outages
-
-    def proved(self) -> list[tuple[float, float]]:
-        """Return the times in which a leader's own events show that it could commit.
-
-        If it had no majority at its first check, it may have had none since its first commit.
-        """
-        reigns = (r for r in self._reigns if r.node in self._heard and r.powerless_since - r.since > FIRST_CHECK_S)
-        return [(piece.since, piece.until) for reign in reigns for piece in self._pieces(reign)]
 
     def _alone(self, reign: _Reign, missing: Collection[str]) -> Iterator[tuple[float, float, EventRecord]]:
         """Return when no node with known events followed a leader whose own events are missing.
@@ -433,7 +425,7 @@ class Outages:
                 break
             if ended > since:
                 since, event = ended, stall
-        if since <= reign.powerless_since < end == INF:
+        if since <= reign.powerless_since < end and not reign.has_stepped_down:
             yield _Piece(since, reign.powerless_since, reign, event, ends_reign=False)
         elif since < end:
             yield _Piece(since, end, reign, event, ends_reign=True)

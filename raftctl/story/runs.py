@@ -93,6 +93,9 @@ class Runs:
                 self._hear(str(data.get("peer")), at)
                 if (known := self._broken.get((node, str(data.get("peer"))))) is not None:
                     self._broken[node, str(data.get("peer"))] = known[0], min(known[1], at)
+            case "node.removed":
+                # The members closed their connections to it, and went on running.
+                self._broken = {pair: times for pair, times in self._broken.items() if pair[0] != node}
             case "node.paused":
                 self._paused[node] = at
             case "member.impaired" | "leader.changed" if at - self._paused.get(node, -INF) < CLOCKS_BEAR_S:
@@ -182,7 +185,7 @@ class Runs:
             if ended := [time for time in known if own_at - SILENT_S <= time < at]:
                 # The connections of a node that was cut off break when the network works again.
                 is_least = known is late or (known is found and node in self._apart)
-                return Downtime(max(min(ended), own_at), at, is_least)
+                return Downtime(max(min(ended), own_at, *alive), at, is_least)
         return Downtime(own_at if node in self._unfinished and start.data.get("after") == "crash" else at, at)
 
 

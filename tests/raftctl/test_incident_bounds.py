@@ -3,8 +3,7 @@
 import pytest
 
 from raftctl.story.incidents import find_incidents
-from raftctl.story.outages import INF
-from raftctl.story.own import find_own_incidents, unproved_times
+from raftctl.story.own import find_own_incidents
 from raftnode.config.values import rfc3339
 from tests.raftctl.test_missing_events import TWO_FULL, own_texts, story
 
@@ -32,28 +31,7 @@ def test_an_incident_begins_no_later_than_its_outage() -> None:
         27 n1 1 writes.resumed   after_seconds=5.0 cause=voters
         30 n1 1 quorum.recovered after_seconds=4.0
     """)
-    assert [found.start for found in find_own_incidents(events)] == [rfc3339(22.0)]
-
-
-@pytest.mark.parametrize(("elected", "unproved"), [(21, [(-INF, INF)]), (10, [(-INF, 10.0), (23.0, INF)])])
-def test_a_leader_that_has_no_majority_at_its_first_check_may_never_have_had_one(
-    elected: int, unproved: list[tuple[float, float]]
-) -> None:
-    """A new leader waits for an election timeout before it judges the members."""
-    assert unproved_times(story(TWO_FULL.replace(" 1 n1 1 leader", f"{elected} n1 1 leader"), "n1")) == unproved
-
-
-def test_a_missed_member_does_not_cast_doubt_on_writes_that_the_leader_committed() -> None:
-    """The doubt belongs to the leader's own end, which came later."""
-    events = story("""
-         1 n1 1 leader.changed   from=null to=n1
-         1 n1 1 leader.ready
-         3 n1 1 member.impaired  member=n3 state=down
-         8 n1 1 member.recovered member=n3 was=down
-        20 n1 1 node.started     after=crash alive_until=7.9
-        20 n1 2 leader.changed   from=null to=n2
-    """)
-    assert [(found.node, found.is_blind) for found in find_own_incidents(events)] == [("n3", False), ("n1", True)]
+    assert [found.start for found in find_own_incidents(events) if found.outages] == [rfc3339(22.0)]
 
 
 @pytest.mark.parametrize(
@@ -74,7 +52,7 @@ def test_a_followers_fault_does_not_explain_the_loss_of_its_leader(fault: str) -
     """)
     own, election = own_texts(events)
     assert "followed" not in own
-    assert election.startswith("n3 had no leader for 1.5s; it followed n1 before and n2 after")
+    assert election.startswith("n3 had no leader for 1.5s; it followed n1 before and followed n2 after")
 
 
 @pytest.mark.parametrize("stopped", [13, 20])
@@ -93,20 +71,14 @@ def test_a_node_that_had_stepped_down_did_not_lead_before_its_restart(stopped: i
     assert "led before" not in found[1].text
 
 
-@pytest.mark.parametrize(
-    ("report", "text"),
-    [
-        ({"state": "down"}, "n1, which led, had no contact with n3; no event says for how long"),
-        ({"state": "full", "reason": "n3 takes no entries: no room"}, "the disk of n3 was full: no room"),
-    ],
-)
-def test_a_leader_knows_of_a_member_only_while_it_leads(report: dict[str, object], text: str) -> None:
-    """So the member's fault has no length."""
-    *elected, impaired, replaced = story("""
-         1 n1 1 leader.changed  from=null to=n1
-         1 n1 1 leader.ready
-         3 n1 1 member.impaired member=n3
-         9 n1 2 leader.changed  from=n1 to=n2
+def test_a_leaders_report_about_a_member_has_its_own_time_and_no_length() -> None:
+    """The member may have been full before the election, and the report comes seconds late."""
+    events = story("""
+         1 n1 1 leader.changed   from=null to=n1
+         3 n1 1 member.impaired  member=n3 state=full reason=n3-is-full
+         9 n1 1 member.recovered member=n3 was=full
     """)
-    impaired.data.update(report)
-    assert own_texts([*elected, impaired, replaced])[0] == text
+    assert [(found.start, found.text) for found in find_own_incidents(events)] == [
+        (rfc3339(3.0), "n1, which led, reported: n3-is-full"),
+        (rfc3339(9.0), "n1, which led, reported that n3 was up"),
+    ]

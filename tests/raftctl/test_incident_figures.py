@@ -7,9 +7,8 @@ from itertools import pairwise
 
 import pytest
 
-from raftctl.story.activity import Doing, Span, find_activities
+from raftctl.story.activity import Doing, find_activities
 from raftctl.story.incidents import find_incidents, outages_of
-from raftctl.story.own import find_own_activities, find_own_incidents
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import EventRecord
 from tests.raftctl.conftest import Cli
@@ -88,35 +87,3 @@ def test_outages_absences_and_timeline_agree_whatever_since_is(seed: int, cluste
             got = cli(f"events explain -o json --since {rfc3339(since)}").json["incidents"]
             later = [i for i in whole if datetime.fromisoformat(i["end"]).timestamp() >= round(since, 3)]
             assert got == later, (fault, since)
-
-
-@pytest.mark.parametrize("seed", range(NIGHTS))
-def test_one_node_tells_what_happened_to_it_and_what_it_noticed(seed: int) -> None:
-    """With --node and --data-dir: no absence, outage or leader that never was, and no cause in another node."""
-    faults, events = random_night(seed)
-    outages = outages_of(find_incidents(events))
-    truth = {activity.node: activity.spans for activity in find_activities(events)}
-    for node in truth:
-        own = [event for event in events if event.node == node]
-        incidents = find_own_incidents(own)
-        away = [fault.seconds for fault in faults if fault.node == node and fault.kind != "cut off"]
-        own_faults = [incident for incident in incidents if incident.code in ("node.crashed", "node.paused")]
-        for incident, seconds in zip(own_faults, away, strict=True):
-            # An idle node that was killed does not know since when.
-            is_unknown = "no event says how long" in incident.text
-            assert incident.away_seconds == pytest.approx(0.0 if is_unknown else seconds, abs=TOLERANCE_S)
-        for told in outages_of(incidents):
-            assert any(o.begun - 0.5 <= told.begun and told.ended <= o.ended + 0.5 for o in outages), told
-        for incident in incidents:
-            is_contact = incident.text.startswith(f"{node}, which led, had no contact with {incident.node}")
-            assert incident.node == node or is_contact, incident.text
-        for other in find_own_activities(own):
-            for span, later in pairwise(other.spans):
-                middle = (span.begun + later.begun) / 2
-                if span.doing is not Doing.UNKNOWN and later.begun - span.begun > TOLERANCE_S:
-                    assert span.doing is doing(truth[other.node], middle), (node, other.node, span, faults)
-
-
-def doing(spans: list[Span], at: float) -> Doing:
-    """Return what a node did at a moment."""
-    return next((span.doing for span in reversed(spans) if span.begun <= at), Doing.UNKNOWN)

@@ -28,7 +28,7 @@ Night = Callable[[Cluster, int], None]
 QUIET_S = 7.0
 """Until then, what happens belongs to the start of the cluster."""
 
-UNCLEAN = "after an unclean end (a kill, a crash or a lost data directory)"
+UNCLEAN = "after an unclean end (a kill, a crash, or a stop that it could not record)"
 KILLED = f"stopped answering, and was started again at TIME {UNCLEAN}"
 
 
@@ -221,7 +221,7 @@ def all_killed(cluster: Cluster, leader: int) -> None:
                 "the disk of n2 was full: cannot write to /data/wal/segment-000000000001.wal: No space left on device; "
                 "n1 took over; "
                 "nobody could write for about 0.2s; "
-                "n2 had room again after 10.0s"
+                "n2 could write to it again after 10.0s"
             ),
         ),
         (
@@ -381,7 +381,7 @@ def test_a_node_that_lost_its_disk_was_not_started_for_the_first_time(removed: b
     if removed:
         gone = {"member": "n2", "id": 2, "index": 9}
         others.append(msgspec.structs.replace(others[-1], cursor="1:9999999999", type="member.removed", data=gone))
-    found = [i.text for i in find_incidents([*others, new, *events[start + 1 :]]) if "data" in i.text]
+    found = [i.text for i in find_incidents([*others, new, *events[start + 1 :]]) if "empty data" in i.text]
     assert [text.partition(";")[0] for text in found] == [
         "n2, which had been removed, was started with an empty data directory as a new member"
         if removed
@@ -549,7 +549,7 @@ def test_events_with_any_content_are_told_without_an_error() -> None:
         assert all(incident.text for incident in told)
 
 
-def test_a_leader_without_its_events_was_away_until_others_saw_it_again() -> None:
+def test_a_leader_whose_events_begin_later_is_told_as_lost() -> None:
     """Its disk was replaced much later, and its events begin then."""
     events = timeline(morning_after(stopped_by_a_signal))
     start = next(event for event in events if event.type == "node.started" and event.node == "n2")
@@ -562,10 +562,10 @@ def test_a_leader_without_its_events_was_away_until_others_saw_it_again() -> Non
         )
     ]
     unseen = [event for event in others if not event.type.startswith("member.")]
-    for known, end in ((others, "others saw n2 again after 5.1s"), (unseen, "no event says when n2 was back")):
+    for known in (others, unseen):
         (text,) = [incident.text for incident in find_incidents([*known, *own]) if incident.code == "leader.lost"]
         assert "the events of n2 from that time are missing; " in text
-        assert text.endswith(f"; {end}")
+        assert "; nobody could write for about " in text.rpartition("was elected")[2]
 
 
 def test_requests_of_different_callers_are_told_apart() -> None:

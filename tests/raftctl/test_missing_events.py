@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from raftctl.story.activity import Doing, find_activities
 from raftctl.story.incidents import find_incidents, outages_of
 from raftctl.story.outages import INF
-from raftctl.story.own import find_own_activities, find_own_incidents, unproved_times
+from raftctl.story.own import find_own_incidents
 from raftctl.story.picture import draw
 from raftctl.story.timeline import is_minority, without_late_leaders
 from raftnode.config.values import rfc3339
@@ -20,8 +20,6 @@ from raftnode.wire.client import EventRecord
 from tests.raftctl.conftest import Cli
 from tests.raftctl.test_incidents import KILLED, UNCLEAN, undated
 from tests.support.fake_node import FakeCluster
-
-AT_9 = rfc3339(9.0)
 
 ALL_KILLED = """
      1 n2 1 leader.changed    from=null to=n1
@@ -242,12 +240,12 @@ def test_idle_nodes_that_were_killed_at_once_are_not_drawn_at_work() -> None:
 
 
 def test_a_cut_ends_with_the_first_contact_and_not_when_the_leader_is_followed() -> None:
-    """The sentence and the timeline have the same beginning and length, also of the time without a leader."""
+    """The sentence and the timeline have the same beginning."""
     events = story(CUT_OFF)
     (found,) = [incident for incident in find_incidents(events) if incident.node == "n3"]
     assert found.text == (
-        "n3 had no answer from a majority of the voters, and stopped leading; it was cut off, in contact again "
-        "after 8.4s, and had a leader again after 11.4s; n1 was elected; nobody could write for about 1.4s"
+        "n3 had no answer from a majority of the voters, and stopped leading; it was cut off, and in contact again "
+        "after 8.4s; n1 was elected; nobody could write for about 1.4s"
     )
     assert f"no writes from {found.start} for 1.4s" in picture(events, 40.0)["below"]
     (spans,) = [activity.spans for activity in find_activities(events) if activity.node == "n3"]
@@ -259,10 +257,10 @@ def test_a_cut_ends_with_the_first_contact_and_not_when_the_leader_is_followed()
     ("node", "text"),
     [
         ("n1", "n1 had no leader for 1.4s; it followed n3 before and led after"),
-        ("n2", "n2 had no leader for 1.4s; it followed n3 before and n1 after"),
+        ("n2", "n2 had no leader for 1.4s; it followed n3 before and followed n1 after"),
         (
             "n3",
-            "n3 had no answer from a majority of the voters, and stopped leading; n3 had no leader for 11.4s; "
+            "n3 had no answer from a majority of the voters, and stopped leading; n3 had no leader for 9.0s; "
             "it led before and followed n1 after",
         ),
     ],
@@ -270,8 +268,8 @@ def test_a_cut_ends_with_the_first_contact_and_not_when_the_leader_is_followed()
 def test_one_node_tells_what_it_noticed_and_no_outage_of_the_others(node: str, text: str) -> None:
     """With --node and --data-dir: it knows neither why the leader was silent, nor who could write."""
     *_, found = find_own_incidents(story(CUT_OFF, node))
-    assert found.text == f"{text}; the events of {node} do not show whether anybody could write then"
-    assert found.outages == ()
+    assert found.text == text
+    assert (found.outages, found.is_blind) == ((), True)
 
 
 @pytest.mark.parametrize("down", ["node.started after=crash alive_until=10.0", "node.paused seconds=12.0"])
@@ -283,7 +281,6 @@ def test_one_node_does_not_know_whether_anybody_could_write_while_it_was_away(do
         23 n1 1 leader.changed from=null to=n2
     """
     *_, found = find_own_incidents(story(away))
-    assert found.text.endswith("; the events of n1 do not show whether anybody could write then")
     assert (found.outages, found.is_blind) == ((), True)
 
 
@@ -319,8 +316,8 @@ def test_a_leader_without_a_majority_goes_on_leading_but_nobody_can_write() -> N
     texts = [incident.text for incident in find_incidents(story(TWO_FULL)) if incident.node]
     assert texts == [
         "the disk of n2 was full: no-room; n2 may still be without room",
-        "the disk of n3 was full: no-room; the disk of n2 was full; nobody could write since 1970-01-01T00:00:22.000Z; "
-        "n3 may still be without room",
+        "the disk of n3 was full: no-room; n2 had reported a full disk; nobody could write since "
+        "1970-01-01T00:00:22.000Z; n3 may still be without room",
     ]
 
 
@@ -393,7 +390,7 @@ def test_a_node_that_answers_a_while_after_its_restart_was_restarted(recovered_a
          {recovered_at} n1 2 member.recovered member=n2 was=down
     """
     first, *others = find_incidents(story(restart))
-    assert first.text == "n2 was restarted; n2 was away for 1.0s"
+    assert first.text == "n2 was stopped and started again; n2 was away for 1.0s"
     assert [incident.code for incident in others] == codes
 
 
@@ -474,7 +471,7 @@ def test_the_loss_of_a_member_is_told_alike_before_and_after_its_machine_joins_a
     ]
     assert "\x1f" not in repr(find_incidents(events))
     drawn = picture(events, 40.0)
-    assert drawn["n3"] == " " + "L" * 9 + "." * 6 + " " * 8 + ".." + "-" * 14
+    assert drawn["n3"] == " " + "L" * 9 + " " + "." * 5 + " " * 8 + ".." + "-" * 14
     assert "the events of n3 are missing until 1970-01-01T00:00:24.000Z: " in drawn["below"]
 
 
@@ -495,7 +492,7 @@ def test_who_is_cut_off_does_not_know_who_is_absent() -> None:
         25 n2 2 leader.changed    from=null to=n1
         30 n2 1 peer.connected    peer=n3
     """)
-    assert picture(events, 40.0)["n3"] == " " * 5 + "-" * 5 + " " + "-" * 29
+    assert picture(events, 40.0)["n3"] == ""
 
 
 @pytest.mark.parametrize(("known", "away"), [("alive_until=10.0", "20.0s"), ("", "at least 5.0s")])
@@ -526,7 +523,7 @@ def test_a_removed_member_worked_until_then_although_the_next_one_of_its_name_ca
         26 n3/4 0 node.started      after=first
         26 n3/4 2 leader.changed    from=null to=n1
     """
-    assert picture(story(removed), 40.0)["n3"] == "  " + "-" * 18 + " " * 4 + ".." + "-" * 14
+    assert picture(story(removed), 40.0)["n3"] == " " * 24 + ".." + "-" * 14
 
 
 def test_no_event_says_when_a_node_was_killed_that_was_cut_off() -> None:
@@ -593,34 +590,6 @@ def test_a_leader_that_never_had_a_majority_with_room_takes_no_writes() -> None:
     assert [(outage.begun, outage.ended) for outage in outages_of(find_incidents(events))] == [(3.0, INF)]
 
 
-@pytest.mark.parametrize(
-    ("then", "end"),
-    [("leader.changed from=n2 to=n3", ""), ("member.recovered member=n1 was=full", f"; n1 had room again by {AT_9}")],
-)
-def test_a_leader_does_not_know_for_how_long_another_disk_was_full(then: str, end: str) -> None:
-    """It may have been full before the election, and after the next one."""
-    events = story(f"""
-         1 n2 2 leader.changed  from=null to=n2
-         3 n2 2 member.impaired member=n1 state=full reason=no-room
-         9 n2 2 {then}
-    """)
-    (text,) = [incident.text for incident in find_own_incidents(events) if incident.node == "n1"]
-    assert text.partition("; the events of")[0] == f"the disk of n1 was full: no-room{end}"
-
-
-def test_a_new_leader_missed_a_node_since_its_election() -> None:
-    """It reports that an election timeout later."""
-    events = story("""
-         0 n1 1 leader.changed   from=null to=n3
-         1 n1 2 leader.changed   from=n3 to=n1 silent_seconds=0.5
-       1.1 n1 2 leader.ready
-         3 n1 2 member.impaired  member=n3 state=down reason=silence
-         9 n1 2 member.recovered member=n3 was=down
-    """)
-    _, found = find_own_incidents(events)
-    assert (found.start, found.text) == (rfc3339(1.0), "n1, which led, had no contact with n3 for about 8.0s")
-
-
 def test_an_election_just_before_a_stop_is_not_its_effect() -> None:
     """As in a rolling restart: the node led when it was stopped."""
     events = story("""
@@ -630,9 +599,10 @@ def test_an_election_just_before_a_stop_is_not_its_effect() -> None:
          9.0 n2 3 leader.changed from=n2 to=n3
          9.1 n2 3 node.stopped
     """)
-    _, stopped = find_own_incidents(events)
+    elected, handed_over, stopped = find_own_incidents(events)
+    assert (elected.elections, handed_over.elections) == (1, 1)
     # It followed n3 before it stopped, not afterwards.
-    assert (stopped.elections, "followed" in stopped.text) == (1, False)
+    assert (stopped.elections, "followed" in stopped.text) == (0, False)
 
 
 def test_each_time_without_a_leader_counts_however_soon_the_next_one_comes() -> None:
@@ -708,22 +678,7 @@ def test_a_member_is_not_missed_before_it_was_added() -> None:
         20 n1 1 member.added     member=n3 id=3 kind=learner index=9 client=host:1
         25 n1 1 member.recovered member=n3 was=down
     """)
-    assert "n1, which led, had no contact with n3 for about 5.0s" in own_texts(events)
-    assert picture(events, 40.0)["n3"] == " " * 20 + "." * 5 + "-" * 15
-
-
-def test_a_leader_does_not_measure_a_loss_of_contact_across_terms() -> None:
-    """It did not lead all that time."""
-    events = story("""
-         1 n1 1 leader.changed   from=null to=n1
-         3 n1 1 member.impaired  member=n3 state=down
-         4 n1 1 node.stopped
-        20 n1 1 node.started     after=stop
-        21 n1 2 leader.changed   from=null to=n1
-        23 n1 2 member.impaired  member=n3 state=down
-        25 n1 2 member.recovered member=n3 was=down
-    """)
-    assert own_texts(events)[0].partition(";")[0] == "n1, which led, had no contact with n3"
+    assert picture(events, 40.0)["n3"] == " " * 20 + "." * 5
 
 
 @pytest.mark.parametrize(("alive", "away"), [("alive_until=10.0", "20.0s"), ("", "at least 19.0s")])
@@ -772,8 +727,8 @@ def test_the_next_start_of_an_idle_node_is_not_the_end_of_its_process() -> None:
         30 n3 1 leader.changed from=null to=n2
     """)
     full, killed = own_texts(events)
-    assert full.startswith("the disk of n3 was full: ENOSPC; n3 had no room until its process ended;")
-    assert killed.startswith(f"n3 was started again at {rfc3339(30.0)} {UNCLEAN}; no event says how long n3 was away")
+    assert full == "the disk of n3 was full: ENOSPC; its process ended before it recorded that it had room"
+    assert killed == f"n3 was started again {UNCLEAN}; it had run at least until {rfc3339(5.0)}"
 
 
 @pytest.mark.parametrize(("full_at", "cause"), [(5, "voters"), (20, "node")])
@@ -794,7 +749,7 @@ def test_a_follower_knows_only_when_it_learned_of_a_change() -> None:
          5 n3 1 member.drained   member=n1 id=1 kind=voter index=9
         50 n3 1 member.undrained member=n1 id=1 kind=voter index=20
     """)
-    assert own_texts(events) == ["n3 learned that n1 was drained and may lead again"]
+    assert own_texts(events) == ["n3 learned that n1 was drained", "n3 learned that n1 may lead again"]
 
 
 def test_a_leader_that_did_not_run_does_not_know_that_its_majority_is_lost() -> None:
@@ -817,36 +772,18 @@ def test_messages_that_waited_during_a_pause_do_not_show_who_leads() -> None:
         20 n2 1 node.paused    seconds=10
         22 n2 1 leader.changed from=n1 to=null silent_seconds=1.5
     """)
-    leader, _ = find_own_activities(events)
+    leader, _ = find_activities(events)
     assert leader.spans[:2] == [(1.0, Doing.LEADS), (10.0, Doing.UNKNOWN)]
     assert all(span.doing is Doing.UNKNOWN for span in leader.spans[2:])
 
 
-@pytest.mark.parametrize(("node", "is_blind"), [("n1", [True]), ("n3", [True, True, False])])
-def test_only_a_leader_that_commits_shows_that_writes_were_possible(node: str, is_blind: list[bool]) -> None:
-    """n3 was elected at once, but its only follower had no room for ten seconds."""
-    text = """
-         1 n1 1 leader.changed    from=null to=n2
-         1 n3 1 leader.changed    from=null to=n2
-        10 n3 2 leader.changed    from=n2 to=n3 silent_seconds=0.3
-        10 n1 2 leader.changed    from=n2 to=n3 silent_seconds=0.3
-        12 n3 2 member.impaired   member=n1 state=full
-        20 n3 2 leader.ready
-        20 n3 2 member.recovered  member=n1 was=full
-        40 n3 2 member.impaired   member=n1 state=full
-    """
-    events = story(text, node)
-    assert [incident.is_blind for incident in find_own_incidents(events)] == is_blind
-    assert unproved_times(events) == [(-INF, 20.0 if node == "n3" else INF)]
-
-
-def test_a_first_start_does_not_ask_whether_anybody_could_write() -> None:
-    """The node had no trouble."""
+def test_one_node_does_not_know_whether_its_machine_was_a_member_before() -> None:
+    """The events of an earlier member are gone with its data."""
     events = story("""
          1 n1 0 node.started   after=first
          2 n1 1 leader.changed from=null to=n2
     """)
-    assert own_texts(events) == ["n1 was started for the first time"]
+    assert own_texts(events) == ["n1 was started with an empty data directory"]
 
 
 def test_a_search_for_a_leader_is_told_before_it_has_an_event() -> None:
@@ -855,7 +792,7 @@ def test_a_search_for_a_leader_is_told_before_it_has_an_event() -> None:
          1 n1 1 leader.changed from=null to=n2
         20 n1 1 node.started   after=crash alive_until=10.0
     """)
-    assert own_texts(events)[-1].startswith("n1 had no leader since ")
+    assert own_texts(events)[-1] == "n1 had no leader, and no event says that it found one"
 
 
 def test_a_member_that_a_new_leader_never_heard_is_missed_since_the_election() -> None:
@@ -870,24 +807,8 @@ def test_a_member_that_a_new_leader_never_heard_is_missed_since_the_election() -
         20 n2 2 leader.changed  from=null to=n1
         22 n1 2 member.impaired member=n3 state=down
     """)
-    assert picture(events, 40.0)["n3"] == " " + "-" * 9 + " " * 10 + "." * 20
+    assert picture(events, 40.0)["n3"] == " " * 20 + "." * 20
     assert [found.start for found in find_incidents(events) if found.node == "n3"] == [rfc3339(20.0)]
-
-
-def test_a_leader_that_measured_an_outage_knows_whether_anybody_could_write() -> None:
-    """That holds for each incident of that time, and not only for the one that tells the outage."""
-    events = story("""
-         1 n2 1 leader.changed   from=null to=n2
-         1 n2 1 leader.ready
-        11 n2 1 member.impaired  member=n1 state=full
-        11 n2 1 member.impaired  member=n3 state=full
-        12 n2 1 quorum.lost
-        18 n2 1 writes.resumed   after_seconds=8.0 cause=voters
-        18 n2 1 quorum.recovered
-        18 n2 1 member.recovered member=n3 was=full
-        21 n2 1 member.recovered member=n1 was=full
-    """)
-    assert [found.is_blind for found in find_own_incidents(events)] == [False] * 3
 
 
 LATE_HEARTBEATS = """
@@ -903,12 +824,9 @@ LATE_HEARTBEATS = """
 """
 
 
-def test_heartbeats_that_a_cut_delayed_do_not_show_who_leads(cluster: FakeCluster, cli: Cli) -> None:
+def test_heartbeats_that_a_cut_delayed_do_not_show_who_leads() -> None:
     """n2 had stepped down 8 seconds before n1 read them."""
-    cluster.events = [replace(e, cursor=f"1:{number}") for number, e in enumerate(story(LATE_HEARTBEATS, "n1"), 1)]
-    (told,) = cli("events explain --node n1 -o json").json["incidents"]
-    assert told["text"].startswith("n1 had no leader for 12.0s; it followed n2 before and led after")
-    _, former = find_own_activities(without_late_leaders(cluster.events))
+    _, former = find_activities(without_late_leaders(story(LATE_HEARTBEATS, "n1")))
     assert [span.begun for span in former.spans if span.doing is Doing.LEADS] == [1.0]
 
 

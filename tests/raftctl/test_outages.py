@@ -343,7 +343,7 @@ def one_cut_off_and_leader_killed(story: Story) -> None:
         ),
         (
             one_full_and_leader_killed,
-            f"n2 {KILLED}; the disk of n1 was full; n3 was elected",
+            f"n2 {KILLED}; n1 had reported a full disk; n3 was elected",
         ),
         (
             one_cut_off_and_leader_killed,

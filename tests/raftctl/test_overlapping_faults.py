@@ -12,6 +12,7 @@ from datetime import datetime
 
 import pytest
 
+from raftctl.story.incident_texts import ENDED_FULL
 from raftctl.story.incidents import Incident, find_incidents
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import EventRecord
@@ -225,7 +226,9 @@ def test_each_of_two_faults_has_its_cause_beginning_and_length(first: Fault, sec
         (incident,) = [i for i in found if i.code == CODES[fault.kind]]
         near = max(0.5, 0.1 * (fault.ended - fault.begun))
         assert datetime.fromisoformat(incident.start).timestamp() == pytest.approx(fault.begun, abs=near), texts
-        if fault.begun < fault.ended < END and "removed" not in incident.text:
+        if incident.text.endswith(ENDED_FULL):
+            assert datetime.fromisoformat(incident.end).timestamp() == pytest.approx(fault.ended, abs=near), texts
+        elif fault.begun < fault.ended < END and "removed" not in incident.text:
             assert length(incident) == pytest.approx(fault.ended - fault.begun, abs=near), texts
 
 
@@ -276,7 +279,8 @@ def one_link_cut_then_restarted(cluster: Cluster, leader: int) -> None:
                 "n1 lost contact with n2, which led, and had no leader for more than 10.0s; "
                 "it still had none when the others lost theirs; "
                 "other voters answered it",
-                "n2 was restarted; n3 took over; nobody could write for about 2ms; n2 was away for 0.5s",
+                "n2 was stopped and started again; n3 took over; nobody could write for about 2ms; "
+                "n2 was away for 0.5s",
             ],
         ),
     ],

@@ -95,6 +95,9 @@ FAULTS_EVERY = scaled(13, 1)
 NIGHTS = counted(2, 100)
 """Random nights whose incidents are told (tests/raftctl/test_incidents.py). Each has every kind of fault."""
 
+HISTORIES = counted(2, 100)
+"""Random histories with overlapping faults, against which each claim is held (tests/raftctl/test_claims.py)."""
+
 ODD_TIMELINES = counted(60, 3000)
 """Timelines with ten wrong values each that have to be told without an error (tests/raftctl/test_incidents.py)."""
 

@@ -17,9 +17,9 @@ from raftctl.output.report import Column, list_report
 from raftctl.output.table import terminal_columns
 from raftctl.story.activity import find_activities
 from raftctl.story.clocks import with_right_times
-from raftctl.story.incidents import Incident, find_incidents, outages_of, unknown_times
+from raftctl.story.incidents import Incident, find_incidents, outages_of, unknown_times, unseen_times
 from raftctl.story.outages import INF, Outage
-from raftctl.story.own import find_own_activities, find_own_incidents, unproved_times
+from raftctl.story.own import find_own_activities, find_own_incidents
 from raftctl.story.picture import draw
 from raftctl.story.timeline import is_minority, missing_nodes, seconds_of, without_late_leaders
 from raftnode.config.text import name_list
@@ -51,9 +51,8 @@ def explain(
     sentence rests on recorded events. An incident that is partly between --since and --until is shown completely. -o
     json and -o jsonl add the events of each incident, and when it made writes impossible.
 
-    With --node or --data-dir, or if most voters do not answer, it shows what each node did and noticed. A node's events
-    do not show what happened to the others. If they do not show whether writes were possible, the sentence says so,
-    and `outages_known` is false.
+    With --node or --data-dir, or if most voters do not answer, it shows only what each node recorded. A node's
+    events do not show what happened to the others, nor all times without writes: `outages_known` is then false.
 
     Example: raftctl events explain --since 12h --timeline
     """
@@ -65,16 +64,17 @@ def explain(
     # Read all events, because even old ones can show what a node did and when an incident began.
     everything = Range({}, None if range.since is None else 0.0)
     found = read_range(ctx, everything, node=node, data_dir=data_dir, about=range)
-    events = without_late_leaders(with_right_times((shown.event for shown in found.events), found.clock_offsets))
+    events = with_right_times((shown.event for shown in found.events), found.clock_offsets)
     gaps = [gap for gap in found.gaps if range.since is None or not gap.before or gap.before > rfc3339(range.since)]
     # The only member of a cluster knows everything. A minority may be cut off while the others work.
     is_partial = bool(missing_nodes(events)) if node is not None or data_dir is not None else is_minority(events)
+    events = events if is_partial else without_late_leaders(events)
     all_incidents = find_own_incidents(events) if is_partial else find_incidents(events)
     incidents = [incident for incident in all_incidents if _is_within(incident, range)]
     outages = outages_of(all_incidents)
     quiet = "" if incidents else _nothing(range, events[0].ts if events else "")
+    nodes = sorted({event.node for event in events})
     if quiet and is_partial:
-        nodes = sorted({event.node for event in events})
         whose = "their" if len(nodes) > 1 else "its"
         quiet = f"{name_list(nodes)} recorded no incident in that time; {whose} last event is from {events[-1].ts}"
     # The node of a data directory may have ended after its last event; nodes that answer have run until now.
@@ -84,6 +84,8 @@ def explain(
     title = f"{picture}\n{quiet}" if picture else quiet
     columns = COLUMNS if incidents else ()
     ctx.output.emit(list_report("events.explain", data, "incidents", "incident", columns, name="code", title=title))
+    if is_partial and incidents:
+        note(f"this is only what {name_list(nodes)} recorded; writes may have been impossible at other times too")
     for gap in gaps:
         note(gap.text)
 
@@ -98,8 +100,9 @@ def _picture(
     if end <= begin:
         return ""
     activities = find_own_activities(events) if is_partial else find_activities(events)
-    blind = unproved_times(events) if is_partial else unknown_times(events, outages)
-    return draw(activities, outages, begin, end, columns=terminal_columns(), clock=clock, blind=blind)
+    blind = [(-INF, INF)] if is_partial else unknown_times(events, outages) + unseen_times(activities, outages)
+    drawn = draw(activities, outages, begin, end, columns=terminal_columns(), clock=clock, blind=blind)
+    return f"{drawn}\na fault of the last few seconds may not be recorded yet" if end == last else drawn
 
 
 def _overlaps(outage: Outage, range: Range) -> bool:
