@@ -10,9 +10,11 @@ from typing import Final
 
 from raftctl.diagnosis.findings import (
     AT_AUTHORITY,
+    MANUAL_PAGE,
     Finding,
     Severity,
     by_urgency,
+    edit_settings,
     find_large_files,
     for_program,
     renew_before_joining,
@@ -94,10 +96,12 @@ def _data(directory: NodeDirectory) -> Iterator[Finding]:
         runs = directory.process is not None and directory.process.process is not None
         yield Finding(Severity.WARNING if runs else Severity.CRITICAL, "directory.owner", name, text, command)
     if directory.missing is not None:
-        state = "is empty" if os.path.isdir(content.data_dir) else "does not exist"
-        reason, advice = directory.missing
+        state = "has no data" if os.path.isdir(content.data_dir) else "does not exist"
+        advice = [*directory.missing]
+        if Path(content.data_dir, data_files.TLS).is_dir():
+            advice.append(f"a new member gets its data with raftnode join: see ADD A NODE in {MANUAL_PAGE}")
         text = f"{content.data_dir} {state}: its disk may be new or not mounted, or the path is wrong"
-        evidence = (reason, advice, "see which disks there are, and where they are mounted")
+        evidence = (*advice, "see which disks there are, and where they are mounted")
         yield Finding(Severity.CRITICAL, "directory.unusable", name, text, "lsblk -f", evidence=evidence)
         return
     if content.state == UNUSABLE:
@@ -110,8 +114,11 @@ def _data(directory: NodeDirectory) -> Iterator[Finding]:
         yield Finding(Severity.CRITICAL, "directory.damaged", name, text, verify, evidence=content.reasons[1:])
     if directory.settings_problem:
         text = f"{name} does not start with these settings: {directory.settings_problem}"
+        # If access.toml is refused, it must be copied again, not edited here.
+        is_edited = data_files.SETTINGS in directory.settings_problem
         check = f"raftnode config check --data-dir {quote(content.data_dir)}"
-        yield Finding(Severity.CRITICAL, "settings.refused", name, text, check)
+        command = edit_settings(content.data_dir) if is_edited else check
+        yield Finding(Severity.CRITICAL, "settings.refused", name, text, command)
 
 
 def _disk(directory: NodeDirectory) -> Iterator[Finding]:
@@ -143,7 +150,7 @@ def _obstacle(directory: NodeDirectory) -> Iterator[Finding]:
     elif system_error(error) == errno.EADDRINUSE:
         command = "ss -ltnp"
     elif error.code in LISTEN_ERRORS:
-        command = f'"${{EDITOR:-vi}}" {quote_path(os.path.join(path, data_files.SETTINGS))}'
+        command = edit_settings(path)
     severity, verb = Severity.WARNING, "runs, but would not start again"
     if directory.process is None or directory.process.process is None:
         severity, verb = Severity.CRITICAL, "does not start"

@@ -1,6 +1,7 @@
 """The facts about a cluster from which the doctor derives its findings, and the findings with their output."""
 
 import enum
+import os
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -13,8 +14,9 @@ from raftctl.output.pasting import wrap
 from raftctl.output.report import Report
 from raftctl.view.cluster_view import Member, View
 from raftctl.view.take import UNKNOWN_DIR, Described, known_directories
+from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile
-from raftnode.config.text import printable, quote
+from raftnode.config.text import printable, quote, quote_path
 from raftnode.wire.client import EventRecord, NodeStatus
 
 MANUAL_PAGE: Final = "raft-operations(7)"
@@ -38,6 +40,11 @@ def renew_before_joining(name: str) -> str:
 def find_large_files(directory: str) -> str:
     """Return the command that shows what fills the disk of a directory."""
     return f'du -axh "$(df --output=target {quote(directory)} | tail -n 1)" | sort -h | tail'
+
+
+def edit_settings(data_dir: str) -> str:
+    """Return the command that opens the settings of a node."""
+    return f'"${{EDITOR:-vi}}" {quote_path(os.path.join(data_dir, data_files.SETTINGS))}'
 
 
 def usual_clock(nodes: Iterable[Described]) -> float:

@@ -201,8 +201,9 @@ def _finding(facts: Facts, name: str, problems: Sequence[Problem]) -> Finding:
             examine = f"raftctl doctor --data-dir {quote(facts.data_dir(name))}"
             evidence.append(f"if it runs already, it may be cut off; see on its machine: {examine}")
     elif word == "down" and member.has_run:
-        # The machine may run, but be cut off by the network.
-        text += f"{' or cut off' if member.address in facts.unreached else ''}: {_why_down(facts, member)}"
+        text += f": {_why_down(facts, member)}"
+        if member.drained:
+            evidence.append(f"{name} is drained, so it may have been stopped for maintenance")
     # A full member that cannot store the leader's term answers everybody but the leader.
     is_missed = not member.up and member.state != FULL
     if is_missed and member.seen_ms is not None and facts.view.leader and 0 <= member.seen_ms < SEEN_MS_MAX:

@@ -199,5 +199,5 @@ def find_undescribed(facts: Facts) -> Iterator[Finding]:
             next_step = command
         else:
             why = reason
-        text = f"the disk, clock and settings of {', '.join(names)} were not checked: {why}"
+        text = f"the disk, clock and settings of {', '.join(sorted(names))} were not checked: {why}"
         yield Finding(Severity.NOTE, "node.unchecked", names[0] if len(names) == 1 else "", text, next_step)

@@ -41,11 +41,14 @@ def find_flapping(facts: Facts) -> Iterator[Finding]:
     lost = [incident for incident in recent if incident.elections and incident.code not in INTENDED]
     count = sum(incident.elections for incident in lost)
     if count >= FLAPPING:
-        evidence = tuple(f"{incident.start}: {incident.text}" for incident in lost[-FLAPPING:])
+        # Only the causes: the other findings say what still lasts.
+        evidence = tuple(f"{incident.start}: {incident.text.partition('; ')[0]}" for incident in lost[-FLAPPING:])
         text = f"{count} unplanned elections in the last hour"
         look = "raftctl events explain --since 1h"
-        # If the series has ended, it is only a note.
-        severity = Severity.NOTE if _has_ended(facts, lost) else Severity.WARNING
+        severity = Severity.NOTE
+        if not _has_ended(facts, lost):
+            severity = Severity.WARNING
+            evidence += ("this warning becomes a note when the elections have stopped for a while",)
         yield Finding(severity, "leader.flapping", "", text, look, evidence=evidence)
 
 

@@ -14,7 +14,15 @@ from pathlib import Path
 from typing import Final
 
 from raftctl.diagnosis import nodes, settings
-from raftctl.diagnosis.findings import AT_AUTHORITY, MANUAL_PAGE, Facts, Finding, Severity, find_large_files
+from raftctl.diagnosis.findings import (
+    AT_AUTHORITY,
+    MANUAL_PAGE,
+    Facts,
+    Finding,
+    Severity,
+    edit_settings,
+    find_large_files,
+)
 from raftctl.diagnosis.members import member_findings
 from raftctl.inspect.node_directory import NodeDirectory, NodeProcess, read_settings
 from raftctl.inspect.survivors import voters_of
@@ -310,11 +318,11 @@ def _silent(directory: NodeDirectory, process: NodeProcess, node: RunningNode) -
         new, reach = own_address(others, port) or f"HOST:{port}", _at(others) + _with(node)
         text = f"{name} listens at {node.address}, and this machine does not have that address any more"
         evidence = (
-            f'under [node], write listen = "{new}", and start the node again',
+            _listen_at(new),
             f"then tell the others: raftctl member update {quote(name)} --address {quote(new)}{reach}",
             f"the whole way: MOVE A NODE TO ANOTHER ADDRESS in {MANUAL_PAGE}",
         )
-        edit = _edit_settings(process.data_dir)
+        edit = edit_settings(process.data_dir)
         return Finding(Severity.CRITICAL, "address.gone", name, text, edit, name, evidence)
     look = f"raftctl status -e {quote(node.address)}{_with(node)}"
     return Finding(Severity.WARNING, "node.silent", name, text, look, name, (looked,))
@@ -389,7 +397,9 @@ def _right_address(process: NodeProcess, node: RunningNode) -> str:
 def _moved(process: NodeProcess, node: RunningNode, status: NodeStatus) -> Finding:
     """The node does not answer at the address that the other members use."""
     name, new = status.node_name, _right_address(process, node)
-    text = f"the other members look for {name} at {node.known_address}, where it does not answer: {node.unreachable}"
+    is_alone = bool(node.others) and len(node.silent) == len(node.others)
+    whose = f"{name} is listed" if is_alone else f"the other members look for {name}"
+    text = f"{whose} at {node.known_address}, where it does not answer: {node.unreachable}"
     evidence = [f"it listens at {process.listen or node.address}", *_cannot_dial(node, status)]
     if not new or same_address(new, node.known_address):
         check = f"raftnode config check --data-dir {quote(process.data_dir)}"
@@ -397,12 +407,15 @@ def _moved(process: NodeProcess, node: RunningNode, status: NodeStatus) -> Findi
         return Finding(Severity.CRITICAL, "address.unreachable", name, text, check, name, tuple(evidence))
     command = f"raftctl member update {quote(name)} --address {quote(new)}{_reach(node)}"
     if is_of_this_machine(node.known_address):
-        listen = f'under [node], write listen = "{node.known_address}", and start the node again'
+        listen = _listen_at(node.known_address)
         if node.is_announced:
             evidence += [listen, f"or let the others look for it where it is: {command}"]
-            edit = _edit_settings(process.data_dir)
+            edit = edit_settings(process.data_dir)
             return Finding(Severity.CRITICAL, "address.unreachable", name, text, edit, name, tuple(evidence))
         evidence.append(f"if it should answer at {node.known_address}: in its {data_files.SETTINGS}, {listen}")
+    if is_alone:
+        evidence.append(f"no other member answers; when one of them leads: {command}")
+        command = _ask_all_command(node)
     evidence.append(f"if no node leads, see MOVE A NODE TO ANOTHER ADDRESS in {MANUAL_PAGE}")
     return Finding(Severity.CRITICAL, "address.unreachable", name, text, command, evidence=tuple(evidence))
 
@@ -416,9 +429,9 @@ def _barred(node: RunningNode, status: NodeStatus) -> Finding:
     return Finding(Severity.CRITICAL, "address.barred", name, text, "nft list ruleset", name, evidence=evidence)
 
 
-def _edit_settings(data_dir: str) -> str:
-    """Return the command that opens the settings of a node."""
-    return f'"${{EDITOR:-vi}}" {quote(os.path.join(data_dir, data_files.SETTINGS))}'
+def _listen_at(address: str) -> str:
+    """Return the advice to let a node listen at an address. In a new node.toml, the section is a comment."""
+    return f'under [node] (without a #), write listen = "{address}", and start the node again'
 
 
 def _cannot_dial(node: RunningNode, status: NodeStatus) -> list[str]:

@@ -122,7 +122,7 @@ def access_problem(statuses: Iterable[NodeStatus], present: str = "") -> Problem
     late = [name for name, digest in found.items() if digest != present] if present else []
     missing = [name for name, digest in found.items() if not digest]
     if late:
-        text = f"{', '.join(late)} {'does' if len(late) == 1 else 'do'} not have the authority's present access.toml"
+        text = f"{', '.join(late)} {'has' if len(late) == 1 else 'have'} not loaded the authority's present access.toml"
     elif present or len(set(found.values())) < 2:
         return None
     elif missing:

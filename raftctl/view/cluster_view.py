@@ -156,7 +156,7 @@ class View(NamedTuple):
     def reasons(self) -> tuple[str, ...]:
         """Why the cluster is not healthy, in sentences."""
         if not self.is_new:
-            return tuple(problem.text for problem in self.problems)
+            return tuple(_each_once(self.problems))
         voters = [m for m in self.members if m.kind == "voter"]
         # Leave out nodes of another cluster, because starting them would not help.
         missing = " or ".join(m.name for m in voters if not m.up and m.state != FOREIGN)
@@ -212,6 +212,20 @@ class View(NamedTuple):
             "reasons": list(self.reasons),
             "members": [m.record() for m in self.members],
         }
+
+
+def _each_once(problems: Sequence[Problem]) -> Iterator[str]:
+    """Give the texts of the problems. If a second problem explains that a member is down or electing, join the two."""
+    silent = {p.subject: p.text.partition(": ")[2] for p in problems if p.code == "election.silent"}
+    down = {p.subject for p in problems if p.code.endswith(f".{DOWN}")}
+    explained = {p.subject for p in problems if p.code == "election.state"}
+    for code, subject, text, _ in problems:
+        if code.endswith(f".{DOWN}") and subject in silent:
+            yield f"{text}: {silent[subject]}"
+        elif not (
+            (code == "election.silent" and subject in down) or (code.endswith(".electing") and subject in explained)
+        ):
+            yield text
 
 
 class Silent(NamedTuple):
@@ -524,6 +538,8 @@ def _member_problem(member: Member, silent: Silent, *, has_quorum: bool) -> Prob
         text = member.reason
     elif not member.has_run:
         text = f"{member.name} was added, and has never answered"
+    elif member.state == DOWN and member.address in silent.unreached:
+        text = f"{member.name} is down or cut off"
     else:
         text = f"{member.name} is {member.state}" + (f": {explained}" if explained else "")
     if member.state == REJECTED and has_quorum:

@@ -104,8 +104,6 @@ def connection_problems(
         leads, whom = (f"{name} leads, but ", "it") if member.id == leader else ("", name)
         silence = "" if member.id != leader or leader in answered else failures.get(member.address, "no answer")
         if unable:
-            if silence:
-                unable["raftctl"] = silence
             # A reason may contain text from another program at that address.
             text = escape_text(cannot_connect(list(unable), whom, member.address, unable.values()))
             refused = all(_dial_refusal(status, member.id) for status in statuses if member.id in status.cannot_dial)
@@ -125,7 +123,8 @@ def connection_problems(
                 advice = f" (on {name}, check node.listen, the firewall, and what its address resolves to)"
             code = "connection.refused" if refused else "connection.failed"
             outcast = _refused_by_all(member.id, statuses) if refused else ""
-            yield Problem(code, outcast or name, f"{leads}{text}{advice}")
+            own = f"; raftctl cannot reach it: {escape_text(silence)}" if silence else ""
+            yield Problem(code, outcast or name, f"{leads}{text}{advice}{own}")
         elif silence:
             text = f"{leads}raftctl cannot reach it at {member.address}: {escape_text(silence)}"
             yield Problem("leader.unreachable", name, text)

@@ -39,7 +39,7 @@ from raftnode.wire import client as wire
 from raftnode.wire.details import Durations, NodeDetails, Place
 from raftnode.wire.tls import Credentials
 from tests.raftctl.conftest import Cli
-from tests.raftctl.data_dirs import tree
+from tests.raftctl.data_dirs import make_data_dir, tree
 from tests.raftctl.test_incidents import quiet_cluster, restarted, timeline, took_turns
 from tests.support.certificates import authority
 from tests.support.fake_node import CLUSTER_ID, FakeCluster, FakeNode, make_status
@@ -453,6 +453,20 @@ def test_elections_that_have_ended_are_no_trouble() -> None:
     assert (found.code, found.severity) == ("leader.flapping", "note")
 
 
+def test_elections_that_go_on_say_what_ends_the_warning() -> None:
+    """The evidence has only the causes, because the effects may contradict the findings about the present."""
+    (found,) = diagnose(flapping())
+    assert found.evidence[-1] == "this warning becomes a note when the elections have stopped for a while"
+    assert not any("; " in line for line in found.evidence)
+
+
+def test_a_member_that_is_down_for_maintenance_is_called_drained() -> None:
+    view = build_view([m.status for m in make_view().members if m.status is not None][:2], {"10.0.0.3:1"})
+    view = view._replace(members=tuple(m._replace(drained=m.name == "n3") for m in view.members))
+    (found,) = diagnose(replace(healthy(), view=view), HEALTH)
+    assert "n3 is drained, so it may have been stopped for maintenance" in found.evidence
+
+
 def test_a_removed_node_that_was_stopped_is_no_trouble(cli: Cli, well: FakeCluster) -> None:
     """The others have refused it a moment ago. One that still runs is found at the address that it had."""
     with FakeNode(lambda _: wire.StatusResult(0, make_status(4, [])), node_id=4, cluster_id=CLUSTER_ID) as removed:
@@ -554,7 +568,9 @@ def test_a_node_that_is_cut_off_does_not_call_the_others_down() -> None:
     assert (found[0].next, found[0].on) == ("ip -brief address; ping -c 3 10.0.0.1", "n2")
     assert "down" not in " ".join(line for finding in found for line in finding.lines())
     # Where a machine refuses the connection, it is reached.
-    assert "n1 is down" in build_view([alone], {"10.0.0.1:1"}, failures=others, unreached=["10.0.0.3:1"]).reasons
+    refused = others | {"10.0.0.1:1": "connection refused"}
+    view = build_view([alone], {"10.0.0.1:1"}, failures=refused, unreached=["10.0.0.3:1"])
+    assert view.reasons[1:3] == ("n1 is down: connection refused", "n3 is down or cut off: no route to host")
 
 
 def test_slow_disks_come_before_what_follows_from_them() -> None:
@@ -943,7 +959,7 @@ def test_an_empty_directory_may_be_a_disk_that_is_not_mounted(cli: Cli, tmp_path
     """The doctor says what the node says when it starts there. `ls -la` helped nobody."""
     empty = tmp_path / "n1"
     (empty / "lost+found").mkdir(parents=True)
-    for path, state in ((empty, "is empty"), (tmp_path / "nowhere", "does not exist")):
+    for path, state in ((empty, "has no data"), (tmp_path / "nowhere", "does not exist")):
         (finding,) = cli("doctor -o json --data-dir", str(path)).json["findings"]
         assert finding["text"].startswith(f"{path} {state}: its disk may be new or not mounted")
         with pytest.raises(NotFound) as node:
@@ -1147,3 +1163,18 @@ def test_a_removed_node_may_need_a_certificate_to_join_again(until: str) -> None
     facts = replace(healthy(), removed={"10.0.0.7:1": (status, Described(describe("n7")))})
     (finding,) = (found for found in diagnose(facts) if found.code == "node.removed")
     assert any(line.endswith("raftctl tls renew n7") for line in finding.evidence) == bool(until)
+
+
+def test_a_directory_with_only_a_certificate_may_wait_for_join(cli: Cli, tmp_path: Path) -> None:
+    (tmp_path / "n4" / "tls").mkdir(parents=True)
+    (finding,) = cli("doctor -o json --data-dir", str(tmp_path / "n4")).json["findings"]
+    assert "empty" not in finding["text"]
+    assert any("raftnode join" in line for line in finding["evidence"])
+
+
+def test_refused_settings_are_opened_in_an_editor(cli: Cli, tmp_path: Path) -> None:
+    """`raftnode config check` would only repeat the finding."""
+    directory = make_data_dir(tmp_path / "n1")
+    (directory / "node.toml").write_text("[raft]\nheartbeat = 1\n")
+    finding = cli("doctor -o json --data-dir", str(directory)).json["findings"][0]
+    assert finding["next"] == f'"${{EDITOR:-vi}}" {directory}/node.toml'

@@ -89,11 +89,13 @@ def test_only_the_node_says_to_whom_it_cannot_connect(cli: Cli, here: Here) -> N
     ]
 
 
-def test_a_node_that_the_others_look_for_elsewhere_is_moved(cli: Cli, here: Here) -> None:
+def test_members_that_do_not_answer_cannot_be_told_a_new_address(cli: Cli, here: Here) -> None:
+    """Nor is it known where they look for the node."""
     here.fields, here.own_address = {}, "127.0.0.1:2"
     _, found = examine(cli, here)
-    assert found["code"] == "address.unreachable"
-    assert found["next"] == f"raftctl member update n1 --address {here.node.address} -e {GONE},{GONE}"
+    assert (found["code"], found["next"]) == ("address.unreachable", f"raftctl doctor -e {here.node.address}")
+    assert "look for" not in found["text"]
+    assert any(f"raftctl member update n1 --address {here.node.address}" in line for line in found["evidence"])
 
 
 @pytest.fixture
@@ -110,6 +112,14 @@ def leader(here: Here) -> Iterator[FakeNode]:
         here.others = [node.address, GONE]
         here.fields = {}
         yield node
+
+
+def test_a_node_that_the_others_look_for_elsewhere_is_moved(cli: Cli, here: Here, leader: FakeNode) -> None:
+    here.own_address = here.announced = "127.0.0.1:2"
+    here.fields = {"configuration_index": 5}
+    _, found = examine(cli, here)
+    assert found["code"] == "address.unreachable"
+    assert found["next"] == f"raftctl member update n1 --address {here.node.address} -e {leader.address},{GONE}"
 
 
 def test_a_node_that_was_moved_is_to_listen_there(cli: Cli, here: Here, leader: FakeNode) -> None:

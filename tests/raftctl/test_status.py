@@ -84,9 +84,7 @@ def test_a_cluster_without_a_leader_says_why() -> None:
     assert view.health == "no-leader"
     assert view.reasons == (
         "no node leads",
-        "n2 is electing",
-        "n3 is down",
-        "n3 at 10.0.0.3:1: connection refused",
+        "n3 is down: connection refused",
         "n1: no leader was heard from; it campaigns in 0.4 s",
         "n2: it asks for votes in term 12: 1 of 3 granted, 2 needed; no answer from n3, n1; n1 refused: its log ends "
         "at index 10485",
@@ -624,8 +622,9 @@ def test_a_leader_that_only_its_followers_hear_is_named() -> None:
     assert (view.health, view.leader, view.voters_up) == ("leader-unreachable", None, 3)
     assert (view.members[0].role, view.members[0].state) == ("leader", "unreachable")
     assert view.reasons[0] == (
-        "n1 leads, but n2, n3 and raftctl cannot connect to it at 10.0.0.1:1: connection refused (on n1, "
-        "check node.listen, the firewall, and what its address resolves to)"
+        "n1 leads, but n2 and n3 cannot connect to it at 10.0.0.1:1: connection refused (on n1, "
+        "check node.listen, the firewall, and what its address resolves to); raftctl cannot reach it: "
+        "connection refused"
     )
 
 
@@ -761,3 +760,15 @@ def test_a_leader_that_uses_up_the_time_is_up_if_it_is_heard(cluster: FakeCluste
     cluster.interfere = lambda node, _request: SILENCE if node == 1 else None
     record = cli("status -o json --timeout 300ms").json
     assert (record["health"], record["voters_up"]) == ("leader-unreachable", 3)
+
+
+def test_a_node_whose_machine_does_not_answer_may_run() -> None:
+    view = build_view([LEADER, FOLLOWER], failures={"10.0.0.3:1": "no route to host"}, unreached=["10.0.0.3:1"])
+    assert view.reasons == ("n3 is down or cut off",)
+
+
+def test_a_leader_that_does_not_answer_raftctl_may_accept_its_connection() -> None:
+    follower = msgspec.structs.replace(FOLLOWER, cannot_dial={1: "timed out"})
+    first = build_view([follower], failures={"10.0.0.1:1": "no answer in 1.0 s"}).reasons[0]
+    assert first.startswith("n1 leads, but n2 cannot connect to it at 10.0.0.1:1: timed out (")
+    assert first.endswith("); raftctl cannot reach it: no answer in 1.0 s")
