@@ -10,6 +10,7 @@ from typing import Annotated, Any, Final
 from raftctl.cli.command import Arg, command
 from raftctl.cli.context import CommandContext
 from raftctl.inspect.data_dir import of_later_version, storage_errors
+from raftctl.inspect.node_directory import read_settings
 from raftctl.inspect.rescue import HOST, OldNodes, RescueStep, rescue_steps
 from raftctl.inspect.survivors import (
     Survivor,
@@ -26,7 +27,8 @@ from raftctl.local.processes import locked_by
 from raftctl.output.report import Column, Report, table_rows
 from raftctl.output.text import escape_text
 from raftnode.config.errors import NotFound
-from raftnode.wire.address import parse_address
+from raftnode.config.settings import SettingsError
+from raftnode.wire.address import normal_address, parse_address, same_address
 
 COLUMNS: Final = (
     Column("RANK"),
@@ -125,8 +127,31 @@ def recover(
         )
     if voters is not None and not voters.quorum:
         ctx.note("the new cluster gets a new id; then, for each context: raftctl context set NAME --cluster-id ''")
+        warnings = list(_moves(ranked))
+        steps[:0] = (RescueStep(warning, ()) for warning in warnings)
+        for warning in warnings:
+            ctx.note(warning)
     if for_people:
         ctx.output.emit_text("\n".join(_script(steps, runs=voters is None or not voters.quorum)))
+
+
+def _moves(ranked: list[Survivor]) -> Iterator[str]:
+    """Give a warning for each survivor that is set to listen at another address than the commands use."""
+    addresses = {voter.id: voter.address for voter in voters_of(ranked[0].members)}
+    for survivor in ranked:
+        address = "" if survivor.id is None else addresses.get(survivor.id)
+        try:
+            listen = read_settings(survivor.data_dir).listen
+        except SettingsError:
+            # The node names refused settings when it starts.
+            continue
+        if not address or not listen or normal_address(listen)[0] in ("0.0.0.0", "::"):
+            continue
+        if not same_address(listen, address):
+            yield escape_text(
+                f"{survivor.node} listens at {listen}, but the commands use {address}: if it has moved, correct the "
+                "address and the machine in all of them first"
+            )
 
 
 def _script(steps: list[RescueStep], *, runs: bool) -> Iterator[str]:

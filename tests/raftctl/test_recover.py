@@ -424,3 +424,16 @@ def test_a_directory_that_was_formatted_again_is_no_survivor(
     assert [d["state"] for d in got.json["directories"]] == ["whole", "reformatted", "reformatted"]
     remark = got.json["directories"][1]["remarks"][0]
     assert remark.startswith("reformatted: it was formatted again at 2033-05-18T03:33:20.000Z and has nothing of")
+
+
+@pytest.mark.parametrize(
+    ("listen", "has_moved"), [("127.0.0.2:7001", True), ("127.0.0.1:7001", False), ("0.0.0.0:7001", False)]
+)
+def test_a_survivor_that_listens_elsewhere_may_have_moved(
+    data_dir: Path, cli: Cli, listen: str, has_moved: bool
+) -> None:
+    """Its log may end before the change of its address. The commands would then stop a program on another machine."""
+    (data_dir / "node.toml").write_text(f'[node]\nlisten = "{listen}"\n')
+    done = cli("recover", str(data_dir))
+    warning = f"n1 listens at {listen}, but the commands use 127.0.0.1:7001"
+    assert (warning in done.err, done.out.startswith(f"# {warning}")) == (has_moved, has_moved)
