@@ -200,7 +200,7 @@ def for_program(finding: Finding) -> Finding:
     """Return a finding about embedded nodes without the commands that work only for the daemon."""
 
     def reworded(text: str) -> str:
-        text = re.sub(r"raftnode run --data-dir ", "run the program that embeds the node, on ", text)
+        text = re.sub(r"raftnode\srun --data-dir ", "run the program that embeds the node, on ", text)
         return re.sub(r"systemctl (\w+) raftnode", r"\1 the program that embeds the node", text)
 
     evidence, command = tuple(map(reworded, finding.evidence)), finding.next
