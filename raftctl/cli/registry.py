@@ -76,7 +76,7 @@ COMMANDS: Final = {
     "tls revoke": "tls.commands:revoke",
     "tls status": "tls.status:status",
     "doctor": "doctor:doctor",
-    "bundle create": "bundle.create:create",
+    "bundle create": "bundle:create",
     "recover": "recover:recover",
     "metrics": "metrics:metrics",
     "config explain": "context:explain",

@@ -170,7 +170,7 @@ def test_the_status_is_of_the_time_after_silent_nodes_were_waited_for(
     cluster: FakeCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The leader has stopped without closing its connections, and the others elect another one meanwhile."""
-    monkeypatch.setattr("raftctl.commands.bundle.create.ANSWER_S", 0.5)
+    monkeypatch.setattr("raftctl.commands.bundle.ANSWER_S", 0.5)
 
     def elect(node: int, request: Any) -> Reply | None:
         if node == 1:
