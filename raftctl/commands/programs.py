@@ -5,7 +5,7 @@ import os
 from collections.abc import Iterator
 
 from raftnode.config.errors import CannotRunError, NoProgramError
-from raftnode.config.systemd import notify
+from raftnode.config.system import notify
 from raftnode.config.text import quote
 
 

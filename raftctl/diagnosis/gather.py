@@ -18,7 +18,7 @@ from raftctl.view.take import ROUND_S, Described, ahead_by_id, ask_details
 from raftnode.client.errors import ConnectionDenied
 from raftnode.client.fanout import Answers
 from raftnode.config.cluster_file import ClusterFile
-from raftnode.config.machine import machine_id
+from raftnode.config.system import machine_id
 from raftnode.config.values import rfc3339
 from raftnode.wire.address import same_address
 from raftnode.wire.client import EventRecord, GetEvents, GetStatus, NodeStatus, StatusResult

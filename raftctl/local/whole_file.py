@@ -23,8 +23,8 @@ from raftctl.output.output import Output
 from raftctl.output.progress import reported
 from raftnode.config.errors import CommandError, ConditionFalse, RefusedError, UsageError
 from raftnode.config.interrupts import interruptible
-from raftnode.config.locks import locked_directory
 from raftnode.config.streams import write_all
+from raftnode.config.system import locked_directory
 
 PRIVATE: Final = 0o600
 PUBLIC: Final = 0o666

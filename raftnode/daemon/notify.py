@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from raftnode.config.systemd import notify
+from raftnode.config.system import notify
 from raftnode.daemon.log import LogWriter
 
 STATUS_SECONDS: Final = 5.0

@@ -148,7 +148,7 @@ NO_READERS = {
     "raftctl.output.text:escape_bytes": "makes text of any bytes",
     "raftctl.output.text:key_shown_as": "reads a word of the command line",
     "raftctl.view.keys:composed_otherwise": "compares a word of the command line with keys",
-    "raftnode.config.machine:machine_id": "reads what the kernel says of itself",
+    "raftnode.config.system:machine_id": "reads what the kernel says of itself",
     "raftnode.storage.mount_options:unsafe_options": "reads what the kernel says of a disk",
     "raftnode.daemon.details:_memory": "reads what the kernel says of this process",
     "raftctl.authority.certificates:Signer.__init__": "reads what the authority's owner has written",

@@ -11,7 +11,7 @@ import pytest
 
 from raftnode.config.access_file import AccessList
 from raftnode.config.cluster_file import ClusterNode, render
-from raftnode.config.machine import machine_id
+from raftnode.config.system import machine_id
 from raftnode.wire import client as wire
 from raftnode.wire.details import NodeDetails
 from raftnode.wire.hello import DENIED_NAME, REJECT_DENIED, Rejected

@@ -17,7 +17,7 @@ from raftnode.client.fanout import Answers
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.errors import CommandError, NotAllowedError
-from raftnode.config.machine import machine_id
+from raftnode.config.system import machine_id
 from raftnode.config.text import quote, quote_path
 from raftnode.wire.address import is_loopback, parse_address
 from raftnode.wire.client import GetStatus, TlsStatus
