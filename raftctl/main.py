@@ -25,7 +25,6 @@ from raftctl.cli.parser import (
     with_values_last,
 )
 from raftctl.output.output import note
-from raftnode.config.encoding import use_utf8
 from raftnode.config.errors import (
     EXIT_INTERRUPTED,
     EXIT_LOCK_LOST,
@@ -38,7 +37,7 @@ from raftnode.config.errors import (
     UsageError,
     settle_code,
 )
-from raftnode.config.streams import ReaderGone, closed_output, open_standard_streams
+from raftnode.config.streams import ReaderGone, closed_output, open_standard_streams, use_utf8
 from raftnode.config.text import quote
 
 

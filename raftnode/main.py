@@ -4,9 +4,8 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from raftnode.config.encoding import use_utf8
 from raftnode.config.errors import EXIT_INTERRUPTED, EXIT_OK, CommandError, settle_code
-from raftnode.config.streams import ReaderGone, closed_output, open_standard_streams
+from raftnode.config.streams import ReaderGone, closed_output, open_standard_streams, use_utf8
 from raftnode.wire.files import expand_home
 
 

@@ -1,4 +1,4 @@
-"""Standard streams that never lose data silently.
+"""Standard streams that use UTF-8 in every locale, and never lose data silently.
 
 A descriptor may read or write less than requested, and another program that shares it may have made it non-blocking.
 Python's own streams then lose data without an error.
@@ -125,3 +125,19 @@ def _output_failed(error: OSError) -> NoReturn:
         error.strerror or str(error),
         "what the command did stands; only its output is missing",
     ) from error
+
+
+def use_utf8() -> None:
+    """Start this program again in Python's UTF-8 mode, unless it already uses UTF-8. Call this first.
+
+    In a locale such as en_US.ISO-8859-1, Python would read each byte of an argument as one character, and so store a
+    different key than the user typed. Most locales use UTF-8, and then this does nothing.
+    """
+    streams = (getattr(stream, "encoding", None) for stream in (sys.stdin, sys.stdout, sys.stderr))
+    used = {sys.getfilesystemencoding(), *filter(None, streams)}
+    if {name.lower().replace("-", "") for name in used} == {"utf8"}:
+        return
+    # This variable overrides the UTF-8 mode, so the new process must not have it.
+    forced = os.environ.pop("PYTHONIOENCODING", None)
+    if sys.executable and (forced is not None or not sys.flags.utf8_mode):
+        os.execv(sys.executable, [sys.executable, "-X", "utf8", *sys.orig_argv[1:]])
