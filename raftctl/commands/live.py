@@ -13,10 +13,9 @@ from raftctl.cli.context import CommandContext
 from raftctl.commands.events.records import event_row
 from raftctl.commands.events.stream import EventStream, StreamedEvent
 from raftctl.commands.events.when import Range
-from raftctl.output.local_time import with_local_times
 from raftctl.output.report import Report
 from raftctl.output.screen import Page, Screen
-from raftctl.output.text import human_duration
+from raftctl.output.text import human_duration, with_local_times
 from raftctl.view.cluster_view import View
 from raftctl.view.top import IMPORTANCE, ORDERS, Sample, Sampler, top_report
 from raftnode.config.errors import CommandError, Unreachable

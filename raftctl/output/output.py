@@ -11,6 +11,7 @@ from contextlib import AbstractContextManager, redirect_stdout, suppress
 from typing import TYPE_CHECKING, TypeVar
 
 from raftctl.output.progress import wipe_progress
+from raftctl.output.text import with_local_times
 from raftnode.config.streams import ReaderGone
 from raftnode.config.text import printable
 
@@ -171,8 +172,6 @@ class Output:
         if report.title:
             title = printable(report.title, keep="\n")
             if sys.stdout.isatty():
-                from raftctl.output.local_time import with_local_times
-
                 title = with_local_times(title)
             if self._wants_color():
                 from raftctl.output.table import painted_title
@@ -212,8 +211,6 @@ def note(*lines: str) -> None:
     """Print a message for people on standard error, one or more lines. Never data."""
     wipe_progress()
     if sys.stderr.isatty():
-        from raftctl.output.local_time import with_local_times
-
         lines = tuple(map(with_local_times, lines))
     print(*map(printable, lines), sep="\n", file=sys.stderr, flush=True)
 

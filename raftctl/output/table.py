@@ -6,6 +6,7 @@ from contextlib import suppress
 from itertools import zip_longest
 from typing import TYPE_CHECKING, Final
 
+from raftctl.output.text import with_local_times
 from raftnode.config.text import printable
 from raftnode.config.values import parse_whole
 
@@ -103,8 +104,6 @@ class TableWriter:
 
     def _cells(self, row: Sequence[str | None]) -> list[str]:
         if self._times:
-            from raftctl.output.local_time import with_local_times
-
             row = [with_local_times(cell) if i in self._times and cell else cell for i, cell in enumerate(row)]
         return [_text(row[i]) for i in self._shown]
 

@@ -131,3 +131,22 @@ def _character(found: re.Match[str]) -> str:
         return _SHORT[short] if short else chr(int(codes[0] or codes[1] or "", 16))
     code = int(byte, 16)
     return chr(code if code < 0x80 else 0xDC00 + code)
+
+
+_TIME: Final = r"(?<![^\s(])\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z(?![^\s,;:)])"
+"""A time as `rfc3339()` writes it, but not inside a name."""
+
+
+def with_local_times(text: str) -> str:
+    """Return the text with its times in the local zone: 2026-11-23T03:10:12.677Z becomes 2026-11-23 04:10:12."""
+    return re.sub(_TIME, _local, text) if "Z" in text else text
+
+
+def _local(found: re.Match[str]) -> str:
+    from datetime import datetime
+
+    try:
+        return datetime.fromisoformat(found[0]).astimezone().strftime("%Y-%m-%d %H:%M:%S")
+    except (ValueError, OverflowError):
+        # A node may send an impossible time.
+        return found[0]

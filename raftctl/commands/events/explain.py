@@ -11,10 +11,10 @@ from raftctl.commands.events.records import NODE, event_record, gap_record
 from raftctl.commands.events.stream import StreamedEvent, read_range
 from raftctl.commands.events.when import SINCE, UNTIL, Range, chosen_range
 from raftctl.inspect.data_dir import DATA_DIR
-from raftctl.output.local_time import with_local_times
 from raftctl.output.output import note
 from raftctl.output.report import Column, list_report
 from raftctl.output.table import terminal_columns
+from raftctl.output.text import with_local_times
 from raftctl.story.activity import find_activities
 from raftctl.story.clocks import with_right_times
 from raftctl.story.incidents import Incident, find_incidents, outages_of, unknown_times, unseen_times
