@@ -22,8 +22,7 @@ from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
 from raftctl.commands.cluster.securing import issue_all, new_pki
-from raftctl.commands.snapshot.files import head_record, opened, sha256_of
-from raftctl.commands.snapshot.restoring import level_of, machine_of, restore_node
+from raftctl.commands.snapshot.files import head_record, level_of, machine_of, opened, restore_node, sha256_of
 from raftctl.inspect.comparison import KeyPage, KeysFound, first_surplus, item_text, page_query, read_page
 from raftctl.inspect.snapshot_contents import keys_needed, read_ttls
 from raftctl.local.cluster_files import local_credentials

@@ -6,8 +6,7 @@ from typing import Annotated
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.commands.snapshot.files import head_record, opened, sha256_of
-from raftctl.commands.snapshot.restoring import level_of, machine_of, restore_node
+from raftctl.commands.snapshot.files import head_record, level_of, machine_of, opened, restore_node, sha256_of
 from raftctl.inspect.data_dir import storage_errors
 from raftctl.inspect.rescue import SKIP_TOKENS
 from raftctl.local.cluster_files import find_lost_data, load_cluster_file
