@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from raftctl.commands.log.offline import entry_record
+from raftctl.commands.log.source import entry_record
 from raftnode.core.membership import ConfChange, apply_changes
 from raftnode.core.types import EntryKind, LogEntry
 from raftnode.machine.sessions.machine import encode_open_session, encode_write

@@ -16,8 +16,7 @@ from typing import Annotated, Final, NamedTuple
 
 from raftctl.cli.command import Arg, command
 from raftctl.cli.context import CommandContext
-from raftctl.commands.log.offline import entry_row
-from raftctl.commands.log.source import LogSource, from_first, log_sources
+from raftctl.commands.log.source import LogSource, entry_row, from_first, log_sources
 from raftctl.inspect.data_dir import committed_word
 from raftctl.inspect.log_entries import data_of, left_out, same_entry
 from raftctl.output.report import Column, Report

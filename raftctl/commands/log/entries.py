@@ -21,14 +21,16 @@ from raftctl.commands.log.filter import (
     entry_filter,
     no_value,
 )
-from raftctl.commands.log.offline import COLUMNS, entry_record, entry_row
 from raftctl.commands.log.source import (
+    COLUMNS,
     NODE,
     LogSource,
     MemberLog,
     address_to_ask,
     check_order,
     discarded,
+    entry_record,
+    entry_row,
     in_parts,
     log_source,
 )

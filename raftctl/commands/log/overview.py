@@ -1,16 +1,12 @@
 """raftctl log info, stats and verify: how long a log is, what it is made of, and whether it is whole."""
 
 from collections.abc import Iterator, Mapping
-from typing import Annotated, Any
+from typing import Annotated, Any, Final
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.commands.log.offline import (
-    INFO_COLUMNS,
-    show_info,
-)
 from raftctl.commands.log.source import LogSource, from_first, log_source
-from raftctl.inspect.data_dir import DATA_DIR, members_record, of_later_version, storage_errors
+from raftctl.inspect.data_dir import DATA_DIR, members_record, of_later_version, open_log, storage_errors
 from raftctl.inspect.log_entries import Rate, Statistics, Tally, rates
 from raftctl.output.report import Column, Report, list_report
 from raftctl.output.text import escape_text, format_bytes
@@ -19,6 +15,13 @@ from raftctl.view.take import take_view
 from raftnode.config.errors import ConditionFalse
 from raftnode.config.text import printable
 from raftnode.wire.counted import counted
+
+INFO_COLUMNS: Final = (
+    Column("NAME", of="node"),
+    Column("TERM"),
+    *(Column(c, of=f"{c.lower()}_index") for c in ("FIRST", "LAST", "COMMIT", "APPLIED", "SNAPSHOT")),
+    Column("SNAPSHOT TERM"),
+)
 
 
 @command("log info", connects=True, from_bundle=True, timeout=2.0)
@@ -31,12 +34,35 @@ def info(ctx: CommandContext, *, data_dir: Annotated[str | None, DATA_DIR] = Non
     Example: raftctl log info
     """
     if data_dir is not None:
-        show_info(ctx, data_dir)
+        _show_directory(ctx, data_dir)
         return
     with ctx.cluster() as cluster:
         view = take_view(cluster)
     logs = [{"node": m.name, "id": m.id, "state": m.state} | _log_state(m) for m in view.members]
     ctx.output.emit(list_report("log.info", {"logs": logs}, "logs", "log.state", INFO_COLUMNS, name="node"))
+
+
+def _show_directory(ctx: CommandContext, data_dir: str) -> None:
+    """Show where a data directory's log begins and ends. Raises CommandError."""
+    with open_log(data_dir) as log:
+        record = {
+            "node": log.node,
+            "id": log.id,
+            "state": "offline",
+            "term": log.term,
+            "first_index": log.first_index,
+            "last_index": log.last_index,
+            "commit_index": None,
+            "applied_index": None,
+            "snapshot_index": log.snapshot_index,
+            "snapshot_term": log.snapshot_term,
+            "known_committed_index": log.known_committed,
+            "damage": list(log.damage),
+        }
+        columns = (*INFO_COLUMNS, Column("KNOWN COMMITTED", of="known_committed_index"))
+        ctx.output.emit(list_report("log.info", {"logs": [record]}, "logs", "log.state", columns, name="node"))
+        if log.damage:
+            raise log.damaged()
 
 
 def _log_state(member: Member) -> dict[str, int]:

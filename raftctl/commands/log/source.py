@@ -1,4 +1,4 @@
-"""Reads a log page by page: a member's committed entries, or those of a data directory."""
+"""Reads a log page by page, from a member or a data directory, and converts its entries to JSON and rows."""
 
 import os
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -9,15 +9,8 @@ from typing import Any, Final, TypeVar
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
-from raftctl.commands.log.offline import (
-    COLUMNS,
-    OFFLINE_COLUMNS,
-    beyond_end,
-    check_first,
-    entry_record,
-    entry_row,
-)
-from raftctl.inspect.data_dir import committed_word, open_log
+from raftctl.inspect.data_dir import OfflineLog, committed_word, open_log
+from raftctl.inspect.log_entries import author, data_field, data_length
 from raftctl.local.whole_file import cannot_read
 from raftctl.output.report import Column
 from raftctl.view.cluster_view import Member, View, find_one_member
@@ -25,7 +18,7 @@ from raftctl.view.take import ROUND_S, take_view
 from raftnode.client.transport import Deadline
 from raftnode.config import data_files
 from raftnode.config.errors import CommandError, InternalError, NotFound, Unreachable, UsageError
-from raftnode.config.text import quote
+from raftnode.config.text import printable, quote
 from raftnode.wire.client import GetLog, ListSnapshots, LogEntryView, LogResult
 from raftnode.wire.entries import FEATURE_LEVEL
 
@@ -40,6 +33,9 @@ ROUNDS: Final = 3
 PART_ENTRIES: Final = 1000
 PART_BYTES: Final = 1024 * 1024
 """How many entries, or bytes of their data, are printed at once."""
+
+COLUMNS: Final = (Column("INDEX"), Column("TERM"), Column("KIND"), Column("BYTES"), Column("SUMMARY"))
+OFFLINE_COLUMNS: Final = (*COLUMNS[:4], Column("COMMITTED"), COLUMNS[4])
 
 T = TypeVar("T")
 
@@ -353,3 +349,53 @@ def refuse_node_offline(node: str | None) -> None:
             "a data directory is read from files, without asking a node",
             "leave one of them out",
         )
+
+
+def entry_record(view: LogEntryView) -> dict[str, Any]:
+    """Return an entry as JSON."""
+    entry = view.entry
+    kind = entry.kind.name.lower()
+    return {
+        "index": entry.index,
+        "term": entry.term,
+        "kind": kind,
+        "bytes": data_length(view),
+        "summary": view.summary,
+        "by": (author(view) or None) if kind == "command" else None,
+        **data_field(view),
+    }
+
+
+def entry_row(view: LogEntryView) -> list[str]:
+    """Return an entry as a table's row."""
+    entry = view.entry
+    return [
+        str(entry.index),
+        str(entry.term),
+        entry.kind.name.lower(),
+        str(data_length(view)),
+        printable(view.summary),
+    ]
+
+
+def check_first(log: OfflineLog, first: int) -> None:
+    """Raise NotFound if entry `first` was discarded, ConditionFalse if it is behind damage."""
+    if first <= log.compacted_to:
+        raise NotFound(
+            f"entry {first} was compacted; the log begins at entry {log.compacted_to + 1}",
+            f"the first entry that is still there is {log.first_index}",
+            f"read from there: raftctl log tail --from {log.first_index} --data-dir {quote(log.data_dir)}",
+            code="E_COMPACTED",
+        )
+    if log.damage and first < log.first_index:
+        raise log.damaged()
+
+
+def beyond_end(first: int, node: str, last: int, data_dir: str | None = None) -> NotFound:
+    """Return the error for a range that begins after a log's last entry."""
+    look = "raftctl log info" if data_dir is None else f"raftctl log info --data-dir {quote(data_dir)}"
+    return NotFound(
+        f"there is no entry {first} yet",
+        f"the log of {node} ends at entry {last}",
+        f"see where the log begins and ends: {look}",
+    )
