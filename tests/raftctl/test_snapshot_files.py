@@ -431,7 +431,7 @@ def test_what_needs_no_credentials_does_without_them(
     assert (got.code, f"there is no directory {tmp_path / 'nowhere'}" in got.err) == (0, True), got.err
     (tmp_path / "m2" / "tls").rename(tmp_path / "m1" / "tls")
     got = cli(f"doctor --data-dir {tmp_path / 'm2'}")
-    assert (got.code, "m2 is empty" in got.out) == (3, True), got
+    assert (got.code, "m2 has no data" in got.out) == (3, True), got
 
 
 def test_a_dry_run_of_restore_checks_and_makes_nothing(
