@@ -17,6 +17,7 @@ import msgspec
 
 from raftnode import __version__
 from raftnode.daemon.security import Security
+from raftnode.storage.forks import keep_from_children
 from raftnode.wire.frame import HELLO_BYTES_MAX, FrameDecoder, FrameError, encode_frame
 from raftnode.wire.peer import PeerMessage
 from raftnode.wire.tls import TlsError, TlsStream
@@ -77,6 +78,7 @@ class FramedConnection(asyncio.Protocol):
         self.is_open = True
         endpoint = transport.get_extra_info("socket")
         self._fd = endpoint.fileno()
+        keep_from_children(self._fd)
         self.remote = address_text(transport.get_extra_info("peername"))
         _set_tcp(endpoint, TCP_NODELAY=1, TCP_KEEPIDLE=60, TCP_KEEPINTVL=10, TCP_KEEPCNT=3)
 

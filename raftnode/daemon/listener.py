@@ -16,6 +16,7 @@ from raftnode.config import data_files
 from raftnode.config.errors import CommandError, ConflictError
 from raftnode.daemon.connections import address_text
 from raftnode.daemon.log import LogWriter
+from raftnode.storage.forks import keep_from_children
 from raftnode.wire.address import parse_address
 
 ACCEPT_QUEUE: Final = 1024
@@ -56,6 +57,8 @@ class Listener:
             backlog=ACCEPTED_AT_ONCE,
             start_serving=False,
         )
+        for listening in self._server.sockets:
+            keep_from_children(listening.fileno())
 
     @property
     def port(self) -> int:
@@ -75,6 +78,7 @@ class Listener:
         for listening in self._server.sockets:
             for _ in range(servers - 1):
                 same = socket.socket(fileno=os.dup(listening.fileno()))
+                keep_from_children(same.fileno())
                 self._copies.append(await loop.create_server(self._accept, sock=same, backlog=ACCEPT_QUEUE))
             with socket.socket(fileno=os.dup(listening.fileno())) as same:
                 same.listen(ACCEPT_QUEUE)

@@ -15,6 +15,7 @@ from typing import Final, Protocol, TypeVar
 
 from raftnode.core.errors import StorageError
 from raftnode.storage.directory import pass_to_owner, sync_names
+from raftnode.storage.forks import forget, keep_from_children
 
 PART_SUFFIX: Final = ".part"
 """The suffix of an unfinished file, which is ignored and removed at the next start."""
@@ -201,6 +202,7 @@ class RealFile:
     def __init__(self, path: str, descriptor: int) -> None:
         self._path = path
         self._descriptor = descriptor
+        keep_from_children(descriptor)
 
     @property
     def path(self) -> str:
@@ -260,6 +262,7 @@ class RealFile:
     def close(self) -> None:
         descriptor, self._descriptor = self._descriptor, -1
         if descriptor >= 0:
+            forget(descriptor)
             try:
                 os.close(descriptor)
             except OSError as error:

@@ -1,13 +1,16 @@
 """Several embedded nodes in one event loop. They wait for real elections, so they run with the tests of processes."""
 
 import asyncio
+import multiprocessing
 from pathlib import Path
 
 import pytest
 
 from raftnode.client import NotDone, Refused
 from raftnode.embedded import NodeFailed
+from raftnode.wire.address import parse_address
 from tests.embedded.nodes import Counters, CountersWithSum, Registers, address, cluster, until
+from tests.support.processes import READY_SECONDS
 
 
 def test_every_node_takes_calls_and_each_is_applied_once_while_leaders_change(tmp_path: Path) -> None:
@@ -122,3 +125,36 @@ def test_two_versions_run_side_by_side_until_the_upgrade(tmp_path: Path) -> None
                 assert node.machine == CountersWithSum({"x": 5, "y": 1}, 6)
 
     asyncio.run(main())
+
+
+@pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning")
+def test_a_forked_worker_keeps_no_lock_port_connection_or_file_of_the_node(tmp_path: Path) -> None:
+    forking = multiprocessing.get_context("fork")
+    here, there = forking.Pipe()
+
+    def work() -> None:
+        there.send("started")
+        there.recv()
+
+    worker = forking.Process(target=work, daemon=True)
+
+    async def main() -> None:
+        async with cluster(tmp_path, "a") as nodes:
+            reader, writer = await asyncio.open_connection(*parse_address(nodes.members["a"]))
+            await nodes["a"].apply(Counters.add, "x")
+            worker.start()
+            assert here.recv() == "started"
+            await nodes.stop("a")
+            await nodes.start("a", Counters())
+            assert await nodes["a"].apply(Counters.add, "x") == 2
+            await asyncio.wait_for(reader.read(), READY_SECONDS)
+            writer.close()
+            held = map(Path.resolve, Path(f"/proc/{worker.pid}/fd").iterdir())
+            assert [file for file in held if file.is_relative_to(tmp_path)] == []
+
+    with here, there:
+        try:
+            asyncio.run(main())
+        finally:
+            here.send("end")
+            worker.join()
