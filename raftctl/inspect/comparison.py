@@ -288,13 +288,18 @@ class Comparison:
     def compare_machines(self) -> None:
         """Compare the states of embedded machines. Only their digests can be read."""
         self._tick("comparing the machines")
-        if self._keys_agree(self.keys, self._compare_states):
-            return
-        if not self.differences:
-            for side in self.active:
-                side.unchecked = "the members gave no digests of their machines after the same entry"
+        while (asked := self.active) and not self._keys_agree(self.keys, self._compare_states):
+            if self.differences:
+                return
+            # If a member has dropped out, the others are asked again.
+            if self.active == asked:
+                for side in asked:
+                    side.unchecked = "the members gave no digests of their machines after the same entry"
 
     def _compare_states(self, digests: Answers[KeysDigest]) -> None:
+        for side in self.active:
+            if (failed := digests.failed.get(side.address)) and not failed.code.is_temporary:
+                side.unchecked = failed.message
         known = {s.name: digests.answers[s.address].sha256.hex() for s in self.active if s.address in digests.answers}
         groups = group_by_content(known)
         if len(groups) > 1 and len(known) == len(self.active):

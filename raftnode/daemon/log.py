@@ -14,6 +14,7 @@ from raftnode.config.event_types import EVENT_LEVELS
 from raftnode.config.streams import write_all
 from raftnode.config.values import rfc3339
 from raftnode.core.errors import InvariantError, StorageError
+from raftnode.machine.errors import MachineFailed
 from raftnode.replica.audit import Repeats
 from raftnode.storage.filesystem import NoSpaceError, OpenFilesError
 from raftnode.storage.presence import DataDirLost
@@ -112,12 +113,14 @@ def _logfmt_value(value: object) -> str:
 
 
 def failure_cause(error: Exception) -> str:
-    """Return the kind of an `error` that stops the node: "data-lost", "open-files", "storage", "invariant" or "bug"."""
+    """Return the kind of an `error` that stops the node, as its event and its log line name it."""
     match error:
         case DataDirLost():
             return "data-lost"
         case OpenFilesError():
             return "open-files"
+        case MachineFailed():
+            return "machine"
         case StorageError():
             return "storage"
         case InvariantError():
@@ -139,6 +142,7 @@ def log_failure(log: LogWriter, error: Exception, *, started: bool) -> None:
         "storage": "nothing was acknowledged since; check the disk, then start the node again"
         if started
         else "the node did not start, and promised nothing; look closer: raftctl log verify --data-dir DIR",
+        "machine": "the disk is fine, and nothing is lost; remove the cause, then start the program again",
         "full": "nothing was acknowledged since; free some space, then start the node again",
         "invariant": "the node stopped to protect its data; keep the data directory and report this",
     }

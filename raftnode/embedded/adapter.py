@@ -20,7 +20,6 @@ import msgspec
 
 from raftnode.embedded.errors import (
     CommandFailed,
-    MachineFailed,
     Raised,
     is_local,
     pack_error,
@@ -31,6 +30,7 @@ from raftnode.embedded.signature import Signature
 from raftnode.embedded.snapshot import Dump, StateLoader, piece_chunks
 from raftnode.embedded.values import UNFIT, encode
 from raftnode.embedded.version import Version, version_of
+from raftnode.machine.errors import MachineFailed
 from raftnode.machine.protocol import CommandRefused, Loader, MachineWatch
 from raftnode.wire.calls import UPGRADE, Call, MachineHeader, MachineId, describe_call, read_call
 
@@ -44,6 +44,9 @@ _RETURNED: Final = b"\x00"
 _RAISED: Final = b"\x01"
 _LOST: Final = b"\x02"
 _REFUSED: Final = b"\x03"
+
+_OWNERS: Final["weakref.WeakValueDictionary[int, Adapter[Any]]"] = weakref.WeakValueDictionary()
+"""The adapter of each machine, by the machine's id(). Two adapters would run each command twice on it."""
 
 
 class Adapter(Generic[M]):
@@ -62,6 +65,8 @@ class Adapter(Generic[M]):
         if list(machine.dump()) != list(newest.cls().dump()):
             title = newest.cls.__name__
             raise ValueError(f"all nodes must begin with the same state: pass a new {title}() with constant defaults")
+        if _OWNERS.setdefault(id(machine), self) is not self:
+            raise ValueError(f"another Node has this machine: give each Node its own {newest.cls.__name__}()")
         self.cls = type(machine)
         self._versions = {each.number: each for each in newest.history()}
         self.id = MachineId(newest.name, newest.number, tuple(each.shape for each in newest.history()))
@@ -147,6 +152,9 @@ class Adapter(Generic[M]):
         if call is None or not (is_known or self._is_upgrade(call)):
             raise CommandRefused(self._refusal(call))
         wanted = self._versions.get(call.version)
+        if call.version > self.id.version:
+            needs = f"this call needs version {call.version}: start the new program there first"
+            raise CommandRefused(f"the leader has {self.id}, and {needs}")
         if wanted is None or (not is_known and wanted.shape != call.shape):
             raise CommandRefused(f"the caller has another version {call.version}, and the leader has {self.id}")
         if call.version > self.version and (reason := self.obstacle(call.version)):

@@ -8,8 +8,8 @@ from typing import Any, Final
 
 import msgspec
 
-from raftnode.core.errors import RaftError, StorageError
-from raftnode.storage.snapshot_file import SnapshotDamaged
+from raftnode.core.errors import RaftError
+from raftnode.machine.errors import MachineFailed as MachineFailed
 
 TEXT_LENGTH_MAX: Final = 4096
 _ITEMS_MAX: Final = 64
@@ -18,19 +18,6 @@ _DEPTH_MAX: Final = 3
 
 class CommandFailed(RaftError):
     """The command ran on every node, but its result or exception cannot be given to the caller. Do not repeat it."""
-
-
-class MachineFailed(StorageError):
-    """This node's machine cannot follow the log. The node stops, so that its state does not differ from the others'."""
-
-
-class StateNotSaved(SnapshotDamaged):
-    """A snapshot would not give the state back. The node keeps its log, reports the reason and goes on."""
-
-    def __init__(self, machine: str, reason: str) -> None:
-        super().__init__(machine, 0, reason)
-        self.advice = "the log keeps everything and grows until the state is corrected"
-        self.args = (f"the state of {machine} cannot be saved: {reason}; {self.advice}",)
 
 
 def is_local(error: BaseException) -> bool:

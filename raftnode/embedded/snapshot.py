@@ -3,9 +3,10 @@
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 
 from raftnode.core.errors import SerializationError
-from raftnode.embedded.errors import MachineFailed, StateNotSaved, is_local
+from raftnode.embedded.errors import is_local
 from raftnode.embedded.machine import Machine
 from raftnode.embedded.version import Version
+from raftnode.machine.errors import MachineFailed, StateNotSaved
 from raftnode.machine.stream import CHUNK_BYTES
 from raftnode.wire.calls import (
     MachineEnd,

@@ -4,7 +4,7 @@ import copy
 import dataclasses
 import enum
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Any, Final, get_origin
 
 import msgspec
 from msgspec import inspect as kinds
@@ -87,8 +87,11 @@ def _within(kind: kinds.Type, seen: list[int]) -> Iterator[kinds.Type]:
 
 
 def _is_frozen(kind: kinds.Type) -> bool:
-    if isinstance(kind, kinds.StructType):
-        return kind.cls.__struct_config__.frozen
+    if isinstance(kind, kinds.StructType | kinds.DataclassType):
+        cls: Any = get_origin(kind.cls) or kind.cls
+        # A class of attrs has neither.
+        options = getattr(cls, "__struct_config__", None) or getattr(cls, "__dataclass_params__", None)
+        return options is not None and bool(options.frozen)
     frozen = (kinds.Metadata, kinds.UnionType, kinds.TupleType, kinds.VarTupleType, kinds.FrozenSetType)
     return isinstance(kind, (*_SCALARS, *frozen, kinds.NamedTupleType))
 

@@ -134,7 +134,7 @@ class Replica:
             expect=storage.expect_snapshot,
             # Lambdas, because `requests` needs `snapshots` and is therefore built later.
             on_taken=lambda stored: self.requests.snapshots.taken(stored),
-            on_failed=lambda reason: self.requests.snapshots.failed(reason),
+            on_failed=lambda error: self.requests.snapshots.failed(error),
             on_installed=self._snapshot_installed,
         )
         self._reach = reach = Reach(home)

@@ -13,6 +13,7 @@ from raftnode.config.settings import NodeSettings
 from raftnode.core.errors import InvalidRequest, SerializationError, StorageError
 from raftnode.core.messages import InstallSnapshotRequest, InstallSnapshotResponse
 from raftnode.core.types import NodeId
+from raftnode.machine.errors import StateNotSaved
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.events import EventValue
 from raftnode.replica.membership import AppliedMembers
@@ -45,13 +46,13 @@ class Snapshots(Part):
         store: SnapshotStore,
         expect: Callable[[int], None],
         on_taken: Callable[[StoredSnapshot], None],
-        on_failed: Callable[[str], None],
+        on_failed: Callable[[StorageError], None],
         on_installed: Callable[[int], None],
     ) -> None:
         """`expect(index)` is `Wal.expect_snapshot()`.
 
-        `on_taken(snapshot)` is called once a snapshot of this node's state is durable, `on_failed(reason)` if it did
-        not fit on the disk, and `on_installed(index)` once the machine has the state of a leader's snapshot.
+        `on_taken(snapshot)` is called once a snapshot of this node's state is durable, `on_failed(error)` if it
+        could not be stored, and `on_installed(index)` once the machine has the state of a leader's snapshot.
         """
         super().__init__(home)
         self._machine = machine
@@ -200,7 +201,7 @@ class Snapshots(Part):
             return False
         try:
             stored = self._taking.step(self._clock)
-        except (NoSpaceError, SnapshotDamaged) as error:
+        except (NoSpaceError, SnapshotDamaged, StateNotSaved) as error:
             self._taking_failed(error)
             return False
         if stored is None:
@@ -235,7 +236,7 @@ class Snapshots(Part):
         self._not_before = self._clock() + RETRY_SECONDS
         self._retry_alarm.set(self._not_before)
         self._emit("snapshot.failed", reason=str(error))
-        self._on_failed(str(error))
+        self._on_failed(error)
 
     def _resume(self, now: float) -> None:
         self.has_work = True

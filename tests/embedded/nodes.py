@@ -42,6 +42,10 @@ class Registers(Machine):
         self.values["process"] = str(os.getpid())
 
     @command
+    def spoil(self) -> None:
+        self.values["spoiled"] = 1
+
+    @command
     def grow(self, kibibytes: int) -> None:
         self.ballast += [number.to_bytes(4) * 256 for number in range(kibibytes)]
 

@@ -5,7 +5,7 @@ import errno
 import math
 import uuid
 from collections.abc import Callable, Iterator
-from typing import Annotated, Any, Self
+from typing import Annotated, Any, Generic, Self, TypeVar
 
 import msgspec
 import pytest
@@ -13,8 +13,9 @@ import pytest
 from raftnode.core.errors import NotLeader, SerializationError
 from raftnode.embedded import CommandFailed, Machine, MachineFailed, command
 from raftnode.embedded.adapter import RESULT_BYTES_MAX, Adapter
-from raftnode.embedded.errors import StateNotSaved
 from raftnode.embedded.fields import ITEMS_AT_ONCE
+from raftnode.embedded.values import Codec
+from raftnode.machine.errors import StateNotSaved
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.protocol import CommandRefused, DigestedMachine, load_all
 from raftnode.machine.sessions.machine import SessionMachine, encode_open_session, encode_write
@@ -300,6 +301,23 @@ def test_a_snapshot_shows_its_moment_and_keeps_the_order_of_a_dictionary(store: 
     store.machine.lists["a"].append(9)
     data = b"".join(snapshot)
     assert repr(loaded(data[start : start + 777] for start in range(0, len(data), 777)).machine) == before
+
+
+T = TypeVar("T")
+
+
+@dataclasses.dataclass(frozen=True)
+class Sealed(Generic[T]):
+    item: T
+
+
+class Packed(msgspec.Struct, Generic[T], frozen=True):
+    item: T
+
+
+def test_only_items_that_cannot_change_are_saved_while_commands_go_on() -> None:
+    items = [Sealed[int], Packed[int], Sealed[list[int]], Packed[list[int]], Job]
+    assert [Codec(dict[str, item], "it").is_flat for item in items] == [True, True, False, False, False]
 
 
 def test_equal_states_have_equal_digests_whatever_their_history(store: Adapter[Store]) -> None:

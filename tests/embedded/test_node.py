@@ -24,7 +24,7 @@ from raftnode.daemon.run import check_machine, open_data_dir
 from raftnode.embedded import Machine, Node, NodeFailed, command
 from raftnode.storage.data_dir import FORMAT_EMBEDDED, read_identity
 from raftnode.wire.address import parse_address
-from raftnode.wire.client import EvaluateWrite, Write
+from raftnode.wire.client import ErrorCode, EvaluateWrite, Write
 from tests.embedded.nodes import Counters, CountersWithSum, Registers, address, until
 from tests.support.processes import READY_SECONDS, ProcessCluster
 
@@ -134,6 +134,42 @@ class Where(Machine):
     @command
     def thread(self) -> int:
         return threading.get_ident()
+
+
+class Faulty(Machine):
+    value: int = 0
+
+    @command
+    def spoil(self) -> None:
+        self.value = "text"
+
+    @command
+    def exhaust(self) -> None:
+        raise MemoryError
+
+
+def test_faults_of_the_machine_are_not_blamed_on_the_disk(alone: Alone, caplog: pytest.LogCaptureFixture) -> None:
+    async def main() -> None:
+        async with alone(Faulty()) as node:
+            await node.apply(Faulty.spoil)
+            with pytest.raises(Refused, match="the field value") as refusal:
+                await node.snapshot()
+            assert refusal.value.code is ErrorCode.REFUSED
+            with pytest.raises(OutcomeUnknown, match="MemoryError"):
+                await node.apply(Faulty.exhaust)
+
+    asyncio.run(main())
+    (line,) = (line for line in caplog.messages if "node.failed" in line)
+    assert ("cause=machine" in line, "check the disk" in line) == (True, False)
+
+
+def test_two_nodes_cannot_share_an_instance(alone: Alone, tmp_path: Path) -> None:
+    """Each of them would run every command on it."""
+    machine = Counters()
+    first = alone(machine)
+    with pytest.raises(ValueError, match="its own Counters"):
+        alone(machine, path=tmp_path / "b")
+    assert first.machine is machine
 
 
 def process_state() -> object:

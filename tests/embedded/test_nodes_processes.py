@@ -101,8 +101,8 @@ def test_two_versions_run_side_by_side_until_the_upgrade(tmp_path: Path) -> None
                 await nodes["c"].transfer_leadership(leader)
                 await nodes["a"].apply(CountersWithSum.add, "x")
                 await nodes["b"].apply(Counters.add, "x")
-                for too_early in (CountersWithSum.upgrade, CountersWithSum.clear):
-                    with pytest.raises(Refused, match="version"):
+                for too_early, advice in ((CountersWithSum.upgrade, "new program"), (CountersWithSum.clear, "version")):
+                    with pytest.raises(Refused, match=advice):
                         await nodes["a"].apply(too_early)
             await nodes["a"].refresh()
             assert nodes["a"].machine == CountersWithSum({"x": 5}, 5)

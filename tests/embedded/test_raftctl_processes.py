@@ -101,11 +101,15 @@ def test_members_are_added_and_replaced(cluster: Programs) -> None:
     assert cluster.call("n5", "read", "visits") == "2"
 
 
-def test_cluster_verify_finds_machines_that_differ(tmp_path: Path) -> None:
+def test_cluster_verify_finds_machines_that_differ_or_cannot_be_saved(tmp_path: Path) -> None:
     with running_programs(tmp_path, size=2) as cluster:
         cluster.call("n1", "diverge")
         done = cluster.raftctl("cluster", "verify", check=False)
         assert ("E_DIFFERENT" in done.stderr, "may not be deterministic" in done.stderr) == (True, True), done
+        cluster.call("n1", "spoil")
+        said = cluster.raftctl("cluster", "verify", check=False).stderr
+        assert ("E_UNCHECKED" in said, "the field values" in said, "has stored" in said) == (True, True, False), said
+        assert "storage.damaged" not in cluster.raftctl("events", "list").stdout
 
 
 def test_with_credentials_a_follower_forwards_calls_and_raftctl_needs_a_certificate(tmp_path: Path) -> None:

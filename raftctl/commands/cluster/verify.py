@@ -28,7 +28,8 @@ def verify(ctx: CommandContext) -> None:
     members still have and that was committed at the start. Last, it compares every key with its value and revisions,
     which also covers entries that are no longer in the logs. Sessions are not compared, because nodes do not show them.
     The index of the configuration is compared only if both nodes still have that entry, because a node that began with
-    a snapshot has its configuration from the snapshot.
+    a snapshot has its configuration from the snapshot. Embedded nodes have no keys: it compares digests of their
+    machines.
 
     The command only reads, and clients may continue to write: committed entries never change, and the members' keys are
     compared as of the same entry. If constant writes prevent that, each member's keys are compared with the leader's

@@ -13,11 +13,12 @@ from typing import Final
 
 from raftnode.core.errors import LogCompacted
 from raftnode.core.node import RaftNode
+from raftnode.machine.errors import StateNotSaved
 from raftnode.machine.protocol import DigestedMachine, StateMachine
 from raftnode.replica.part import Home
 from raftnode.replica.requests.replies import Replies, compacted
 from raftnode.replica.requests.tickets import Ticket, Tickets
-from raftnode.wire.client import Answer, ErrorCode, GetKeysDigest, GetLogDigest, KeysDigest, LogDigest
+from raftnode.wire.client import Answer, ErrorCode, Failed, GetKeysDigest, GetLogDigest, KeysDigest, LogDigest
 from raftnode.wire.digests import log_digest_input
 
 ENTRIES_AT_ONCE: Final = 1000
@@ -147,9 +148,12 @@ def _digest_keys(request_id: int, machine: DigestedMachine) -> Work:
         # The first piece keeps the times as they are now, at the same entry as the keys.
         clock = next(times, b"")
         of_times = sha256(clock)
-        for pieces, update in ((machine.digest_input(), digest.update), (times, of_times.update)):
-            for number, piece in enumerate(pieces):
-                update(piece)
-                if number % PIECES_AT_ONCE == 0:
-                    yield
+        try:
+            for pieces, update in ((machine.digest_input(), digest.update), (times, of_times.update)):
+                for number, piece in enumerate(pieces):
+                    update(piece)
+                    if number % PIECES_AT_ONCE == 0:
+                        yield
+        except StateNotSaved as error:
+            return Failed(request_id, ErrorCode.REFUSED, str(error))
     return KeysDigest(request_id, count, digest.digest(), of_times.digest() if clock else b"")

@@ -12,6 +12,7 @@ from raftnode.replica.requests.tickets import Ticket, Tickets
 from raftnode.replica.snapshot_transfer import read_on
 from raftnode.replica.snapshots import Snapshots, snapshot_info
 from raftnode.replica.timers import Timers
+from raftnode.storage.filesystem import NoSpaceError
 from raftnode.storage.snapshot_file import StoredSnapshot
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.wire import client as wire
@@ -194,10 +195,11 @@ class SnapshotRequests(Tickets[Ticket]):
         for ticket in self.take_all():
             self._replies.answer(ticket.client, wire.SnapshotTaken(ticket.request_id, True, snapshot_info(stored)))
 
-    def failed(self, reason: str) -> None:
-        """Answer the requests for a snapshot, because the disk is full."""
+    def failed(self, error: StorageError) -> None:
+        """Answer the requests for a snapshot, because it could not be stored."""
+        code = ErrorCode.NO_SPACE if isinstance(error, NoSpaceError) else ErrorCode.REFUSED
         for ticket in self.take_all():
-            self._replies.fail(ticket.client, ticket.request_id, ErrorCode.NO_SPACE, reason)
+            self._replies.fail(ticket.client, ticket.request_id, code, str(error))
 
     def installed(self) -> None:
         """Answer the requests for a snapshot, because one from the leader arrived first."""
