@@ -145,11 +145,6 @@ def of_later_version(what: str, reason: str) -> ConditionFalse:
     )
 
 
-def committed_word(known: bool | None) -> str:
-    """Return the word for `LogSource.committed()` in a table."""
-    return "yes" if known else "unknown"
-
-
 def members_record(configuration: Any) -> dict[str, Any]:
     """Return a Configuration as JSON, with each member's name and address."""
     from raftnode.wire.frame import FrameError

@@ -17,7 +17,6 @@ from typing import Annotated, Final, NamedTuple
 from raftctl.cli.command import Arg, command
 from raftctl.cli.context import CommandContext
 from raftctl.commands.log.source import LogSource, entry_row, from_first, log_sources
-from raftctl.inspect.data_dir import committed_word
 from raftctl.inspect.log_entries import data_of, left_out, same_entry
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_text
@@ -224,8 +223,7 @@ def _report(
         if view is not None:
             *before, summary = entry_row(view)
             digest = None if left_out(view) else hashlib.sha256(data_of(view)).hexdigest()[:DIGITS]
-            committed = committed_word(source.committed(view.entry.index))
-            rows.append([escape_text(place), *before, digest, committed, summary])
+            rows.append([escape_text(place), *before, digest, source.committed_word(view), summary])
     return Report(
         schema,
         {

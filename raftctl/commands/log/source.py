@@ -9,7 +9,7 @@ from typing import Any, Final, TypeVar
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
-from raftctl.inspect.data_dir import OfflineLog, committed_word, open_log
+from raftctl.inspect.data_dir import OfflineLog, open_log
 from raftctl.inspect.log_entries import author, data_field, data_length
 from raftctl.local.whole_file import cannot_read
 from raftctl.output.report import Column
@@ -76,25 +76,30 @@ class LogSource:
         """The columns of a table of entries."""
         return COLUMNS if self.data_dir is None else OFFLINE_COLUMNS
 
-    def committed(self, index: int) -> bool | None:
-        """Return True if an entry is known to be committed, None if that is not known."""
-        return True if index <= self.committed_to else None
+    def committed_word(self, view: LogEntryView) -> str:
+        """Return an entry's cell in the column COMMITTED."""
+        return "yes" if view.entry.index <= self.committed_to else "unknown"
 
     def record(self, view: LogEntryView) -> dict[str, Any]:
         """Return one of its entries as JSON."""
-        known = {} if self.data_dir is None else {"committed": self.committed(view.entry.index)}
+        known = {} if self.data_dir is None else {"committed": view.entry.index <= self.committed_to or None}
         return entry_record(view) | known
 
     def row(self, view: LogEntryView) -> list[str]:
         """Return one of its entries as a table's row."""
         *before, summary = entry_row(view)
-        known = [] if self.data_dir is None else [committed_word(self.committed(view.entry.index))]
+        known = [] if self.data_dir is None else [self.committed_word(view)]
         return [*before, *known, summary]
 
     def check_range(self, first: int) -> None:
         """Raise CommandError if the log ends before entry `first`."""
         if first > self.last_index:
-            raise self.damage or beyond_end(first, self.node, self.last_index, self.data_dir)
+            look = "raftctl log info" + ("" if self.data_dir is None else f" --data-dir {quote(self.data_dir)}")
+            raise self.damage or NotFound(
+                f"there is no entry {first} yet",
+                f"the log of {self.node} ends at entry {self.last_index}",
+                f"see where the log begins and ends: {look}",
+            )
 
 
 @contextmanager
@@ -105,7 +110,12 @@ def log_source(ctx: CommandContext, node: str | None, data_dir: str | None) -> I
     have the same committed entries.
     """
     if data_dir is not None:
-        refuse_node_offline(node)
+        if node is not None:
+            raise UsageError(
+                "--data-dir and --node exclude each other",
+                "a data directory is read from files, without asking a node",
+                "leave one of them out",
+            )
         with _offline(data_dir) as source:
             yield source
         return
@@ -249,7 +259,7 @@ def _offline(data_dir: str) -> Iterator[LogSource]:
     with open_log(data_dir) as log:
 
         def read(first: int, last: int) -> Iterator[LogEntryView]:
-            check_first(log, first)
+            _check_first(log, first)
             for view in log.read(first, last):
                 first = view.entry.index + 1
                 yield view
@@ -341,16 +351,6 @@ def address_to_ask(cluster: Cluster, node: str | None) -> str:
     return ""
 
 
-def refuse_node_offline(node: str | None) -> None:
-    """Raise UsageError for a member that was named beside a data directory."""
-    if node is not None:
-        raise UsageError(
-            "--data-dir and --node exclude each other",
-            "a data directory is read from files, without asking a node",
-            "leave one of them out",
-        )
-
-
 def entry_record(view: LogEntryView) -> dict[str, Any]:
     """Return an entry as JSON."""
     entry = view.entry
@@ -378,7 +378,7 @@ def entry_row(view: LogEntryView) -> list[str]:
     ]
 
 
-def check_first(log: OfflineLog, first: int) -> None:
+def _check_first(log: OfflineLog, first: int) -> None:
     """Raise NotFound if entry `first` was discarded, ConditionFalse if it is behind damage."""
     if first <= log.compacted_to:
         raise NotFound(
@@ -389,13 +389,3 @@ def check_first(log: OfflineLog, first: int) -> None:
         )
     if log.damage and first < log.first_index:
         raise log.damaged()
-
-
-def beyond_end(first: int, node: str, last: int, data_dir: str | None = None) -> NotFound:
-    """Return the error for a range that begins after a log's last entry."""
-    look = "raftctl log info" if data_dir is None else f"raftctl log info --data-dir {quote(data_dir)}"
-    return NotFound(
-        f"there is no entry {first} yet",
-        f"the log of {node} ends at entry {last}",
-        f"see where the log begins and ends: {look}",
-    )
