@@ -139,8 +139,7 @@ def _judge_ends(one: LogEnd, other: LogEnd, first: int) -> LogComparison:
     if last == long.last_index:
         end = f"hold the same entries, {first} to {last}" if first <= last else "are both empty"
         return LogComparison(Verdict.EQUAL, f"{one.name} and {other.name} {end}")
-    missing = long.last_index - last
-    text = f"{short.name} ends at entry {last}, {missing} {'entry' if missing == 1 else 'entries'} behind {long.name}"
+    text = f"{short.name} ends at entry {last}, {counted(long.last_index - last, 'entry')} behind {long.name}"
     return LogComparison(Verdict.BEHIND, f"{text}; {same}")
 
 

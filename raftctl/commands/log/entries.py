@@ -46,11 +46,13 @@ from raftnode.config.values import WHOLE_MAX
 from raftnode.wire.client import LogEntryView, LogResult
 from raftnode.wire.counted import counted
 
+LO: Final = Arg("LO", "The first index.", bounds=(1, WHOLE_MAX))
+
 
 @command("log range", connects=True, from_bundle=True)
 def range_(
     ctx: CommandContext,
-    lo: Annotated[int, Arg("LO", "The first index.", bounds=(1, WHOLE_MAX))],
+    lo: Annotated[int, LO],
     hi: Annotated[int, Arg("HI", "The last index; beyond the commit index, it ends there.", bounds=(1, WHOLE_MAX))],
     *,
     where: Annotated[str | None, WHERE] = None,
@@ -241,7 +243,7 @@ CHUNK_BYTES: Final = 256 * 1024
 @command("log export", connects=True, from_bundle=True, timeout=30.0)
 def export(
     ctx: CommandContext,
-    lo: Annotated[int, Arg("LO", "The first index.", bounds=(1, WHOLE_MAX))],
+    lo: Annotated[int, LO],
     hi: Annotated[int, Arg("HI", "The last index; beyond the log's end, it ends there.", bounds=(1, WHOLE_MAX))],
     *,
     file: Annotated[str, Opt("--file", "The file to write; - is standard output.", "FILE")] = STANDARD_OUTPUT,

@@ -5,7 +5,7 @@ from typing import Annotated, Any, Final
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.commands.log.source import LogSource, from_first, log_source
+from raftctl.commands.log.source import NODE, LogSource, from_first, log_source
 from raftctl.inspect.data_dir import DATA_DIR, members_record, of_later_version, open_log, storage_errors
 from raftctl.inspect.log_entries import Rate, Statistics, Tally, rates
 from raftctl.output.report import Column, Report, list_report
@@ -85,10 +85,7 @@ def _log_state(member: Member) -> dict[str, int]:
 def stats(
     ctx: CommandContext,
     *,
-    node: Annotated[
-        str | None,
-        Opt("--node", "Ask this member; without it, the leader, or any node that answers.", "MEMBER"),
-    ] = None,
+    node: Annotated[str | None, NODE] = None,
     data_dir: Annotated[str | None, DATA_DIR] = None,
     limit: Annotated[int, Opt("-n/--limit", "Show the N biggest entries.", "N")] = 5,
 ) -> None:
@@ -168,8 +165,7 @@ def _title(source: LogSource, found: Statistics, speeds: list[Rate]) -> str:
     ]
     if source.segments is not None:
         size = sum(size for _, size in source.segments)
-        count = len(source.segments)
-        lines.append(f"  files  {count} segment{'' if count == 1 else 's'}, {format_bytes(size)}")
+        lines.append(f"  files  {counted(len(source.segments), 'segment')}, {format_bytes(size)}")
     return "\n".join(lines)
 
 
@@ -184,31 +180,13 @@ def _rows(found: Statistics) -> Iterator[list[str | None]]:
         for name, tally in sorted(tallies.items(), key=lambda item: item[0] if noun == "term" else -item[1].bytes):
             yield _row(f"{noun} {name}", tally, found.total)
     for big in found.biggest:
-        yield [
-            f"entry {big['index']}",
-            "1",
-            str(big["bytes"]),
-            _share(big["bytes"], found.total.bytes),
-            str(big["index"]),
-            str(big["index"]),
-            printable(big["summary"]),
-        ]
+        tally = Tally(1, big["bytes"], big["index"], big["index"])
+        yield _row(f"entry {big['index']}", tally, found.total, printable(big["summary"]))
 
 
-def _row(what: str, tally: Tally, total: Tally) -> list[str | None]:
-    return [
-        what,
-        str(tally.entries),
-        str(tally.bytes),
-        _share(tally.bytes, total.bytes),
-        str(tally.first),
-        str(tally.last),
-        None,
-    ]
-
-
-def _share(part: int, whole: int) -> str:
-    return f"{part / whole:.1%}" if whole else "0.0%"
+def _row(what: str, tally: Tally, total: Tally, summary: str | None = None) -> list[str | None]:
+    share = tally.bytes / total.bytes if total.bytes else 0.0
+    return [what, str(tally.entries), str(tally.bytes), f"{share:.1%}", str(tally.first), str(tally.last), summary]
 
 
 @command("log verify")
