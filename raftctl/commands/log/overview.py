@@ -189,6 +189,9 @@ def _row(what: str, tally: Tally, total: Tally, summary: str | None = None) -> l
     return [what, str(tally.entries), str(tally.bytes), f"{share:.1%}", str(tally.first), str(tally.last), summary]
 
 
+IDENTITY_FIELDS: Final = ("cluster_id", "cluster_name", "node_id", "node_name", "instance_id")
+
+
 @command("log verify")
 def verify(
     ctx: CommandContext,
@@ -215,15 +218,7 @@ def verify(
         record = {
             "ok": not found.damage,
             "data_dir": data_dir,
-            "identity": None
-            if found.identity is None
-            else {
-                "cluster_id": found.identity.cluster_id,
-                "cluster_name": found.identity.cluster_name,
-                "node_id": found.identity.node_id,
-                "node_name": found.identity.node_name,
-                "instance_id": found.identity.instance_id,
-            },
+            "identity": found.identity and {name: getattr(found.identity, name) for name in IDENTITY_FIELDS},
             "boots": found.boots,
             "hard_state": {"term": found.hard_state.current_term, "voted_for": found.hard_state.voted_for},
             "log": {
@@ -274,45 +269,27 @@ def verify(
 
 def _contents(record: dict[str, Any]) -> list[list[str | None]]:
     identity, state, log = record["identity"], record["hard_state"], record["log"]
+    who = identity and escape_text(
+        f"{identity['node_name']} (id {identity['node_id']}) of cluster {identity['cluster_name']} "
+        f"({identity['cluster_id']}), instance {identity['instance_id']}"
+    )
+    vote = "no vote" if state["voted_for"] is None else f"vote for {state['voted_for']}"
+    entries = f"no entries, the next is {log['last_index'] + 1}"
+    if log["entries"]:
+        entries = f"entries {log['first_index']}..{log['last_index']} ({log['entries']})"
     rows: list[list[str | None]] = [
-        [
-            "identity",
-            None
-            if identity is None
-            else escape_text(
-                f"{identity['node_name']} (id {identity['node_id']}) of cluster {identity['cluster_name']} "
-                f"({identity['cluster_id']}), instance {identity['instance_id']}"
-            ),
-        ],
+        ["identity", who],
         ["starts", str(record["boots"])],
-        [
-            "hard state",
-            f"term {state['term']}, " + ("no vote" if state["voted_for"] is None else f"vote for {state['voted_for']}"),
-        ],
-        [
-            "log",
-            f"entries {log['first_index']}..{log['last_index']} ({log['entries']}), segments {log['segments']}"
-            if log["entries"]
-            else f"no entries, the next is {log['last_index'] + 1}, segments {log['segments']}",
-        ],
+        ["hard state", f"term {state['term']}, {vote}"],
+        ["log", f"{entries}, segments {log['segments']}"],
     ]
     rows += [["term", f"{t['term']}: entries {t['first_index']}..{t['last_index']}"] for t in log["terms"]]
-    rows += [
-        [
-            "snapshot",
-            f"index {s['index']}, term {s['term']}, {format_bytes(s['size_bytes'])}, "
-            f"{s['created_at']}, {escape_text(s['file'])}",
-        ]
-        for s in record["snapshots"]
-    ]
+    for s in record["snapshots"]:
+        head = f"index {s['index']}, term {s['term']}, {format_bytes(s['size_bytes'])}, {s['created_at']}"
+        rows.append(["snapshot", f"{head}, {escape_text(s['file'])}"])
     if (tail := record["torn_tail"]) is not None:
-        rows.append(
-            [
-                "note",
-                f"torn tail: {counted(tail['size_bytes'], 'byte')} from byte {tail['offset']} of "
-                f"{escape_text(tail['file'])} were never wholly written; the next start cuts them",
-            ]
-        )
+        torn = f"{counted(tail['size_bytes'], 'byte')} from byte {tail['offset']} of {escape_text(tail['file'])}"
+        rows.append(["note", f"torn tail: {torn} were never wholly written; the next start cuts them"])
     rows += [["note", f"incomplete, not used: {escape_text(name)}"] for name in record["unfinished"]]
     for damage in record["damage"]:
         where = f", log index {damage['index']}" if damage["index"] else ""
