@@ -125,6 +125,14 @@ def storage_errors() -> Iterator[None]:
             ) from error
 
 
+def chunks_of(stored: Any) -> Iterator[bytes]:
+    """Give the checked chunks of a StoredSnapshot. Raises StorageError."""
+    from raftnode.storage.filesystem import RealFilesystem
+    from raftnode.storage.snapshot_file import read_chunks
+
+    return read_chunks(stored, RealFilesystem())
+
+
 def damaged(file: str, offset: int, reason: str, advice: str, *, is_whole: bool) -> ConditionFalse:
     """Return the error for a damaged file, or for one that a later version wrote (`is_whole`)."""
     if is_whole:

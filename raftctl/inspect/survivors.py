@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, NamedTuple
 
-from raftctl.inspect.data_dir import members_record, read_again
+from raftctl.inspect.data_dir import chunks_of, members_record, read_again
 from raftctl.inspect.snapshot_contents import read_ttls
 from raftnode.config.errors import UsageError, permission_denied
 from raftnode.wire import kv
@@ -118,14 +118,11 @@ def _read(data_dir: str) -> Survivor:
 
 def _ttls(reader: Any, extent: Any) -> set[int]:
     """Return the times to live in the snapshot and the log of a DataDirReader's Extent."""
-    from raftnode.storage.filesystem import RealFilesystem
-    from raftnode.storage.snapshot_file import read_chunks
-
     found: set[int] = set()
     # The data of another state machine has none.
     if extent.base is not None:
         with suppress(FrameError):
-            found.update(ttl_ms for _, ttl_ms in read_ttls(read_chunks(extent.base, RealFilesystem())))
+            found.update(ttl_ms for _, ttl_ms in read_ttls(chunks_of(extent.base)))
     for entry in reader.entries(1 if extent.base is None else extent.base.index + 1, extent.last.index):
         with suppress(FrameError):
             if entry.is_command and isinstance(data := decode_entry(entry.data), WriteEntry):

@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple
 from raftctl.cli.command import Arg
 from raftctl.cli.context import CommandContext
 from raftctl.inspect.altered import Passage, explained, name_alteration
-from raftctl.inspect.data_dir import damaged, of_later_version, storage_errors
+from raftctl.inspect.data_dir import chunks_of, damaged, of_later_version, storage_errors
 from raftctl.inspect.snapshot_contents import Contents, UnknownPartFormat, read_contents, read_level, read_machine
 from raftctl.local.whole_file import cannot_read
 from raftctl.output.progress import ProgressDisplay
@@ -57,7 +57,7 @@ def opened(file: str | None, data_dir: str | None) -> Iterator[tuple[Any, Iterat
     with name_cause, storage_errors():
         from raftnode.storage.filesystem import RealFilesystem
         from raftnode.storage.inspect import check_place
-        from raftnode.storage.snapshot_file import read_chunks, read_head
+        from raftnode.storage.snapshot_file import read_head
         from raftnode.storage.snapshots import SnapshotStore
 
         fs = RealFilesystem()
@@ -72,7 +72,7 @@ def opened(file: str | None, data_dir: str | None) -> Iterator[tuple[Any, Iterat
                     f"{data_dir} holds no snapshot", "none was taken there yet", "take one: raftctl snapshot trigger"
                 )
             stored = latest
-        yield stored, read_chunks(stored, fs)
+        yield stored, chunks_of(stored)
 
 
 def _lacks_bytes(file: str) -> bool:
@@ -262,11 +262,8 @@ class Backups:
 
 def level_of(stored: Any) -> int:
     """Return the feature level of a StoredSnapshot. Raises CommandError if this version does not know it."""
-    from raftnode.storage.filesystem import RealFilesystem
-    from raftnode.storage.snapshot_file import read_chunks
-
     with storage_errors():
-        level = read_level(read_chunks(stored, RealFilesystem()))
+        level = read_level(chunks_of(stored))
     if level > FEATURE_LEVEL:
         raise of_later_version(stored.path, f"it has feature level {level}, and this program knows {FEATURE_LEVEL}")
     return level
@@ -274,11 +271,8 @@ def level_of(stored: Any) -> int:
 
 def machine_of(stored: Any) -> MachineHeader | None:
     """Return the embedded machine of a StoredSnapshot; None: it has keys. Raises CommandError."""
-    from raftnode.storage.filesystem import RealFilesystem
-    from raftnode.storage.snapshot_file import read_chunks
-
     with storage_errors():
-        return read_machine(read_chunks(stored, RealFilesystem()))
+        return read_machine(chunks_of(stored))
 
 
 def restore_node(
