@@ -41,7 +41,6 @@ class Weight:
         return self.key_bytes + self.value_bytes
 
     def add(self, other: "Weight") -> None:
-        """Add `other`."""
         self.keys += other.keys
         self.key_bytes += other.key_bytes
         self.value_bytes += other.value_bytes
@@ -120,7 +119,7 @@ def read_level(chunks: Iterable[bytes]) -> int:
 def read_machine(chunks: Iterable[bytes]) -> MachineHeader | None:
     """Return the embedded machine of a snapshot, from its beginning; None: it has none."""
     with suppress(FrameError):
-        first = next((part.data for part in _parts(chunks, lambda size: None) if isinstance(part, InnerChunk)), b"")
+        first = next((part.data for part in _parts(chunks) if isinstance(part, InnerChunk)), b"")
         return begins_machine(first)
     return None
 
@@ -143,7 +142,7 @@ def read_ttls(chunks: Iterable[bytes]) -> Iterator[tuple[bytes, int]]:
 def store_parts(chunks: Iterable[bytes]) -> Iterator[KvPart]:
     """Give the parts of the store in a snapshot. Raises FrameError."""
     decoder = FrameDecoder()
-    for part in _parts(chunks, lambda size: None):
+    for part in _parts(chunks):
         if isinstance(part, InnerChunk):
             yield from map(decode_kv_part, decoder.feed(part.data))
 
@@ -162,7 +161,7 @@ def prefix_of(key: bytes, depth: int, separator: bytes) -> bytes:
     return key[:end]
 
 
-def _parts(chunks: Iterable[bytes], progress: Callable[[int], None]) -> Iterator[Part]:
+def _parts(chunks: Iterable[bytes], progress: Callable[[int], None] = lambda size: None) -> Iterator[Part]:
     decoder = FrameDecoder()
     size = 0
     for chunk in chunks:

@@ -137,7 +137,7 @@ def _from_snapshot(ctx: CommandContext, file: str, prefix: bytes, writer: Export
     progress = ctx.progress()
     writer.begin(checked.stored.cluster_id, prefix)
     # The times follow all keys, in the same order. A second reader has each at hand when its key comes.
-    with opened(file, None) as (_, chunks), opened(file, None) as (_, ahead):
+    with opened(file) as (_, chunks), opened(file) as (_, ahead):
         times = read_ttls(ahead)
         expiring = next(times, None)
         for records in _batches(chunks):

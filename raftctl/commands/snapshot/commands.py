@@ -1,6 +1,6 @@
 """raftctl snapshot list, trigger, inspect and verify: the snapshots that the nodes keep, and what is in a file."""
 
-from typing import Annotated, Any, Final, TypeVar
+from typing import Annotated, Any, Final
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
@@ -28,14 +28,8 @@ from raftctl.view.take import ROUND_S, take_view
 from raftnode.config.errors import CommandError, UnknownOutcomeError, Unreachable, UsageError
 from raftnode.config.interrupts import tell_if_interrupted
 from raftnode.config.text import quote
-from raftnode.wire.client import (
-    ListSnapshots,
-    SnapshotTaken,
-    TriggerSnapshot,
-)
+from raftnode.wire.client import ListSnapshots, SnapshotTaken, TriggerSnapshot
 from raftnode.wire.counted import counted
-
-T = TypeVar("T")
 
 
 @command("snapshot list", connects=True, from_bundle=True)

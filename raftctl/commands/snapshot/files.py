@@ -45,7 +45,7 @@ class SnapshotRead(NamedTuple):
 
 
 @contextmanager
-def opened(file: str | None, data_dir: str | None) -> Iterator[tuple[Any, Iterator[bytes]]]:
+def opened(file: str | None, data_dir: str | None = None) -> Iterator[tuple[Any, Iterator[bytes]]]:
     """Give a snapshot's head (a StoredSnapshot) and its checked chunks. Raises CommandError."""
     if (file is None) == (data_dir is None):
         raise UsageError(
@@ -240,8 +240,6 @@ class Backups:
     def remove_old(self, newest: str) -> tuple[list[str], CommandError | None]:
         """Remove the old files, now that `newest` is saved. Return them, and the error if there was one."""
         removed: list[str] = []
-        if self.keep is None:
-            return removed, None
         try:
             for path in self.old_files(newest):
                 # Another command may have removed it.

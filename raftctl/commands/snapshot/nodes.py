@@ -25,12 +25,7 @@ from raftnode.client.nodes import SILENT_S
 from raftnode.client.transport import Deadline
 from raftnode.config.errors import CommandError, Unreachable, UsageError
 from raftnode.config.values import rfc3339
-from raftnode.wire.client import (
-    ErrorCode,
-    GetStatus,
-    Request,
-    SnapshotInfo,
-)
+from raftnode.wire.client import ErrorCode, GetStatus, Request, SnapshotInfo
 
 T = TypeVar("T")
 

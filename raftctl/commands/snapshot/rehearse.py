@@ -176,7 +176,7 @@ def rehearse(
 
     Example: raftctl snapshot rehearse backup.snap
     """
-    with opened(file, None) as (stored, _):
+    with opened(file) as (stored, _):
         if machine := machine_of(stored):
             raise keys_needed(
                 file,
@@ -185,7 +185,7 @@ def rehearse(
             )
     with (
         tell_if_interrupted(lambda: LEFT),
-        opened(file, None) as (stored, chunks),
+        opened(file) as (stored, chunks),
         _live_cluster(ctx, stored.cluster_id, compare=compare) as (live, view),
     ):
         sha256 = sha256_of(file)

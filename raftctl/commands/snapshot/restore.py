@@ -60,7 +60,7 @@ def restore(
     (node,) = cluster.pick([name])
     cluster.check_founder(node)
     path = os.path.normpath(data_dir or node.data_path)
-    with opened(file, None) as (stored, chunks):
+    with opened(file) as (stored, chunks):
         _check_cluster(ctx, cluster, stored.cluster_id)
         _check_unused(path)
         check_never_ran(find_lost_data(cluster, node, Path(path)), "restoring")

@@ -151,7 +151,7 @@ def save(
     )
     with ctx.cluster() as cluster:
         view = view_with_time_left(cluster) if from_ is None else take_view(cluster, ROUND_S)
-        member = _source(view, from_, existing=existing)
+        member = first_member(view, existing=existing) if from_ is None else find_one_member(view, from_)
         backups = None if to is None else Backups.of(view, to, keep)
         if backups is not None:
             file = backups.new_file(time.time())
@@ -325,13 +325,6 @@ def _would_save(
 def _refuse(wrong: bool, what: str, why: str) -> None:
     if wrong:
         raise UsageError(what, why, "leave one of them out")
-
-
-def _source(view: View, which: str | None, *, existing: bool) -> Member:
-    """Return the member to ask first. Raises Unreachable, NotFound."""
-    if which is not None:
-        return find_one_member(view, which)
-    return first_member(view, existing=existing)
 
 
 def _copy(
