@@ -103,25 +103,20 @@ def _size(value: object) -> int:
     return parse_whole(value)
 
 
-def _segment_size(value: object) -> int:
-    size = _size(value)
-    if not SEGMENT_BYTES_MIN <= size <= SEGMENT_BYTES_MAX:
-        raise ValueError(f"must be from {SEGMENT_BYTES_MIN >> 10}KiB to {SEGMENT_BYTES_MAX >> 20}MiB")
-    return size
+@dataclass(frozen=True)
+class _Size:
+    """Parses a size within these bounds."""
 
+    least: int = 0
+    most: int = WHOLE_MAX
 
-def _event_file_size(value: object) -> int:
-    size = _size(value)
-    if not EVENT_FILE_BYTES_MIN <= size <= EVENT_FILE_BYTES_MAX:
-        raise ValueError(f"must be from {EVENT_FILE_BYTES_MIN >> 10}KiB to {EVENT_FILE_BYTES_MAX >> 20}MiB")
-    return size
-
-
-def _cache_size(value: object) -> int:
-    size = _size(value)
-    if size < LOG_CACHE_BYTES_MIN:
-        raise ValueError(f"must be at least {LOG_CACHE_BYTES_MIN >> 20}MiB")
-    return size
+    def __call__(self, value: object) -> int:
+        size = _size(value)
+        if self.least <= size <= self.most:
+            return size
+        if self.most == WHOLE_MAX:
+            raise ValueError(f"must be at least {self.least >> 20}MiB")
+        raise ValueError(f"must be from {self.least >> 10}KiB to {self.most >> 20}MiB")
 
 
 def _priority(value: object) -> float:
@@ -175,7 +170,7 @@ class Setting:
             return '""'
         if self.parse in (parse_duration, parse_positive_duration):
             return f'"{format_duration(value)}"'
-        if self.parse in (_size, _segment_size, _event_file_size, _cache_size) and value and value % (1 << 20) == 0:
+        if isinstance(self.parse, _Size) and value and value % (1 << 20) == 0:
             return f'"{value >> 20}MiB"'
         return _toml(value)
 
@@ -234,7 +229,7 @@ class NodeSettings:
     )
     snapshot_bytes: int = setting(
         "snapshot.bytes",
-        _size,
+        _Size(),
         256 << 20,
         "Take a snapshot after this many bytes of commands, or twice its size if that is more; 0: never.",
         live=True,
@@ -249,23 +244,26 @@ class NodeSettings:
     snapshot_keep: int = setting("snapshot.keep", _count(1), 2, "How many snapshots to keep.", live=True)
     snapshot_send_rate: int = setting(
         "snapshot.send_rate",
-        _size,
+        _Size(),
         64 << 20,
         "The most bytes per second of a snapshot that are sent to one member; 0: no limit.",
         live=True,
     )
     log_cache_bytes: int = setting(
         "storage.log_cache_bytes",
-        _cache_size,
+        _Size(LOG_CACHE_BYTES_MIN),
         16 << 20,
         "How much of the newest entries stays in memory; older ones are read from the disk.",
     )
     segment_bytes: int = setting(
-        "storage.segment_bytes", _segment_size, 64 << 20, "The size at which a log file ends and the next one begins."
+        "storage.segment_bytes",
+        _Size(SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX),
+        64 << 20,
+        "The size at which a log file ends and the next one begins.",
     )
     event_file_bytes: int = setting(
         "events.file_bytes",
-        _event_file_size,
+        _Size(EVENT_FILE_BYTES_MIN, EVENT_FILE_BYTES_MAX),
         1 << 20,
         "The size at which a file of events ends and the next one begins.",
     )
