@@ -241,15 +241,7 @@ CONNECT_PARAMS: Final = (
     Param("credentials", CREDENTIALS, str),
 )
 
-BUNDLE_PARAM: Final = Param(
-    "bundle",
-    Opt(
-        "--bundle",
-        "Read this bundle instead of asking nodes.",
-        "FILE",
-    ),
-    str,
-)
+BUNDLE_PARAM: Final = Param("bundle", Opt("--bundle", "Read this bundle instead of asking nodes.", "FILE"), str)
 
 TIMEOUT_PARAM: Final = Param(
     "timeout", Opt("--timeout", "How long the command may take.", "DURATION", convert=duration), float

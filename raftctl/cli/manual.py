@@ -84,11 +84,8 @@ def _option(param: Param) -> Iterator[str]:
     declaration = param.declaration
     text = param.help
     if not isinstance(param.default, bool) and param.default not in (None, (), ""):
-        text += (
-            f" {param.default:g} unless given."
-            if isinstance(param.default, float)
-            else (f" {param.default} unless given.")
-        )
+        default = f"{param.default:g}" if isinstance(param.default, float) else param.default
+        text += f" {default} unless given."
     yield ".TP"
     if isinstance(declaration, Arg):
         yield f"\\fI{_escape(declaration.metavar)}\\fR"

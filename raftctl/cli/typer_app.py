@@ -111,15 +111,10 @@ def build(
     groups = {name: typer.Typer(**settings) for name in registry.GROUPS}
     for name, group in groups.items():
         app.add_typer(group, name=name)
-    for path in paths:
-        words = path.split()
-        home = groups[words[0]] if len(words) == 2 else app
-        command = registry.load(path)
-        home.command(words[-1])(_callback(command, runner))
-    for path in listed:
-        words = path.split()
-        home = groups[words[0]] if len(words) == 2 else app
-        home.command(words[-1])(_listed_only)
+    callbacks = {path: _callback(registry.load(path), runner) for path in paths} | dict.fromkeys(listed, _listed_only)
+    for path, callback in callbacks.items():
+        home, _, name = path.rpartition(" ")
+        groups.get(home, app).command(name)(callback)
     return app
 
 
