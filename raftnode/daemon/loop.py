@@ -91,6 +91,8 @@ class Runtime:
         """Set when the replica gives a new list of members. The task that waits for it clears it."""
         self.cause_of: Callable[[Exception], Exception] = lambda error: error
         """Returns the cause of an error that ends the running replica."""
+        self.on_stopping: Callable[[], object] = lambda: None
+        """Called when the node begins to stop, before it closes its port."""
         self._node_id = node_id
         self._hello = hello
         self._listener = Listener(listen)
@@ -190,6 +192,7 @@ class Runtime:
             return
         self._stopping = True
         self.log.line("info", "node.stopping")
+        self.on_stopping()
         self._stop_listening()
         try:
             self._replica.begin_shutdown()

@@ -341,7 +341,8 @@ async def _serve(
     presence: Presence = Presence(data_dir, wal)
     runtime.cause_of = presence.cause_of
     tasks = (follow_address, check_address, watch_tls, watch_data, inform_host)
-    beside = [asyncio.create_task(work()) for work in tasks]
+    beside = {work: asyncio.create_task(work()) for work in tasks}
+    runtime.on_stopping = beside[check_address].cancel
     try:
         await runtime.run(replica, on_started=host.loaded)
     except Exception as error:
@@ -353,7 +354,7 @@ async def _serve(
             raise
         return error
     finally:
-        for task in beside:
+        for task in beside.values():
             task.cancel()
         http.close()
     wal.close()

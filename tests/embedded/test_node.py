@@ -209,6 +209,20 @@ def test_a_program_with_logging_gets_the_lines(alone: Alone, caplog: pytest.LogC
     assert "event=node.started" in caplog.text
 
 
+def test_a_node_that_stops_at_once_does_not_warn_of_its_closed_port(
+    alone: Alone, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def connect_late(address: str) -> None:
+        while not any("node.stopping" in line for line in caplog.messages):
+            await asyncio.sleep(0)
+        raise ConnectionRefusedError("refused")
+
+    monkeypatch.setattr("raftnode.daemon.listener._connect", connect_late)
+    caplog.set_level(logging.INFO)
+    run_once(alone(), Counters.add, "x")
+    assert "node.address_unreachable" not in caplog.text
+
+
 def test_requests_for_keys_and_malformed_writes_are_refused(alone: Alone) -> None:
     async def main() -> None:
         async with alone() as node, AsyncClient(node.status().address, timeout=READY_SECONDS) as client:
