@@ -1,6 +1,8 @@
 """One version of a machine: its class, checked, with what a node needs to run it."""
 
+import inspect
 import operator
+from collections.abc import MutableMapping, MutableSequence, MutableSet
 from functools import cache, reduce
 from typing import Any, Final
 
@@ -80,6 +82,11 @@ class Version:
             raise TypeError(f"{title}.machine_version must be an int from 1 on, not annotated")
         if taken := [name for name in cls.__struct_fields__ if hasattr(Machine, name)]:
             raise TypeError(f"{title} cannot have the field {taken[0]}, because Machine uses that name")
+        if forgotten := _unannotated_containers(cls):
+            raise TypeError(
+                f"{title}.{forgotten[0]} needs an annotation, because only annotated fields are saved; "
+                "annotate a constant with ClassVar"
+            )
         if cls.__struct_config__.frozen or cls.__struct_config__.dict:
             raise TypeError(f"{title} cannot have frozen=True or dict=True: its fields are its whole, changing state")
         if self.has_own_dump != (cls.load is not Machine.load):
@@ -108,6 +115,17 @@ class Version:
     def history(self) -> list["Version"]:
         """Return this version and those before it, the newest first."""
         return [self, *(self.previous.history() if self.previous else ())]
+
+
+def _unannotated_containers(cls: type[Machine]) -> list[str]:
+    """Return the class attributes that were probably meant as fields. A name in capitals stands for a constant."""
+    return [
+        name
+        for base in cls.__mro__
+        for name, value in vars(base).items()
+        if isinstance(value, MutableMapping | MutableSequence | MutableSet)
+        and not (name.startswith("__") or name.isupper() or name in inspect.get_annotations(base))
+    ]
 
 
 def _field_types(version: Version) -> dict[str, object]:

@@ -5,7 +5,7 @@ import errno
 import math
 import uuid
 from collections.abc import Callable, Iterator
-from typing import Annotated, Any, Generic, Self, TypeVar
+from typing import Annotated, Any, ClassVar, Generic, Self, TypeVar
 
 import msgspec
 import pytest
@@ -471,6 +471,21 @@ def test_another_machine_and_its_snapshot_are_refused_with_both_names(cls: type[
     assert words in conflict(old.id, Adapter(cls()).id, "b")
     with pytest.raises(SerializationError, match=f"the snapshot has the machine Counters version 1, .*{words}"):
         loaded(old.snapshot(), cls)
+
+
+def test_a_container_without_an_annotation_is_refused() -> None:
+    """It is no field, so a restart from a snapshot would lose what commands have put into it."""
+
+    class Constant(Machine):
+        prices: ClassVar[dict[str, int]] = {"a": 1}
+        SIZES = {"a": 1}
+
+    class Forgetful(Constant):
+        seats = {}
+
+    Adapter(Constant())
+    with pytest.raises(TypeError, match=r"Forgetful\.seats needs an annotation"):
+        Adapter(Forgetful())
 
 
 def test_a_snapshot_of_the_key_value_store_is_refused() -> None:
