@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import msgspec
 
-from raftnode.core.errors import RaftError
+from raftnode.core.errors import RaftError, SerializationError
 from raftnode.machine.errors import MachineFailed as MachineFailed
 
 TEXT_LENGTH_MAX: Final = 4096
@@ -18,6 +18,10 @@ _DEPTH_MAX: Final = 3
 
 class CommandFailed(RaftError):
     """The command ran on every node, but its result or exception cannot be given to the caller. Do not repeat it."""
+
+
+class SnapshotTooNew(MachineFailed, SerializationError):
+    """The snapshot is from after an upgrade that this program lacks, as every later one will be."""
 
 
 def is_local(error: BaseException) -> bool:

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 
 from raftnode.core.errors import SerializationError
-from raftnode.embedded.errors import is_local
+from raftnode.embedded.errors import SnapshotTooNew, is_local
 from raftnode.embedded.machine import Machine
 from raftnode.embedded.version import Version
 from raftnode.machine.errors import MachineFailed, StateNotSaved
@@ -83,7 +83,7 @@ class StateLoader:
         self._state: Machine | None = None
 
     def feed(self, chunk: bytes) -> None:
-        """Read the next chunk. Raises SerializationError."""
+        """Read the next chunk. Raises SerializationError, or MachineFailed if no other snapshot would help."""
         try:
             pieces = self._reader.feed(chunk)
         except OfKeyValueStore:
@@ -107,6 +107,9 @@ class StateLoader:
         self._install(self._versions.get(header.version), self._state)
 
     def _new_state(self, header: MachineHeader) -> Machine:
+        if header.name == self._own.name and header.version > self._own.version:
+            advice = "start a program that has the cluster's version"
+            raise SnapshotTooNew(f"the snapshot has {header}, and this program has {self._own}: {advice}")
         if reason := conflict(self._own, header.id, "the snapshot"):
             raise SerializationError(reason)
         return self._versions[header.version or self._own.version].cls()

@@ -353,6 +353,9 @@ class SnapshotReceiver:
             try:
                 for chunk in chunks:
                     self._loader.feed(chunk)
+            except StorageError:
+                # Also if it is a SerializationError: this node cannot go on, whatever the leader sends next.
+                raise
             except SerializationError as error:
                 raise self._reject(0, f"this program's machine cannot load it: {error}") from error
         self._file.pwrite(data, self._next)

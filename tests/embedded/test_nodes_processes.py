@@ -87,6 +87,24 @@ def test_a_member_with_another_machine_is_refused_and_can_come_back(tmp_path: Pa
     asyncio.run(main())
 
 
+def test_a_snapshot_from_after_the_upgrade_stops_an_older_program(tmp_path: Path) -> None:
+    """It would otherwise refuse the leader's snapshots forever, and its program would not learn why."""
+
+    async def main() -> None:
+        async with cluster(tmp_path, "", snapshot={"trailing_entries": 0}) as nodes:
+            a = await nodes.start("a", CountersWithSum(), members={"a": (there := address())})
+            await a.apply(CountersWithSum.add, "x")
+            await a.snapshot()
+
+            async def join() -> None:
+                await (await nodes.start("b", Counters(), join=there, address=address())).failed
+
+            with pytest.raises(NodeFailed, match="Counters version 2, and this program has Counters version 1"):
+                await asyncio.wait_for(join(), READY_SECONDS)
+
+    asyncio.run(main())
+
+
 def test_two_versions_run_side_by_side_until_the_upgrade(tmp_path: Path) -> None:
     async def main() -> None:
         async with cluster(tmp_path) as nodes:
