@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from typing import Final, TypeVar
 
 from raftnode.client.dialer import DIAL_S
@@ -28,17 +28,23 @@ class AsyncioNetwork:
 
     def __init__(self, guard: ClusterGuard) -> None:
         self.guard = guard
-        self._scopes: dict[int, _LoopScope] = {}
+        self._scopes: dict[int, LoopScope] = {}
         """By the id of their event loop."""
         self._is_closed = False
 
-    async def call(
+    def call(
         self, address: str, request: Request[T], deadline: Deadline, dial_s: float, poll: LongPoll | None = None
-    ) -> T | Failed:
+    ) -> Awaitable[T | Failed]:
         """Send a request to one node. Connecting may take `dial_s` seconds. Raises ConnectionFailed, ClientClosed."""
         scope = self.scope()
-        link = scope.links.get(address) or await scope.connect(address, self.guard, deadline.capped(dial_s))
-        return await link.call(request, deadline, poll)
+        if (link := scope.links.get(address)) is not None:
+            return link.call(request, deadline, poll)
+
+        async def connect_and_call() -> T | Failed:
+            link = await scope.connect(address, self.guard, deadline.capped(dial_s))
+            return await link.call(request, deadline, poll)
+
+        return connect_and_call()
 
     async def ask_all(
         self, round_: Round[T], request: Request[T] | Callable[[str], Request[T]], *, any_cluster: bool = False
@@ -83,7 +89,7 @@ class AsyncioNetwork:
         """Sleep for some seconds."""
         await asyncio.sleep(seconds)
 
-    def scope(self) -> _LoopScope:
+    def scope(self) -> LoopScope:
         """Return the state that the calls in this event loop share. Raises ClientClosed."""
         if self._is_closed:
             raise ClientClosed
@@ -91,7 +97,7 @@ class AsyncioNetwork:
         scope = self._scopes.get(id(loop))
         if scope is None or scope.loop is not loop or scope.forks != forks():
             self._forget_others()
-            scope = self._scopes[id(loop)] = _LoopScope(loop)
+            scope = self._scopes[id(loop)] = LoopScope(loop)
         return scope
 
     def _forget_others(self) -> None:
@@ -125,7 +131,7 @@ class AsyncioNetwork:
                 scope.loop.call_soon_threadsafe(scope.close)
 
 
-class _LoopScope(Scope):
+class LoopScope(Scope):
     """The connections in one event loop."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:

@@ -18,6 +18,7 @@ from raftnode.client.errors import ClientClosed, ConnectionFailed
 from raftnode.client.guard import ClusterGuard
 from raftnode.client.long_poll import LongPoll, Pulse
 from raftnode.client.protocol import ClientProtocol
+from raftnode.client.timeouts import Timeouts
 from raftnode.client.transport import Deadline, host_and_port, os_reason
 from raftnode.wire.client import Answer, Failed, Request
 
@@ -82,6 +83,7 @@ class Link(asyncio.Protocol):
         self._socket = connected
         self._transport: asyncio.Transport | None = None
         self._waiting: dict[int, asyncio.Future[Answer]] = {}
+        self._timeouts = Timeouts(self._loop, lambda _: TimeoutError())
         self._unsent = 0
         """How many requests were queued in this turn of the event loop."""
         self._heard_at = time.monotonic()
@@ -112,7 +114,7 @@ class Link(asyncio.Protocol):
                 self._beat()
         elif began < self._owed_since:
             self._owed_since = began
-        timer = self._loop.call_later(deadline.remaining(), _time_out, answer)
+        self._timeouts.add(answer, deadline)
         try:
             if poll is not None:
                 poll.begin(partial(_stop_soon, self._loop, answer))
@@ -125,7 +127,7 @@ class Link(asyncio.Protocol):
                 self._fail(failure)
             raise failure from error
         finally:
-            timer.cancel()
+            self._timeouts.discard(answer)
             if poll is not None:
                 poll.end()
                 self._pulse.polls.discard(poll)
@@ -237,6 +239,7 @@ class Link(asyncio.Protocol):
         for waiting in self._waiting.values():
             if not waiting.done():
                 waiting.set_exception(error)
+        self._timeouts.expire_all()
 
 
 def _stop_soon(loop: asyncio.AbstractEventLoop, answer: asyncio.Future[Answer]) -> None:
@@ -248,8 +251,3 @@ def _stop_soon(loop: asyncio.AbstractEventLoop, answer: asyncio.Future[Answer]) 
 def _stop(answer: asyncio.Future[Answer]) -> None:
     if not answer.done():
         answer.set_exception(ClientClosed())
-
-
-def _time_out(answer: asyncio.Future[Answer]) -> None:
-    if not answer.done():
-        answer.set_exception(TimeoutError())

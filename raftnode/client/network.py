@@ -1,6 +1,6 @@
 """How a `Dispatcher` reaches nodes."""
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Protocol, TypeVar
 
 from raftnode.client.fanout import Answers, Round
@@ -18,10 +18,13 @@ class ClientNetwork(Protocol):
 
     guard: ClusterGuard
 
-    async def call(
+    def call(
         self, address: str, request: Request[T], deadline: Deadline, dial_s: float, poll: LongPoll | None = None
-    ) -> T | Failed:
-        """Send a request to one node. Connecting may take `dial_s` seconds. Raises ConnectionFailed, ClientClosed."""
+    ) -> Awaitable[T | Failed]:
+        """Send a request to one node. Connecting may take `dial_s` seconds. Raises ConnectionFailed, ClientClosed.
+
+        Await the result at once: the request may already be under way.
+        """
         ...
 
     async def ask_all(

@@ -23,20 +23,23 @@ RECEIVE_BYTES: Final = 1024 * 1024
 
 
 class Deadline:
-    """A moment on the monotonic clock. `seconds` is how far away it was when it was set."""
+    """The moment `at` on the monotonic clock. `seconds` is how far away it was when it was set."""
+
+    __slots__ = ("at", "seconds")
 
     def __init__(self, seconds: float) -> None:
         self.seconds = seconds
-        self._at = time.monotonic() + seconds
+        self.at = time.monotonic() + seconds
 
     def remaining(self) -> float:
         """Return the seconds that are left; 0 when it has passed."""
-        return max(0.0, self._at - time.monotonic())
+        left = self.at - time.monotonic()
+        return left if left > 0 else 0.0
 
     @property
     def elapsed(self) -> float:
         """The seconds since it was set."""
-        return time.monotonic() - self._at + self.seconds
+        return time.monotonic() - self.at + self.seconds
 
     def silence(self, missing: str = "answer") -> str:
         """Return text that says how long nothing arrived. The last try may have begun when no time was left."""
@@ -57,6 +60,9 @@ class Deadline:
     def for_one_try(self, seconds: float) -> Deadline:
         """Return a deadline in `seconds`, or earlier to leave half of the remaining time for another try."""
         left = self.remaining()
+        if left >= 2 * seconds:
+            # Nearly every call has this much time.
+            return Deadline(seconds)
         return Deadline(min(seconds, left, max(left / 2, TRY_S_MIN)))
 
     def pause(self, seconds: float = PAUSE_S) -> bool:

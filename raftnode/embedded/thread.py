@@ -1,7 +1,7 @@
 """The thread in which an embedded node runs, with an event loop of its own.
 
     the program's loop                         the node's thread
-    send(request)       -- one batch -->       a turn: sockets, the log, fsync, snapshots
+    calls.send()        -- one batch -->       a turn: sockets, the log, fsync, snapshots
     runs the commands   <-- committed --       waits until they have run
     gets the answers    <-- one batch --       the end of the turn
 
@@ -37,6 +37,7 @@ from raftnode.daemon.signals import handled
 from raftnode.daemon.standstill import StandstillWatch
 from raftnode.embedded.adapter import Adapter
 from raftnode.embedded.errors import MachineFailed
+from raftnode.embedded.local import LocalCall, LocalCalls, LocalRuntime
 from raftnode.embedded.opening import Opening
 from raftnode.machine.protocol import Loader, StateMachine
 from raftnode.machine.sessions.machine import Applied, SessionMachine
@@ -45,7 +46,7 @@ from raftnode.storage.data_dir import DataDir
 from raftnode.storage.filesystem import NoSpaceError
 from raftnode.storage.ownership import denials_explained
 from raftnode.wire.calls import MachineId
-from raftnode.wire.client import Answer, AnyRequest, NodeStatus
+from raftnode.wire.client import NodeStatus
 from raftnode.wire.hello import MachineTuple
 
 LOGGER: Final = "raftnode.embedded"
@@ -70,25 +71,10 @@ class NodeFailed(RaftError):
     """An embedded node cannot start, or has stopped because of an error. The text says why, and what to do."""
 
 
-class LocalCall:
-    """A request of the program to its own node. For the replica, it is a client that makes one request."""
-
-    __slots__ = ("answer", "future", "request")
-    caller = None
-
-    def __init__(self, request: AnyRequest, future: "asyncio.Future[Answer]") -> None:
-        self.request = request
-        self.future = future
-        self.answer: Answer
-
-    def __str__(self) -> str:
-        return "local"
-
-
 class NodeThread:
     """Runs one node, and is its `Host`. The program's loop creates it, and calls the methods of the first section."""
 
-    _runtime: "_LocalRuntime"
+    _runtime: LocalRuntime
     _replica: "_ProgramReplica"
     _data_dir: DataDir
     status: NodeStatus
@@ -102,7 +88,7 @@ class NodeThread:
         self._program = asyncio.get_running_loop()
         self._loop: asyncio.AbstractEventLoop | None = None
         self.machine: SessionMachine = _ProgramMachine(adapter, self._in_program)
-        self.runtime_type: type[Runtime] = _LocalRuntime
+        self.runtime_type: type[Runtime] = LocalRuntime
         self.replica_type: Callable[..., Replica] = _ProgramReplica
         self.tls_directory = opening.credentials
         self.log = _ProgramLog(opening.name, wall_clock=time.time)
@@ -117,9 +103,7 @@ class NodeThread:
         """Done when the node has closed its files. The result is why it failed; None: it was stopped."""
         self.shut_out = ""
         """Why the other members refuse this node; empty: they do not."""
-        self.unanswered = 0
-        """How many local calls the node has not answered, including those whose callers gave up."""
-        self._unsent: list[LocalCall] = []
+        self.calls = LocalCalls(lambda: self.status.address, self._submit)
         self._applied = 0
         self._readers: list[tuple[int, int, asyncio.Future[None]]] = []
         """A heap of the futures that wait for an entry to be applied."""
@@ -148,17 +132,7 @@ class NodeThread:
         """Keep a node that does not stop from changing the machine any more."""
         self._is_detached = True
 
-    def send(self, request: AnyRequest) -> "asyncio.Future[Answer]":
-        """Give the node a request, together with all others of this turn of the loop."""
-        call = LocalCall(request, self._program.create_future())
-        if not self._unsent:
-            self._program.call_soon(self._send_all)
-        self._unsent.append(call)
-        self.unanswered += 1
-        return call.future
-
-    def _send_all(self) -> None:
-        calls, self._unsent = self._unsent, []
+    def _submit(self, calls: list[LocalCall]) -> None:
         _soon(self._loop, partial(self._runtime.local_requests, calls))
 
     def applied(self, index: int) -> "asyncio.Future[None]":
@@ -174,10 +148,7 @@ class NodeThread:
         return self._applied >= index
 
     def _deliver(self, calls: Iterable[LocalCall]) -> None:
-        for call in calls:
-            self.unanswered -= 1
-            if not call.future.done():
-                call.future.set_result(call.answer)
+        self.calls.deliver(calls)
         readers = self._readers
         while readers and (readers[0][0] <= self._applied or readers[0][2].done() or self.ended.done()):
             if not (future := heappop(readers)[2]).done():
@@ -222,7 +193,7 @@ class NodeThread:
         return self._standstill.seconds_since(since)
 
     def attach(self, runtime: Runtime, replica: Replica, on_settings: Callable[[NodeSettings], None]) -> SettingsSource:
-        assert isinstance(runtime, _LocalRuntime)
+        assert isinstance(runtime, LocalRuntime)
         assert isinstance(replica, _ProgramReplica)
         self._runtime, self._replica = runtime, replica
         self._opened.callback(runtime.close_port)
@@ -337,52 +308,6 @@ def _explain(name: str, error: BaseException) -> str:
         return f"node {name} has stopped: {error}"
     reason = str(error) if isinstance(error, RaftError) else repr(error)
     return f"node {name} has stopped: {reason}; it acknowledged nothing since: remove the cause, and start it again"
-
-
-class _LocalRuntime(Runtime):
-    """A runtime that also takes the program's calls, without a socket."""
-
-    after_turn: Callable[[list[LocalCall]], None]
-
-    def __init__(self, **arguments: Any) -> None:
-        super().__init__(**arguments)
-        self._answered: list[LocalCall] = []
-        self.answer, self.has_room = self._answer, self._has_room
-
-    @property
-    def is_running(self) -> bool:
-        """Whether the replica may still be used."""
-        return not self._stopped
-
-    async def drain(self) -> None:
-        """Accept no more connections, before `stop()`."""
-        for listener in (self._listener, *self._further):
-            await listener.drain()
-
-    def close_port(self) -> None:
-        """Close the port, also if the node could not start."""
-        self._stop_listening()
-
-    def local_requests(self, calls: list[LocalCall]) -> None:
-        """Queue the program's requests for the next turn."""
-        for call in calls:
-            self._replica.receive_client(call, call.request)
-        self._schedule_turn()
-
-    def _answer(self, client: Any, answer: Answer) -> None:
-        if type(client) is LocalCall:
-            client.answer = answer
-            self._answered.append(client)
-        else:
-            client.answer(answer)
-
-    def _has_room(self, client: Any) -> bool:
-        return type(client) is LocalCall or bool(client.has_room())
-
-    def _flush(self) -> None:
-        super()._flush()
-        answered, self._answered = self._answered, []
-        self._call(lambda: self.after_turn(answered))
 
 
 class _ProgramMachine(SessionMachine):

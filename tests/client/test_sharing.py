@@ -87,7 +87,7 @@ def test_the_oldest_caller_comes_first_unless_it_has_little_time_left() -> None:
                 turns.give_back(first)
 
         late = Deadline(60.0)
-        late._at -= 40.0
+        late.at -= 40.0
         await all_call(late=late, second=Deadline(60.0), third=Deadline(60.0))
         assert came == ["third", "second", "late"]
         await all_call(fourth=Deadline(60.0), fifth=Deadline(60.0))
@@ -106,7 +106,7 @@ def test_a_caller_that_wakes_after_its_deadline_passes_its_turn_on() -> None:
         waiting = [asyncio.create_task(turns.take(each)) for each in (deadline, Deadline(60.0))]
         await asyncio.sleep(0)
         turns.give_back(token)
-        deadline._at -= 60.0
+        deadline.at -= 60.0
         assert await waiting[0] is None
         assert await waiting[1] is not None
 
@@ -123,7 +123,7 @@ def test_a_turn_is_not_kept_for_a_caller_whose_deadline_has_passed() -> None:
         waiting = [asyncio.create_task(turns.take(deadline)) for deadline in deadlines]
         await asyncio.sleep(0)
         for deadline in deadlines:
-            deadline._at -= 60.0
+            deadline.at -= 60.0
         turns.give_back(token)
         assert turns.take_free() is token
         assert await asyncio.gather(*waiting) == [None] * 3

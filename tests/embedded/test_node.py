@@ -324,6 +324,24 @@ def test_a_stuck_disk_stops_neither_the_loop_nor_a_call(alone: Alone, disk: Disk
     asyncio.run(main())
 
 
+def test_a_stuck_node_gets_a_limited_number_of_abandoned_calls(alone: Alone, disk: Disk) -> None:
+    async def main() -> None:
+        async with alone() as node:
+            await node.apply(Counters.add, "x")
+            disk.works.clear()
+            with pytest.MonkeyPatch.context() as patch:
+                patch.setattr("raftnode.embedded.local.ABANDONED_MAX", 2)
+                patch.setitem(vars(node._started().settings), "request_timeout", 0.1)
+                calls = [node.apply(Counters.add, "x") for _ in range(3)]
+                assert set(map(type, await asyncio.gather(*calls, return_exceptions=True))) == {OutcomeUnknown}
+                with pytest.raises(NotDone):
+                    await node.apply(Counters.add, "x")
+            disk.works.set()
+            assert await node.apply(Counters.add, "x") == 5
+
+    asyncio.run(main())
+
+
 @pytest.mark.parametrize("turns", range(4))
 def test_a_port_that_closes_while_it_accepts_leaves_no_connection_open(turns: int) -> None:
     accepted: list[str] = []

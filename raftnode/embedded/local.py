@@ -1,0 +1,123 @@
+"""The program's requests to its own node. They need no socket, and pass between the threads in batches."""
+
+import asyncio
+from collections.abc import Callable, Iterable
+from typing import Any, ClassVar, Final
+
+import msgspec
+
+from raftnode.client.errors import ConnectionFailed
+from raftnode.client.timeouts import Timeouts
+from raftnode.client.transport import Deadline
+from raftnode.daemon.loop import Runtime
+from raftnode.wire.client import Answer, AnyRequest
+
+ABANDONED_MAX: Final = 10_000
+"""How many requests may wait for a stuck node after their deadlines. Further ones are not sent."""
+
+
+class LocalCall(msgspec.Struct, eq=False, gc=False):
+    """A request of the program to its own node. For the replica, it is a client that makes one request."""
+
+    caller: ClassVar[None] = None
+
+    request: AnyRequest
+    future: asyncio.Future[Any]
+    answer: Answer | None = None
+
+    def __str__(self) -> str:
+        return "local"
+
+
+class LocalCalls:
+    """The side of the program's loop. `submit` gives a batch to the node at `address`."""
+
+    def __init__(self, address: Callable[[], str], submit: Callable[[list[LocalCall]], None]) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._address = address
+        self._submit = submit
+        self._timeouts = Timeouts(self._loop, self._silence)
+        self._unsent: list[LocalCall] = []
+        self._unanswered = 0
+        """How many calls the node has not answered, including those whose callers gave up."""
+
+    def send(self, request: AnyRequest, deadline: Deadline) -> asyncio.Future[Any]:
+        """Send a request, together with all others of this turn of the loop. Return the future of its answer.
+
+        Both this method and the future raise ConnectionFailed.
+        """
+        if self._unanswered >= ABANDONED_MAX and self._unanswered - len(self._timeouts) >= ABANDONED_MAX:
+            reason = f"this node has not answered {self._unanswered} requests: its disk may hang"
+            raise ConnectionFailed(self._address(), reason)
+        future = self._loop.create_future()
+        if not self._unsent:
+            self._loop.call_soon(self._send_all)
+        self._unsent.append(LocalCall(request, future))
+        self._unanswered += 1
+        self._timeouts.add(future, deadline)
+        return future
+
+    def _send_all(self) -> None:
+        calls, self._unsent = self._unsent, []
+        self._submit(calls)
+
+    def deliver(self, calls: Iterable[LocalCall]) -> None:
+        """Wake the callers of answered calls."""
+        for call in calls:
+            self._unanswered -= 1
+            self._timeouts.discard(future := call.future)
+            if not future.done():
+                future.set_result(call.answer)
+
+    def fail_all(self) -> None:
+        """End every wait for an answer."""
+        self._timeouts.expire_all()
+
+    def _silence(self, deadline: Deadline) -> ConnectionFailed:
+        return ConnectionFailed(self._address(), f"{deadline.silence()} from this program's node", sent=True)
+
+
+class LocalRuntime(Runtime):
+    """The side of the node's thread: a runtime that also takes the program's calls."""
+
+    after_turn: Callable[[list[LocalCall]], None]
+
+    def __init__(self, **arguments: Any) -> None:
+        super().__init__(**arguments)
+        self._answered: list[LocalCall] = []
+        self.answer, self.has_room = self._answer, self._has_room
+
+    @property
+    def is_running(self) -> bool:
+        """Whether the replica may still be used."""
+        return not self._stopped
+
+    async def drain(self) -> None:
+        """Accept no more connections, before `stop()`."""
+        for listener in (self._listener, *self._further):
+            await listener.drain()
+
+    def close_port(self) -> None:
+        """Close the port, also if the node could not start."""
+        self._stop_listening()
+
+    def local_requests(self, calls: list[LocalCall]) -> None:
+        """Queue the program's requests for the next turn."""
+        for call in calls:
+            self._replica.receive_client(call, call.request)
+        self._schedule_turn()
+
+    def _answer(self, client: Any, answer: Answer) -> None:
+        if type(client) is LocalCall:
+            client.answer = answer
+            self._answered.append(client)
+        else:
+            client.answer(answer)
+
+    def _has_room(self, client: Any) -> bool:
+        return type(client) is LocalCall or bool(client.has_room())
+
+    def _flush(self) -> None:
+        super()._flush()
+        answered, self._answered = self._answered, []
+        self._call(lambda: self.after_turn(answered))
