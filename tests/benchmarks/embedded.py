@@ -60,6 +60,10 @@ class Workers:
             process.communicate()
         return now
 
+    def cpu_seconds(self) -> float:
+        """Return the CPU time that the processes have used together."""
+        return sum(self.ask(number, "cpu") for number in self._processes)
+
     def lost(self) -> int:
         """Return how many acknowledged calls the cluster lacks."""
         return self.ask(self.start(), "lost")
@@ -72,8 +76,12 @@ def measure(kind: str, seconds: float, kills: int) -> dict[str, str]:
         workers = Workers(kind, Path(directory))
         try:
             for count in IN_FLIGHT:
-                rate = workers.ask(workers.start(), "rate", count, seconds)
-                figures[f"calls per second, {count:,} in flight"] = f"{rate:,.0f}"
+                leader, cpu = workers.start(), workers.cpu_seconds()
+                calls, pause = workers.ask(leader, "rate", count, seconds)
+                cpu = workers.cpu_seconds() - cpu
+                figures[f"calls per second, {count:,} in flight"] = f"{calls / seconds:,.0f}"
+                figures[f"CPU time of a call, {count:,} in flight"] = f"{cpu / calls * 1e6:,.0f} µs" if calls else "-"
+            figures[f"longest pause of the loop, {count:,} in flight"] = f"{pause * 1000:.0f} ms"
             pauses = []
             for _ in range(kills):
                 leader = workers.start()
@@ -95,13 +103,15 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seconds", type=float, default=5.0, help="how long each rate is measured")
     parser.add_argument("--kills", type=int, default=5, help="how often the leader, and then all nodes, are killed")
+    parser.add_argument("--only", action="append", choices=KINDS, help="measure this column; may be repeated")
     options = parser.parse_args()
     if options.kills < 1 or not 0 < options.seconds < PATIENCE_SECONDS / 2:
         parser.error(f"--kills must be at least 1, and --seconds between 0 and {PATIENCE_SECONDS / 2:g}")
     if importlib.util.find_spec("pysyncobj") is None:
         parser.error(f"PySyncObj is missing: {sys.executable} -m pip install pysyncobj")
-    columns = [measure(kind, options.seconds, options.kills) for kind in KINDS]
-    print(f"| | {' | '.join(KINDS)} |\n| --- |{' ---: |' * len(KINDS)}")
+    kinds = options.only or list(KINDS)
+    columns = [measure(kind, options.seconds, options.kills) for kind in kinds]
+    print(f"| | {' | '.join(kinds)} |\n| --- |{' ---: |' * len(kinds)}")
     for row in columns[0]:
         print(f"| {row} | {' | '.join(column[row] for column in columns)} |")
 

@@ -7,20 +7,27 @@ import json
 import os
 import sys
 import time
-from collections.abc import Callable
+from collections import deque
+from collections.abc import Awaitable, Callable
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 from raftnode.client import NotDone, OutcomeUnknown
 from raftnode.embedded import Machine, Node, command
 
-KINDS: Final[dict[str, dict[str, object]]] = {
+TUNED: Final = {"autoTickPeriod": 0.001, "appendEntriesPeriod": 0.002}
+KINDS: Final[dict[str, dict[str, Any]]] = {
     "raftnode": {},
     "PySyncObj": {},
-    "PySyncObj, tuned": {"autoTickPeriod": 0.001, "appendEntriesPeriod": 0.002},
-    "PySyncObj, tuned, no batches": {"autoTickPeriod": 0.001, "appendEntriesUseBatch": False},
+    "PySyncObj, tuned": TUNED,
+    "PySyncObj, tuned, callbacks": TUNED,
+    "PySyncObj, no batches": {"autoTickPeriod": 0.001, "appendEntriesUseBatch": False},
 }
-"""The columns, with the settings that differ from the defaults."""
+"""The columns, with the settings that differ from the defaults.
+
+The callers are tasks of an asyncio program. Only "callbacks" has none: each call begins in PySyncObj's own thread.
+"""
 
 RECORDERS: Final = 10
 PROBE_SECONDS: Final = 0.01
@@ -38,9 +45,11 @@ class Marks(Machine):
         return self.count
 
 
-class Ours:
-    def __init__(self, node: Node[Marks], name: str) -> None:
-        self._node, self._name = node, name
+class Tasks:
+    """Callers that are tasks of the program's loop. `call` makes one call, and raises NotDone or OutcomeUnknown."""
+
+    def __init__(self, call: Callable[[str], Awaitable[object]]) -> None:
+        self._call = call
         self._tasks: set[asyncio.Task[None]] = set()
 
     def repeat(self, marks: Callable[[], str | None], done: Callable[[str], None]) -> None:
@@ -48,12 +57,20 @@ class Ours:
 
         async def calls() -> None:
             while (mark := marks()) is not None:
-                with contextlib.suppress(NotDone, OutcomeUnknown):
-                    await self._node.apply(Marks.add, mark)
-                    done(mark)
+                try:
+                    await self._call(mark)
+                except (NotDone, OutcomeUnknown):
+                    continue
+                done(mark)
 
         self._tasks.add(task := asyncio.create_task(calls()))
         task.add_done_callback(self._tasks.discard)
+
+
+class Ours:
+    def __init__(self, node: Node[Marks], name: str) -> None:
+        self._node, self._name = node, name
+        self.repeat = Tasks(partial(node.apply, Marks.add)).repeat
 
     def leads(self) -> bool:
         return self._node.leader == self._name
@@ -63,10 +80,45 @@ class Ours:
 
 
 def theirs(kind: str, path: Path, own: str, others: list[str]) -> Any:
-    """Return the same interface for PySyncObj. It has its journal, and is called in its fastest way, by callbacks."""
+    """Return the same interface for PySyncObj, with its journal."""
     from pysyncobj import FAIL_REASON, SyncObj, SyncObjConf, replicated
 
+    loop = asyncio.get_running_loop()
+    answers: deque[tuple[asyncio.Future[object], object, int]] = deque()
+
+    def deliver() -> None:
+        while answers:
+            future, result, error = answers.popleft()
+            if future.cancelled():
+                continue
+            if error == FAIL_REASON.SUCCESS:
+                future.set_result(result)
+            else:
+                future.set_exception(OutcomeUnknown(f"PySyncObj's error {error}"))
+
+    def on_answer(future: asyncio.Future[object], result: object, error: int) -> None:
+        answers.append((future, result, error))
+        # As in raftnode, the loop is woken once for many answers.
+        if len(answers) == 1:
+            loop.call_soon_threadsafe(deliver)
+
+    def call(mark: str) -> asyncio.Future[object]:
+        future = loop.create_future()
+        node.add(mark, callback=partial(on_answer, future))
+        return future
+
+    def repeat_by_callbacks(marks: Callable[[], str | None], done: Callable[[str], None]) -> None:
+        def answered(result: object, error: int) -> None:
+            if error == FAIL_REASON.SUCCESS:
+                done(mark)
+            repeat_by_callbacks(marks, done)
+
+        if (mark := marks()) is not None:
+            node.add(mark, callback=answered)
+
     class Theirs(SyncObj):
+        repeat = staticmethod(repeat_by_callbacks if kind.endswith("callbacks") else Tasks(call).repeat)
+
         def __init__(self) -> None:
             files = {"journalFile": f"{path}.journal", "fullDumpFile": f"{path}.dump"}
             super().__init__(own, others, SyncObjConf(**files, **KINDS[kind]))
@@ -79,22 +131,14 @@ def theirs(kind: str, path: Path, own: str, others: list[str]) -> Any:
                 self.kept.append(mark)
             return self.count
 
-        def repeat(self, marks: Callable[[], str | None], done: Callable[[str], None]) -> None:
-            def answered(result: object, error: int) -> None:
-                if error == FAIL_REASON.SUCCESS:
-                    done(mark)
-                self.repeat(marks, done)
-
-            if (mark := marks()) is not None:
-                self.add(mark, callback=answered)
-
         def leads(self) -> bool:
             return self._isLeader()
 
         def marks(self) -> list[str]:
             return self.kept
 
-    return Theirs()
+    node = Theirs()
+    return node
 
 
 class Work:
@@ -115,13 +159,20 @@ class Work:
         await self.next_call(0)
         return self._node.leads()
 
-    async def rate(self, in_flight: int, seconds: float) -> float:
+    async def rate(self, in_flight: int, seconds: float) -> tuple[int, float]:
+        """Return the number of calls, and the longest time by which a timer of the program's loop was late."""
         times: list[float] = []
         end = time.monotonic() + seconds
         for _ in range(in_flight):
             self._node.repeat(lambda: "" if time.monotonic() < end else None, lambda _: times.append(time.monotonic()))
-        await asyncio.sleep(seconds)
-        return sum(each <= end for each in times) / seconds
+        pause = 0.0
+        while (before := time.monotonic()) < end:
+            await asyncio.sleep(PROBE_SECONDS)
+            pause = max(pause, time.monotonic() - before - PROBE_SECONDS)
+        return sum(each <= end for each in times), pause
+
+    async def cpu(self) -> float:
+        return time.process_time()
 
     async def record(self) -> None:
         """Make calls with unique marks until this process is killed, and write down those that are acknowledged."""
