@@ -1,7 +1,7 @@
 """The program's requests to its own node. They need no socket, and pass between the threads in batches."""
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Sequence
 from typing import Any, ClassVar, Final
 
 import msgspec
@@ -14,6 +14,9 @@ from raftnode.wire.client import Answer, AnyRequest
 
 ABANDONED_MAX: Final = 10_000
 """How many requests may wait for a stuck node after their deadlines. Further ones are not sent."""
+
+WOKEN_AT_ONCE: Final = 100
+"""How many callers go on in one turn of the program's loop. Its sockets and timers wait until all of them have run."""
 
 
 class LocalCall(msgspec.Struct, eq=False, gc=False):
@@ -38,6 +41,8 @@ class LocalCalls:
         self._submit = submit
         self._timeouts = Timeouts(self._loop, self._silence)
         self._unsent: list[LocalCall] = []
+        self._answered: list[LocalCall] = []
+        """The calls whose callers are not woken yet."""
         self._unanswered = 0
         """How many calls the node has not answered, including those whose callers gave up."""
 
@@ -61,13 +66,23 @@ class LocalCalls:
         calls, self._unsent = self._unsent, []
         self._submit(calls)
 
-    def deliver(self, calls: Iterable[LocalCall]) -> None:
-        """Wake the callers of answered calls."""
+    def deliver(self, calls: Sequence[LocalCall]) -> None:
+        """Wake the callers of answered calls, in order."""
+        self._unanswered -= len(calls)
         for call in calls:
-            self._unanswered -= 1
-            self._timeouts.discard(future := call.future)
-            if not future.done():
-                future.set_result(call.answer)
+            self._timeouts.discard(call.future)
+        is_waking = bool(self._answered)
+        self._answered += calls
+        if not is_waking:
+            self._wake()
+
+    def _wake(self) -> None:
+        for call in self._answered[:WOKEN_AT_ONCE]:
+            if not call.future.done():
+                call.future.set_result(call.answer)
+        del self._answered[:WOKEN_AT_ONCE]
+        if self._answered:
+            self._loop.call_soon(self._wake)
 
     def fail_all(self) -> None:
         """End every wait for an answer."""

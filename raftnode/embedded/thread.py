@@ -16,7 +16,7 @@ import signal
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from heapq import heappop, heappush
 from itertools import count
@@ -147,7 +147,7 @@ class NodeThread:
         """Return whether the machine has entry `index`."""
         return self._applied >= index
 
-    def _deliver(self, calls: Iterable[LocalCall]) -> None:
+    def _deliver(self, calls: Sequence[LocalCall]) -> None:
         self.calls.deliver(calls)
         readers = self._readers
         while readers and (readers[0][0] <= self._applied or readers[0][2].done() or self.ended.done()):

@@ -95,6 +95,31 @@ def test_calls_share_fsyncs_and_a_cancelled_one_harms_nothing(alone: Alone, disk
     asyncio.run(main())
 
 
+def test_many_answers_leave_the_loop_turns_for_other_work(alone: Alone, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("raftnode.embedded.local.WOKEN_AT_ONCE", 3)
+
+    async def main() -> None:
+        turn: list[int] = []
+        sizes: list[int] = []
+
+        def end_turn() -> None:
+            sizes.append(len(turn))
+            turn.clear()
+
+        async def call() -> None:
+            turn.append(await node.apply(Counters.add, "x"))
+            if len(turn) == 1:
+                asyncio.get_running_loop().call_soon(end_turn)
+
+        async with alone() as node:
+            await node.apply(Counters.add, "x")
+            await asyncio.gather(*(call() for _ in range(20)))
+        assert sum(sizes) == 20
+        assert max(sizes) <= 6, "the callers of one turn, and of the next until `end_turn` runs"
+
+    asyncio.run(main())
+
+
 def test_more_calls_than_one_connection_may_have_need_no_second_try(alone: Alone) -> None:
     async def main() -> None:
         async with alone(settings={"limits": {"requests_in_flight": 2, "request_timeout": 60}}) as node:
