@@ -15,7 +15,6 @@ import logging
 import signal
 import threading
 import time
-from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from heapq import heappop, heappush
@@ -27,7 +26,6 @@ from raftnode.config import data_files
 from raftnode.config.errors import CommandError
 from raftnode.config.settings import NodeSettings
 from raftnode.core.errors import RaftError
-from raftnode.core.types import EntryKind, LogEntry, NodeId
 from raftnode.daemon.host import SettingsSource
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.loop import Runtime, new_event_loop
@@ -36,16 +34,15 @@ from raftnode.daemon.run import serve
 from raftnode.daemon.signals import handled
 from raftnode.daemon.standstill import StandstillWatch
 from raftnode.embedded.adapter import Adapter
+from raftnode.embedded.applying import ProgramMachine, ProgramReplica
 from raftnode.embedded.errors import MachineFailed
 from raftnode.embedded.local import LocalCall, LocalCalls, LocalRuntime
 from raftnode.embedded.opening import Opening
-from raftnode.machine.protocol import Loader, StateMachine
-from raftnode.machine.sessions.machine import Applied, SessionMachine
+from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.replica import Replica
 from raftnode.storage.data_dir import DataDir
 from raftnode.storage.filesystem import NoSpaceError
 from raftnode.storage.ownership import denials_explained
-from raftnode.wire.calls import MachineId
 from raftnode.wire.client import NodeStatus
 from raftnode.wire.hello import MachineTuple
 
@@ -75,7 +72,7 @@ class NodeThread:
     """Runs one node, and is its `Host`. The program's loop creates it, and calls the methods of the first section."""
 
     _runtime: LocalRuntime
-    _replica: "_ProgramReplica"
+    _replica: ProgramReplica
     _data_dir: DataDir
     status: NodeStatus
     """The node's latest status. It exists once `started` is done."""
@@ -87,9 +84,9 @@ class NodeThread:
         self.machine_id: MachineTuple | None = opening.machine
         self._program = asyncio.get_running_loop()
         self._loop: asyncio.AbstractEventLoop | None = None
-        self.machine: SessionMachine = _ProgramMachine(adapter, self._in_program)
+        self.machine: SessionMachine = ProgramMachine(adapter, self._in_program)
         self.runtime_type: type[Runtime] = LocalRuntime
-        self.replica_type: Callable[..., Replica] = _ProgramReplica
+        self.replica_type: Callable[..., Replica] = ProgramReplica
         self.tls_directory = opening.credentials
         self.log = _ProgramLog(opening.name, wall_clock=time.time)
         self.settings = NodeSettings()
@@ -194,7 +191,7 @@ class NodeThread:
 
     def attach(self, runtime: Runtime, replica: Replica, on_settings: Callable[[NodeSettings], None]) -> SettingsSource:
         assert isinstance(runtime, LocalRuntime)
-        assert isinstance(replica, _ProgramReplica)
+        assert isinstance(replica, ProgramReplica)
         self._runtime, self._replica = runtime, replica
         self._opened.callback(runtime.close_port)
         runtime.after_turn = self._after_turn
@@ -308,49 +305,6 @@ def _explain(name: str, error: BaseException) -> str:
         return f"node {name} has stopped: {error}"
     reason = str(error) if isinstance(error, RaftError) else repr(error)
     return f"node {name} has stopped: {reason}; it acknowledged nothing since: remove the cause, and start it again"
-
-
-class _ProgramMachine(SessionMachine):
-    """Sessions around a program's machine, which changes only in the program's loop."""
-
-    def __init__(self, inner: StateMachine, in_program: Callable[[Callable[[], Any]], Any]) -> None:
-        super().__init__(inner)
-        self._in_program = in_program
-        self._outcomes: deque[Applied] = deque()
-
-    def apply_ahead(self, entries: list[LogEntry]) -> None:
-        """Apply the commands among these entries at once. `apply()` then returns their outcomes, in order."""
-        if commands := [entry for entry in entries if entry.kind is EntryKind.COMMAND]:
-            apply = super().apply
-            self._outcomes += self._in_program(lambda: [apply(entry.index, entry.data) for entry in commands])
-
-    def apply(self, index: int, data: bytes) -> Applied:
-        return self._outcomes.popleft()
-
-    def loader(self) -> Any:
-        return _ProgramLoader(super().loader(), self._in_program)
-
-
-class _ProgramLoader:
-    """Reads a snapshot in the node's thread, and replaces the state in the program's loop."""
-
-    def __init__(self, loader: Loader, in_program: Callable[[Callable[[], None]], None]) -> None:
-        self.feed = loader.feed
-        self.finish = partial(in_program, loader.finish)
-
-
-class _ProgramReplica(Replica):
-    """A replica that changes threads once for many entries, not for each one."""
-
-    machine: _ProgramMachine
-
-    def machine_of(self, member: NodeId) -> MachineId | None:
-        """Return the machine that a member had when this node last connected to it; None: it never has."""
-        return self._admission.machines.get(member)
-
-    def _apply_part(self, entries: list[LogEntry]) -> None:
-        self.machine.apply_ahead(entries)
-        super()._apply_part(entries)
 
 
 class _ProgramLog(LogWriter):
