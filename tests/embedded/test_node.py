@@ -17,14 +17,17 @@ from typing import Any
 import pytest
 
 from raftnode.client import AsyncClient, NotDone, OutcomeUnknown, Refused
+from raftnode.client.errors import ConnectionFailed
+from raftnode.client.transport import Deadline
 from raftnode.config.errors import CommandError
 from raftnode.daemon.listener import Listener
 from raftnode.daemon.loop import new_event_loop
 from raftnode.daemon.run import check_machine, open_data_dir
 from raftnode.embedded import Machine, Node, NodeFailed, command
+from raftnode.embedded.local import LocalCall, LocalCalls
 from raftnode.storage.data_dir import FORMAT_EMBEDDED, read_identity
 from raftnode.wire.address import parse_address
-from raftnode.wire.client import ErrorCode, EvaluateWrite, Write
+from raftnode.wire.client import ErrorCode, EvaluateWrite, GetStatus, Write
 from tests.embedded.nodes import Counters, CountersWithSum, Registers, address, until
 from tests.support.processes import READY_SECONDS, ProcessCluster
 
@@ -349,20 +352,19 @@ def test_a_stuck_disk_stops_neither_the_loop_nor_a_call(alone: Alone, disk: Disk
     asyncio.run(main())
 
 
-def test_a_stuck_node_gets_a_limited_number_of_abandoned_calls(alone: Alone, disk: Disk) -> None:
+def test_a_stuck_node_gets_a_limited_number_of_abandoned_calls(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("raftnode.embedded.local.ABANDONED_MAX", 2)
+
     async def main() -> None:
-        async with alone() as node:
-            await node.apply(Counters.add, "x")
-            disk.works.clear()
-            with pytest.MonkeyPatch.context() as patch:
-                patch.setattr("raftnode.embedded.local.ABANDONED_MAX", 2)
-                patch.setitem(vars(node._started().settings), "request_timeout", 0.1)
-                calls = [node.apply(Counters.add, "x") for _ in range(3)]
-                assert set(map(type, await asyncio.gather(*calls, return_exceptions=True))) == {OutcomeUnknown}
-                with pytest.raises(NotDone):
-                    await node.apply(Counters.add, "x")
-            disk.works.set()
-            assert await node.apply(Counters.add, "x") == 5
+        submitted: list[LocalCall] = []
+        calls = LocalCalls(lambda: "a:1", submitted.extend)
+        futures = [calls.send(GetStatus(0), Deadline(0)) for _ in range(3)]
+        assert [error.sent for error in await asyncio.gather(*futures, return_exceptions=True)] == [True] * 3
+        with pytest.raises(ConnectionFailed) as refused:
+            calls.send(GetStatus(0), Deadline(0))
+        assert (refused.value.sent, len(submitted)) == (False, 3)
+        calls.deliver(submitted)
+        calls.send(GetStatus(0), Deadline(0)).cancel()
 
     asyncio.run(main())
 
