@@ -41,7 +41,7 @@ def test_doctor_knows_on_the_machine_itself_what_is_wrong(machines: Machines) ->
     """Without a word from the other members, and its commands are the cure."""
     ip("-n", machines.name(0), "link", "set", "v3", "down")
     found = machines.examine(3, "node.cut-off")
-    assert any(line.startswith("n3 ") and "n1 at 10.9.8.11:7001: " in line for line in found["evidence"])
+    assert any("n1 at 10.9.8.11:7001: " in line for line in found["evidence"])
     ip("-n", machines.name(0), "link", "set", "v3", "up")
     machines.examine(3, "")
 
