@@ -19,7 +19,7 @@ from raftnode.wire.codes import RoleCause, role_cause
 
 MOMENT_S: Final = 0.001
 
-_POWERLESS: Final = (RoleCause.CHECK_QUORUM, RoleCause.FULL_DISK)
+_POWERLESS: Final = (RoleCause.CHECK_QUORUM, RoleCause.FULL_DISK, RoleCause.PAUSED)
 
 
 class Doing(enum.StrEnum):
@@ -291,11 +291,8 @@ def _take_own(own: NodeSpans, event: EventRecord, at: float) -> None:
             before, seconds = own.latest, number_of(event, "seconds") or 0.0
             own.note(at - seconds, Doing.ABSENT)
             own.note(at, before)
-        case "role.changed" if data.get("was") == "leader" and role_cause(event) in _POWERLESS:
-            # The node noticed late that it could not commit.
-            own.note(at - (number_of(event, "no_writes_seconds") or 0.0), Doing.SEEKS)
-        case "role.changed" if role_cause(event) == RoleCause.PAUSED and own.latest is Doing.LEADS:
-            # It has not led since the end of its pause.
+        case "role.changed" if role_cause(event) in _POWERLESS and own.latest is Doing.LEADS:
+            # The node noticed late that it could not commit. What it did until the end of its last pause is known.
             own.note(max(own.spans[-1].begun, at - (number_of(event, "no_writes_seconds") or 0.0)), Doing.SEEKS)
         case "leader.changed" if data.get("to") is None:
             silent = number_of(event, "silent_seconds") or 0.0

@@ -79,6 +79,8 @@ class Election:
             self.newcomers.append(way.node)
         self.events += way.events
         self.ways.append(way)
+        if way.node == self.before:
+            self.begun = min(self.begun, way.times[0])
         self.last = max(self.last, way.times[-1])
 
     def split(self, lost_at: float) -> list["Way"]:
@@ -208,7 +210,8 @@ class Elections:
             if not way.events:
                 continue
             before = way.before[0] if way.before else ""
-            election = next((election for election in found if way.times[0] <= election.won + LATE_S), None)
+            later = (election for election in found if not way.before or way.before[1] < election.term)
+            election = next((election for election in later if way.times[0] <= election.won + LATE_S), None)
             if election is None or election.begun > way.times[-1]:
                 # The leader until the next election, or the present one, led during this time.
                 leader = self._leader if election is None else election.before

@@ -94,7 +94,7 @@ class Contacts:
             silent = NO_VOTE.search(str(event.data.get("reason"))) if at <= outage.ended else None
             return [name for node in silent[1].split(", ") if (name := self._name(node))] if silent else []
         seconds, before = number_of(event, "silent_seconds"), event.data.get("from")
-        is_since = seconds is not None and at - seconds <= outage.begun + LOOK_S
+        is_since = seconds is not None and seconds >= LOOK_S and at - seconds <= outage.begun + LOOK_S
         return [str(before)] if is_since and before is not None else []
 
     def _name(self, node_id: str) -> str:

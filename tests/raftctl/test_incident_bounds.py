@@ -2,7 +2,8 @@
 
 import pytest
 
-from raftctl.story.incidents import find_incidents
+from raftctl.story.incidents import find_incidents, outages_of
+from raftctl.story.outages import INF
 from raftctl.story.own import find_own_incidents
 from raftnode.config.values import rfc3339
 from tests.raftctl.test_missing_events import TWO_FULL, own_texts, story
@@ -82,3 +83,30 @@ def test_a_leaders_report_about_a_member_has_its_own_time_and_no_length() -> Non
         (rfc3339(3.0), "n1, which led, reported: n3-is-full"),
         (rfc3339(9.0), "n1, which led, reported that n3 was up"),
     ]
+
+
+def test_an_outage_soon_after_an_election_is_not_part_of_that_election() -> None:
+    """It still lasts, so no later election tells it."""
+    events = story("""
+         1 n1 1 leader.changed from=null to=n1
+         1 n1 1 leader.ready
+         3 n1 1 role.changed   was=leader now=follower code=check-quorum no_writes_seconds=1.0
+         3 n1 1 leader.changed from=n1 to=null
+    """)
+    assert [(outage.begun, outage.ended) for outage in outages_of(find_incidents(events))] == [(2.0, INF)]
+
+
+def test_a_leader_that_never_committed_hides_no_outage() -> None:
+    """Its followers' events must not count as those about a leader from before all events."""
+    events = story("""
+         1 n1 1 leader.changed from=null to=n1
+         1 n1 1 leader.ready
+        10 n1 1 node.stopped
+        11 n2 2 role.changed   was=candidate now=leader
+        11 n2 2 leader.changed from=null to=n2
+        11 n3 2 leader.changed from=n1 to=n2
+        15 n2 2 role.changed   was=leader now=follower
+        16 n3 3 leader.changed from=n2 to=n3
+        16 n3 3 leader.ready
+    """)
+    assert [(outage.begun, outage.ended) for outage in outages_of(find_incidents(events))] == [(10.0, 16.0)]
