@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from raftctl.story.outages import Outage
-from raftctl.story.timeline import CLOCKS_BEAR_S
+from raftctl.story.timeline import CLOCKS_BEAR_S, seconds_of
 from raftnode.wire.client import EventRecord
 from raftnode.wire.codes import RoleCause, role_cause
 
@@ -105,8 +105,9 @@ class Election:
 
     @property
     def _earlier(self) -> list[EventRecord]:
-        """Its events without those of the winner's term, in which the next transfer may have begun."""
-        return [event for event in self.events if not self.term or event.term < self.term]
+        """Its events until it was won. A later transfer is the winner's, or that of a leader that was cut off."""
+        earlier = (event for event in self.events if not self.term or event.term < self.term)
+        return [event for event in earlier if seconds_of(event) <= self.won or event.data.get("to") == self.winner]
 
     @property
     def transfer(self) -> EventRecord | None:

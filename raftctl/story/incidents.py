@@ -252,7 +252,8 @@ class Departures:
         if changes and (election.handed_over or changes[-1].type != "member.drained"):
             election.asked = _ASKED[changes[-1].type]
         election.reached_at = _next(self._reached.get(before, []), election.won)
-        election.was_closed = _next(self._closed.get(before, []), election.begun) <= won
+        closed_by = min(election.won, election.last) + CLOCKS_BEAR_S
+        election.was_closed = _next(self._closed.get(before, []), election.begun) <= closed_by
         if before and self._first.get(before, INF) > election.won:
             # If a node's disk was replaced, its earlier events are missing.
             names = [before, *(number for number, name in self._names.items() if name == before)]
@@ -480,7 +481,8 @@ def _join(cases: list[Case], elections: Sequence[Election], runs: Runs, lost_at:
             cause = Case(election.before, election.begun, election.last, fault="contact", gaps=gaps)
         found[cause] = None
         cause.elections.append(election)
-        cause.begun = min(cause.begun, election.begun)
+        if cause.fault not in ("pause", "slow", "full"):
+            cause.begun = min(cause.begun, election.begun)
     return list(found)
 
 

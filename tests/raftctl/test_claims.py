@@ -300,7 +300,7 @@ def untrue_claims(truth: History) -> Iterator[str]:
 def test_the_claims_are_true() -> None:
     """Times are right to half a second, or to a tenth of their length.
 
-    What one node tells is always true. Of the whole cluster, about one history in forty has an untrue claim: for
+    What one node tells is always true. Of the whole cluster, about one history in fifty has an untrue claim: for
     example, a leader that is being stopped takes no writes for two seconds, and records that only if it hands over.
     """
     untrue = {seed: claims for seed in range(HISTORIES) if (claims := list(untrue_claims(History(seed))))}
