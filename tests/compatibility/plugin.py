@@ -87,7 +87,7 @@ def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
 
 def is_whole(config: pytest.Config) -> bool:
     """Return whether this run has all tests of raftctl, but for those of real nodes: these print nothing else."""
-    choices = ("keyword", "markexpr", "deselect", "lf", "stepwise", "collectonly")
+    choices = ("keyword", "markexpr", "deselect", "ignore", "lf", "stepwise", "collectonly")
     asked = [config.invocation_params.dir / argument for argument in config.args]
     covers = any((HERE.parent / "raftctl").is_relative_to(path) for path in asked)
     return (
