@@ -15,6 +15,7 @@ from raftnode.client.cluster import Dispatcher
 from raftnode.client.errors import ClientClosed, ClientError, NotDone, OutcomeUnknown, Refused
 from raftnode.client.guard import ClusterGuard, load_trust
 from raftnode.client.transport import Deadline
+from raftnode.config.text import quote
 from raftnode.daemon.loop import DRAIN_TIMEOUT
 from raftnode.embedded.adapter import Adapter
 from raftnode.embedded.machine import Machine
@@ -264,7 +265,7 @@ class Node(Generic[M]):
                 await thread.applied(index)
         if not thread.has_applied(index):
             late = f"{self._opening.name} has not applied entry {index} within {deadline.seconds:g} s"
-            raise NotDone(self._why_stopped() or f"{late}; see why: raftctl doctor -e {thread.status.address}")
+            raise NotDone(self._why_stopped() or f"{late}; see why: raftctl doctor -e {quote(thread.status.address)}")
 
     # Operations. They raise NotDone, OutcomeUnknown and Refused, and it is safe to repeat them.
 

@@ -10,6 +10,7 @@ from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, derived_id
 from raftnode.config.errors import ConflictError, UsageError
 from raftnode.config.settings import SETTINGS, NodeSettings, read_values, unknown
+from raftnode.config.text import quote
 from raftnode.core.errors import SerializationError
 from raftnode.daemon.join import JoinRequest, join
 from raftnode.daemon.run import check_machine, open_data_dir
@@ -162,7 +163,7 @@ class Opening:
         try:
             owner = Credentials(self.tls_directory).owner
         except CredentialsError as error:
-            advice = f"make them where the authority is: raftctl tls node {self.name}"
+            advice = f"make them where the authority is: raftctl tls node {quote(self.name)}"
             raise UsageError(f"cannot use the credentials in {self.tls_directory}", str(error), advice) from error
         return "" if owner is None else owner.cluster
 

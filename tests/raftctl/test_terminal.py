@@ -144,6 +144,8 @@ QUOTED = {"' '.join(options)", "addresses", "directory", "holder", "reach", "tol
 PLAIN = {
     *NUMBERS,
     *QUOTED,
+    # Pki.option
+    *("option", "self.option", "pki.option", "authority.option"),
     "key.hex()",
     "os.getpid()",
     "' '.join(map(str, places.processes))",
