@@ -830,6 +830,23 @@ def test_heartbeats_that_a_cut_delayed_do_not_show_who_leads() -> None:
     assert [span.begun for span in former.spans if span.doing is Doing.LEADS] == [1.0]
 
 
+def test_a_leader_that_hands_over_still_led() -> None:
+    """n1 was cut off, and n2 asked it to take over a second after the cut. These are two incidents."""
+    events = story("""
+         1 n1 1 leader.changed     from=null to=n2
+        12 n1 1 leader.changed     from=n2 to=null silent_seconds=2.0
+        20 n1 1 peer.disconnected  peer=n2
+        20 n1 1 leader.changed     from=null to=n2
+        21 n1 1 transfer.requested leader=n2
+        21 n1 2 leader.changed     from=n2 to=null silent_seconds=0.002
+        21 n1 2 leader.changed     from=null to=n1
+        21 n1 2 leader.ready       after_seconds=0.004
+    """)
+    _, cut, handed = find_incidents(without_late_leaders(events))
+    assert cut.text.startswith("n1 lost contact with n2, which led, and had no leader for 10.0s")
+    assert (handed.start, handed.cause) == (rfc3339(20.998), "n2 handed over")
+
+
 @pytest.mark.parametrize("change", [("12 n2 1 leader.changed ", "12 n2 1 quorum.lost "), ("22 n1", "25 n1")])
 def test_a_return_to_a_leader_counts_if_it_still_led_or_was_heard_for_long(change: tuple[str, str]) -> None:
     """Delayed messages arrive within a moment."""
