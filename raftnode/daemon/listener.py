@@ -125,7 +125,8 @@ def listen_problem(listen: str, error: OSError, section: str = "node") -> Comman
         )
     return ConflictError(
         f"cannot listen at {listen}",
-        error.strerror or str(error),
+        # The text of asyncio repeats the address. The numbers of failed lookups are negative.
+        os.strerror(error.errno).lower() if error.errno and error.errno > 0 else os_reason(error)[0],
         f"set {section}.listen in {data_files.SETTINGS} to an address of this machine",
         code="E_LISTEN",
     )

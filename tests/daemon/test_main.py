@@ -430,6 +430,7 @@ def test_run_names_an_address_of_another_machine(raftnode: Command, cluster_file
     (tmp_path / "d" / "node.toml").write_text('[node]\nlisten = "192.0.2.1:7001"\n[tls]\nmode = "off"\n')
     assert raftnode("run", "--data-dir", tmp_path / "d") == 8
     assert "cannot listen at 192.0.2.1:7001  [E_LISTEN, exit 8]" in raftnode.err
+    assert raftnode.err.count("192.0.2.1") == 1
 
 
 def test_a_single_node_runs_leads_and_stops_on_sigterm(raftnode: Command, cluster_file: Path, tmp_path: Path) -> None:
