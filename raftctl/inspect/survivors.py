@@ -287,5 +287,5 @@ def remarks(survivor: Survivor, ranked: Sequence[Survivor]) -> list[str]:
     else:
         # Without identity.json the members may not be known.
         lost = ", ".join(voters.missing) if best.node else "the lost nodes"
-        said.append(f"acknowledged writes after entry {last} may be missing: those that only these had: {lost}")
+        said.append(f"acknowledged writes after entry {last} may be missing, if they had reached only {lost}")
     return said

@@ -217,7 +217,7 @@ def test_the_longest_log_of_the_highest_term_is_the_best(tmp_path: Path, cli: Cl
         "entries 1 to 40 are committed",
         "the entries after 40, up to 60, may be committed or not: acknowledged writes may be among them, and writes "
         "that were never acknowledged",
-        "acknowledged writes after entry 60 may be missing: those that only these had: n1, n3",
+        "acknowledged writes after entry 60 may be missing, if they had reached only n1, n3",
     ]
 
 

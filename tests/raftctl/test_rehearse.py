@@ -76,6 +76,7 @@ def test_a_backup_is_rehearsed_and_leaves_nothing(tmp_path: Path, cli: Cli, monk
         saved = cli(f"snapshot save {file} -o json").json
         (event,) = cli("events list --type snapshot.saved -o json").json["events"]
         assert event["data"]["index"] == saved["index"]
+        assert " has no newer entries; " in cli(f"snapshot rehearse {file}").out
         assert cli("kv put b 2").code == 0
         end = cli("status -o json").json["members"][0]["commit_index"]
         record = cli(f"snapshot rehearse {file} -o json").json

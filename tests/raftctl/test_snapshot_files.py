@@ -411,6 +411,15 @@ def test_restore_makes_a_new_clusters_directory(snapshot: Path, cluster_file: Pa
     assert not list(tmp_path.glob("*.part"))
 
 
+def test_a_node_of_another_machine_is_not_started_with_a_path_of_this_one(
+    snapshot: Path, cluster_file: Path, cli: Cli, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The commands of `recover` make all directories here, and copy them."""
+    monkeypatch.setattr("raftnode.config.cluster_file.ClusterFile.is_on_one_machine", False)
+    monkeypatch.setattr("raftctl.commands.snapshot.restore.is_surely_here", lambda _: False)
+    assert cli(f"snapshot restore {snapshot} -f {cluster_file} --name m1").err.endswith("start each on its machine\n")
+
+
 def test_a_restored_log_may_go_on_further_ahead(snapshot: Path, cluster_file: Path, tmp_path: Path, cli: Cli) -> None:
     """snapshot restore --skip-indexes: numbers that the old cluster gave away are not given again."""
     cli(f"snapshot restore {snapshot} -f {cluster_file} --name m1 --skip-indexes 1000000")

@@ -259,9 +259,10 @@ def _title(record: dict[str, Any]) -> str:
         f"sha256 {record['sha256']}",
     ]
     if live is not None:
+        behind = live["entries_behind"]
+        ahead = f"is {counted(behind, 'entry')} ahead" if behind else "has no newer entries"
         lines.append(
-            f"cluster {escape_text(live['cluster']['name'])} is {counted(live['entries_behind'], 'entry')} ahead; "
-            f"keys changed since: {live['keys_changed']}"
+            f"cluster {escape_text(live['cluster']['name'])} {ahead}; keys changed since: {live['keys_changed']}"
         )
     return "\n".join(lines)
 

@@ -9,7 +9,7 @@ from raftctl.cli.context import CommandContext
 from raftctl.commands.snapshot.files import head_record, level_of, machine_of, opened, restore_node, sha256_of
 from raftctl.inspect.data_dir import storage_errors
 from raftctl.inspect.rescue import SKIP_TOKENS
-from raftctl.local.cluster_files import find_lost_data, load_cluster_file
+from raftctl.local.cluster_files import find_lost_data, is_surely_here, load_cluster_file
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text, format_bytes
 from raftnode.config.cluster_file import ClusterFile
@@ -96,7 +96,10 @@ def restore(
         start = f"start them: raftctl cluster up -f {quote(cluster_file)}, or on each machine"
         if not cluster.is_on_one_machine:
             start = "and has its node.toml and the directory tls, start each on its machine"
-        ctx.note(f"when every node is restored from the same file, {start}: raftnode run --data-dir {quote(path)}")
+        # A directory that is copied to its machine may have another path there.
+        if data_dir or cluster.is_on_one_machine or is_surely_here(node.address):
+            start += f": raftnode run --data-dir {quote(path)}"
+        ctx.note(f"when every node is restored from the same file, {start}")
 
 
 def _check_cluster(ctx: CommandContext, cluster: ClusterFile, old: str) -> None:
