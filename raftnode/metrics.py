@@ -43,24 +43,26 @@ GAUGES: Final = (
     Gauge("raftnode_start_time_seconds", "When the node started.", lambda s, d: _date(s.started_at)),
     Gauge("raftnode_clock_seconds", "The node's time of day.", lambda s, d: d.clock_ms / 1000),
     Gauge("raftnode_has_leader", "1 if the node leads or knows a leader.", lambda s, d: int(s.leader_id is not None)),
-    Gauge("raftnode_leader_contact_seconds", "How long ago its leader spoke.", lambda s, d: _s(s.leader_contact_ms)),
-    Gauge("raftnode_term", "The latest term that it has seen.", lambda s, d: s.term),
-    Gauge("raftnode_commit_index", "The last entry that it knows to be committed.", lambda s, d: s.commit_index),
-    Gauge("raftnode_applied_index", "The last entry that it has applied.", lambda s, d: s.applied_index),
-    Gauge("raftnode_last_log_index", "The last entry of its log.", lambda s, d: s.last_log_index),
-    Gauge("raftnode_snapshot_index", "The last entry that its newest snapshot covers.", lambda s, d: s.snapshot_index),
-    Gauge("raftnode_voters", "Voters in its configuration.", lambda s, d: sum(m.kind == "voter" for m in s.members)),
-    Gauge("raftnode_log_entries", "Entries in its log.", lambda s, d: s.last_log_index - s.first_log_index + 1),
-    Gauge("raftnode_log_bytes", "Size of its log's files.", lambda s, d: d.log_bytes),
-    Gauge("raftnode_snapshots_bytes", "Size of its snapshots.", lambda s, d: d.snapshot_bytes),
-    Gauge("raftnode_snapshot_time_seconds", "When its newest snapshot was taken.", lambda s, d: _date(d.snapshot_at)),
-    Gauge("raftnode_disk_free_bytes", "What it can still write.", lambda s, d: d.disk_free_bytes),
-    Gauge("raftnode_disk_bytes", "Size of the disk of its data directory.", lambda s, d: d.disk_bytes),
-    Gauge("raftnode_storage_full", "1 while it has no room for entries.", lambda s, d: int(s.storage_state == "full")),
-    Gauge("raftnode_memory_bytes", "Memory that its process has.", lambda s, d: d.memory_bytes),
+    Gauge(
+        "raftnode_leader_contact_seconds", "Time since the leader's last message.", lambda s, d: _s(s.leader_contact_ms)
+    ),
+    Gauge("raftnode_term", "The node's current term.", lambda s, d: s.term),
+    Gauge("raftnode_commit_index", "The last entry that is known to be committed.", lambda s, d: s.commit_index),
+    Gauge("raftnode_applied_index", "The last applied entry.", lambda s, d: s.applied_index),
+    Gauge("raftnode_last_log_index", "The last entry of the log.", lambda s, d: s.last_log_index),
+    Gauge("raftnode_snapshot_index", "The last entry in the newest snapshot.", lambda s, d: s.snapshot_index),
+    Gauge("raftnode_voters", "Voters in the configuration.", lambda s, d: sum(m.kind == "voter" for m in s.members)),
+    Gauge("raftnode_log_entries", "Entries in the log.", lambda s, d: s.last_log_index - s.first_log_index + 1),
+    Gauge("raftnode_log_bytes", "Size of the log's files.", lambda s, d: d.log_bytes),
+    Gauge("raftnode_snapshots_bytes", "Size of the stored snapshots.", lambda s, d: d.snapshot_bytes),
+    Gauge("raftnode_snapshot_time_seconds", "When the newest snapshot was taken.", lambda s, d: _date(d.snapshot_at)),
+    Gauge("raftnode_disk_free_bytes", "Free space on the data directory's disk.", lambda s, d: d.disk_free_bytes),
+    Gauge("raftnode_disk_bytes", "Size of the data directory's disk.", lambda s, d: d.disk_bytes),
+    Gauge("raftnode_storage_full", "1 while the node's disk is full.", lambda s, d: int(s.storage_state == "full")),
+    Gauge("raftnode_memory_bytes", "Resident memory of the node's process.", lambda s, d: d.memory_bytes),
     Gauge(
         "raftnode_certificate_end_time_seconds",
-        "When its TLS certificate ends.",
+        "When the node's TLS certificate expires.",
         lambda s, d: _date(s.tls.until) if s.tls else None,
     ),
 )
@@ -81,19 +83,26 @@ class NodeMetrics(Collector):
         """Return every family, even without samples."""
         for gauge in GAUGES:
             yield self._gauge(gauge.name, gauge.text, (), gauge.samples)
-        yield self._gauge("raftnode_info", "Always 1.", ("version", "python", "event_loop"), _info)
+        yield self._gauge(
+            "raftnode_info",
+            "Always 1. The labels name the versions and the event loop.",
+            ("version", "python", "event_loop"),
+            _info,
+        )
         yield self._gauge("raftnode_role", "1 for the role that the node has, 0 for the others.", ("role",), _roles)
         yield self._gauge("raftnode_clients", "Connected clients, with and without TLS.", ("tls",), _clients)
-        yield self._gauge("raftnode_waiting", "What waits in each queue.", ("queue",), lambda s, d: _each(d.waiting))
+        yield self._gauge(
+            "raftnode_waiting", "Requests or TLS handshakes in each queue.", ("queue",), lambda s, d: _each(d.waiting)
+        )
         yield self._gauge(
             "raftnode_member_lag_entries",
-            "Entries of the leader's log that are not known to be in the member's. Only a leader knows.",
+            "Entries of the leader's log that the member has not acknowledged. Only a leader reports this.",
             ("member", "kind"),
             _lags,
         )
         yield self._gauge(
             "raftnode_member_round_trip_seconds",
-            "How long a packet takes to a member and back, if the node has sent it anything in the last 10 s.",
+            "Round-trip time to a member, if the node has sent it anything in the last 10 s.",
             ("member",),
             _round_trips,
         )
@@ -102,12 +111,12 @@ class NodeMetrics(Collector):
             for node in self._nodes:
                 counter.add_metric(_labels(node), node.status.counters.get(name, 0))
             yield counter
-        cpu = CounterMetricFamily("raftnode_cpu_seconds", "Processor time that it has used.", labels=LABELS)
+        cpu = CounterMetricFamily("raftnode_cpu_seconds", "CPU time of the node's process.", labels=LABELS)
         for node in self._nodes:
             cpu.add_metric(_labels(node), node.details.cpu_ms / 1000)
         yield cpu
-        yield self._histogram("raftnode_fsync_seconds", "Each write and fsync of the log.", lambda d: d.sync)
-        yield self._histogram("raftnode_turn_seconds", "Each turn of the event loop that did work.", lambda d: d.turn)
+        yield self._histogram("raftnode_fsync_seconds", "Duration of each log write and fsync.", lambda d: d.sync)
+        yield self._histogram("raftnode_turn_seconds", "Duration of each busy event loop turn.", lambda d: d.turn)
 
     def _gauge(self, name: str, text: str, labels: tuple[str, ...], samples: "Samples") -> Metric:
         family = GaugeMetricFamily(name, text, labels=LABELS + labels)
