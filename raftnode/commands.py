@@ -46,7 +46,7 @@ def _path(option: str, metavar: str, text: str) -> Any:
 
 DataDirOption = Annotated[Path, _path("--data-dir", "DIR", "The node's data directory.")]
 ConfigOption = Annotated[
-    Path | None, _path("--config", "FILE", f"Settings; without it {data_files.SETTINGS} in the data directory.")
+    Path | None, _path("--config", "FILE", f"The settings file. Default: {data_files.SETTINGS} in the data directory.")
 ]
 
 
@@ -69,7 +69,10 @@ def root(
 def format_command(
     cluster_file: Annotated[Path, _path("--cluster-file", "FILE", "The cluster.toml.")],
     name: Annotated[str, typer.Option("--name", metavar="NODE", help="The name of the node to format.")],
-    data_dir: Annotated[Path | None, _path("--data-dir", "DIR", "Where; without it the file's data_dir.")] = None,
+    data_dir: Annotated[
+        Path | None,
+        _path("--data-dir", "DIR", "The directory to write. Default: the node's data_dir in the cluster file."),
+    ] = None,
 ) -> None:
     """Write the data directory of one of a new cluster's nodes.
 
@@ -104,18 +107,18 @@ def join(
     cluster: Annotated[str, typer.Option("--cluster", metavar="HOST:PORT[,...]", help="Nodes of the running cluster.")],
     name: Annotated[str, typer.Option("--name", metavar="NAME", help="The new node's name.")],
     address: Annotated[
-        str, typer.Option("--address", metavar="HOST:PORT", help="The address that others reach it at.")
+        str, typer.Option("--address", metavar="HOST:PORT", help="The new node's address for members and clients.")
     ],
     data_dir: DataDirOption,
     observer: Annotated[
-        bool, typer.Option("--observer", help="A permanent read-only copy, instead of a learner.")
+        bool, typer.Option("--observer", help="Join as a permanent read-only copy, not as a learner.")
     ] = False,
     credentials: Annotated[
         Path | None,
         _path(
             "--credentials",
             "DIR",
-            "Speak TLS with the files in this directory; without it, with those in tls in the data directory.",
+            "The directory with the TLS files. Default: tls in the data directory.",
         ),
     ] = None,
     timeout: Annotated[
