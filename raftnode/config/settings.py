@@ -194,13 +194,13 @@ class NodeSettings:
         "raft.election_timeout_min",
         parse_positive_duration,
         1.0,
-        "A follower campaigns after a random time without a leader; this is its lower end.",
+        "A follower campaigns after a random time without a leader. This is the shortest such time.",
     )
     election_timeout_max: float = setting(
         "raft.election_timeout_max",
         parse_positive_duration,
         2.0,
-        "The upper end of that time; must be above election_timeout_min.",
+        "The longest such time; must be above election_timeout_min.",
     )
     heartbeat_interval: float = setting(
         "raft.heartbeat_interval",
@@ -218,7 +218,7 @@ class NodeSettings:
         "raft.priority",
         _priority,
         1.0,
-        "From 0.25 to 1. A node with a lower one waits longer before it campaigns, so that others are elected.",
+        "From 0.25 to 1. A node with a lower priority waits longer before it campaigns, so that others are elected.",
     )
     snapshot_entries: int = setting(
         "snapshot.entries",
@@ -231,14 +231,14 @@ class NodeSettings:
         "snapshot.bytes",
         _Size(),
         256 << 20,
-        "Take a snapshot after this many bytes of commands, or twice its size if that is more; 0: never.",
+        "Take a snapshot after this many bytes of commands, or twice the last snapshot's size if larger; 0: never.",
         live=True,
     )
     snapshot_trailing: int = setting(
         "snapshot.trailing_entries",
         _count(0),
         10_000,
-        "How many entries stay in the log after a snapshot, for members a little behind.",
+        "How many entries stay in the log after a snapshot, for members that are slightly behind.",
         live=True,
     )
     snapshot_keep: int = setting("snapshot.keep", _count(1), 2, "How many snapshots to keep.", live=True)
@@ -253,7 +253,7 @@ class NodeSettings:
         "storage.log_cache_bytes",
         _Size(LOG_CACHE_BYTES_MIN),
         16 << 20,
-        "How much of the newest entries stays in memory; older ones are read from the disk.",
+        "How many bytes of the newest entries stay in memory; older ones are read from the disk.",
     )
     segment_bytes: int = setting(
         "storage.segment_bytes",
@@ -268,13 +268,16 @@ class NodeSettings:
         "The size at which a file of events ends and the next one begins.",
     )
     event_files: int = setting(
-        "events.files", _count(1, 100), 8, "How many files of events to keep. The node has as much in memory."
+        "events.files",
+        _count(1, 100),
+        8,
+        "How many files of events to keep. The node also keeps their events in memory.",
     )
     log_level: str = setting(
         "log.level",
         _one_of("debug", "info", "warn", "error"),
         "info",
-        "The least important lines to write: debug, info, warn or error.",
+        "The lowest level to log: debug, info, warn or error.",
         live=True,
     )
     log_format: str = setting(
@@ -287,7 +290,7 @@ class NodeSettings:
         "limits.requests_in_flight",
         _count(1),
         4096,
-        "The most unanswered requests of one connection, at which reading from it pauses.",
+        "The node stops reading from a connection that has this many unanswered requests.",
         live=True,
     )
     request_timeout: float = setting(
@@ -320,7 +323,7 @@ class NodeSettings:
         "tls.peer_grace",
         parse_duration,
         14 * 86400.0,
-        "How long the certificates of other nodes still serve after their end.",
+        "How long the certificates of other nodes are accepted after they expire.",
         live=True,
     )
     version: str = raftnode.__version__
