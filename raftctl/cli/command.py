@@ -101,7 +101,7 @@ class Param(NamedTuple):
         if isinstance(value, bool):
             return value
         if isinstance(value, list):
-            # This -- is the second one: the first stands before an argument that begins with a dash.
+            # This -- is the second one: the first comes before an argument that begins with a dash.
             return tuple(map(self._convert_one, value[1:] if self.is_program and value[:1] == ["--"] else value))
         return self._convert_one(value)
 

@@ -111,7 +111,7 @@ class NodeDirectory:
     foreign: tuple[str, str] | None = None
     """The owner of a file that the node cannot use, and the command that corrects it; None: there is no such file."""
     removed: str = ""
-    """The text that the node was removed from the cluster, with the time, from its last run; empty: it was not."""
+    """Why and when the node was removed from the cluster, according to its last run; empty if it was not removed."""
     missing: tuple[str, str] | None = None
     """If the directory is missing or empty: why no node can start there, and what to do."""
     obstacle: CommandError | None = None
@@ -206,7 +206,7 @@ def _read_certificate(directory: Path, access: AccessList) -> "tuple[Certificate
 
 
 def _read_last_run(data_dir: str) -> tuple[str, str]:
-    """Return why the last run of the node failed, and the text that it was removed; empty if neither happened."""
+    """Return why the node's last run failed, and why the node was removed. Each is empty if it did not happen."""
     from raftnode.storage.event_files import EventFiles
     from raftnode.storage.filesystem import RealFilesystem
 

@@ -179,7 +179,7 @@ def _is_reformatted(one: Survivor, other: Survivor) -> bool:
 
 
 def _contradicts(one: Survivor, other: Survivor) -> bool:
-    """Return whether `one` knows another data directory of the other's node."""
+    """Return whether `one` has recorded a different data directory for the node of `other`."""
     return other.id is not None and one.known_instances.get(other.id, other.instance_id) != other.instance_id
 
 

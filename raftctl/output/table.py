@@ -29,7 +29,7 @@ TERMINAL_MAX: Final = 10_000
 """The most columns and lines of a terminal; a variable that says more is ignored."""
 
 TERMINAL_COLUMNS: Final = 80
-"""The width of a terminal that does not know its own."""
+"""The width to use if the terminal does not report its size."""
 
 GAP: Final = 2
 """The spaces after a column."""

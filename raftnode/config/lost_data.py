@@ -46,7 +46,7 @@ def format_command(cluster: ClusterFile, node: ClusterNode) -> str:
 def witness_of(status: NodeStatus) -> Witness:
     """Return the information from a running node's status."""
     known = {member.id: member.instance_id for member in status.members}
-    # Only a node of 0.1.0 reports no TLS status. It gives its instance id itself instead of a digest.
+    # Only a node of 0.1.0 reports no TLS status. It reports its instance id, not a digest.
     instance = "" if status.tls is None else status.instance_id
     return Witness(status.node_id, instance, known, status.last_log_index > 0, True)
 
@@ -166,7 +166,7 @@ def lost_data(
 
 
 def _as_node(cluster: ClusterFile, member: MemberStatus) -> ClusterNode:
-    """Return a member as a node. What its status lacks comes from the file's node with that name."""
+    """Return a member as a node. Missing fields come from the file's node with that name."""
     listed = cluster.node(member.name) or ClusterNode(member.id, member.name, "", None)
     return ClusterNode(member.id, member.name, member.address or listed.address, listed.data_dir, member.kind)
 

@@ -74,7 +74,7 @@ def write_all(descriptor: int, data: "ReadableBuffer") -> None:
 
 
 def _wait(descriptor: int, *, writes: bool) -> None:
-    """Return when a non-blocking descriptor can go on, or has an error to report."""
+    """Wait until a non-blocking descriptor is ready, or has an error to report."""
     import select
 
     poll = select.poll()

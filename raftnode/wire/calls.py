@@ -88,7 +88,7 @@ _calls: Final = msgspec.msgpack.Decoder(Call)
 
 
 def read_call(command: bytes) -> Call | None:
-    """Return the call that these bytes hold; None: they are no call."""
+    """Return the call that these bytes hold; None if they are not a call."""
     try:
         return _calls.decode(command)
     except UNREADABLE:

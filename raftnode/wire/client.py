@@ -76,7 +76,7 @@ class Consistency(enum.Enum):
 
 
 Count = Annotated[int, msgspec.Meta(ge=1, le=INDEX_MAX)]
-"""How much of something is wanted: at least one."""
+"""A requested amount: at least one."""
 
 
 AnswerT_co = TypeVar("AnswerT_co", covariant=True)
@@ -478,14 +478,14 @@ class TlsStatus(msgspec.Struct, frozen=True, array_like=True, gc=False):
     mode: str
     """"required", "optional" or "off"."""
     until: str = ""
-    """When its certificate ends, by itself or with its authority (RFC 3339, UTC); empty: it has none."""
+    """When its certificate or its authority expires (RFC 3339, UTC); empty: it has none."""
     access: str = ""
     """The SHA-256 of its access.toml, in hexadecimal digits; empty: it has none."""
     clients: int = 0
     """How many clients are connected with TLS."""
     plain_clients: int = 0
     last_plain: str = ""
-    """When and from where a client last came without TLS: "2026-11-23T03:10:12.677Z 10.0.0.9:40112"; empty: never."""
+    """Time and address of the last client without TLS: "2026-11-23T03:10:12.677Z 10.0.0.9:40112"; empty: never."""
     plain_peers: list[int] = []
     """The members whose links with this node are without TLS, by id."""
     authority_until: str = ""
@@ -542,9 +542,9 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     priority: float = 1.0
     """Its `raft.priority`. A drained member has a lower one in elections."""
     cannot_dial_codes: dict[int, str] = {}
-    """For each member in `cannot_dial` the code with which one of the two refuses the other; empty: neither does."""
+    """The REJECT code for each member in `cannot_dial`; empty if neither side refused the other."""
     copies: dict[int, list[str]] = {}
-    """The members as which two processes run, because a data directory was copied: by id, with the hosts of both."""
+    """The members that run as two processes, because a data directory was copied: by id, with the hosts of both."""
     level: int = 1
     """The feature level of the cluster, as far as this node has applied the log."""
     machine: MachineTuple | None = None
@@ -646,7 +646,7 @@ class EventsResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=6
 
 
 class CallerResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=71):
-    """How the node knows its caller, and what it lets that caller do.
+    """The caller's identity and rights, according to the node.
 
     `uri` is the identity, see `raftnode.wire.identity`; empty for a caller without TLS. `by` is "certificate", "token"
     or "". `until` is when that ends (RFC 3339, UTC); empty: never.
@@ -754,7 +754,7 @@ class Failed(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=79):
     version: str = ""
     """The node's version, if it does not know the request (BAD_REQUEST); else empty."""
     reason_code: str = ""
-    """Which reason `message` gives: a `Refusal`, see `raftnode.wire.codes`; empty if `code` says all."""
+    """The reason in `message` as a `Refusal` of `raftnode.wire.codes`; empty if `code` is enough."""
 
     @property
     def is_session_full(self) -> bool:
@@ -795,7 +795,7 @@ ANSWERED_BY: Final[dict[type[Request[Any]], type[Answer]]] = {
     request: globals()[get_args(request.__orig_bases__[0])[0].__forward_arg__]
     for request in get_args(AnyRequest)
 }
-"""The type of the answer to each type of request, beside `Failed`."""
+"""The type of the answer to each type of request, apart from `Failed`."""
 
 READ_ANSWERS: Final = tuple(answer for request, answer in ANSWERED_BY.items() if not request.changes)
 """The answers to requests that change nothing. If one is lost, nothing has happened."""

@@ -39,7 +39,7 @@ class Refusal(StrEnum):
     INVALID = "invalid"
     """No member can have that name or address."""
     OTHER_KIND = "other-kind"
-    """It is a member already, of another kind."""
+    """The node is already a member of another kind."""
     IMPOSSIBLE = "impossible"
     """Raft does not allow the change: the last voter stays, for example."""
     NO_SUCCESSOR = "no-successor"
@@ -49,13 +49,13 @@ class Refusal(StrEnum):
     STILL_LEADS = "still-leads"
     """The leadership was not taken over."""
     NOTHING_APPLIED = "nothing-applied"
-    """There is no state yet of which to take a snapshot."""
+    """There is no state for a snapshot yet."""
     DAMAGED = "damaged"
     """The node cannot read what it has stored."""
     OLD_MEMBER = "old-member"
     """A member runs a version that does not know the command."""
     UNKNOWN_MEMBER = "unknown-member"
-    """The command needs a newer version on all members, and the version of one is not known."""
+    """The command needs a newer version on all members, and one member's version is not known."""
 
 
 _REFUSALS_IN_TEXT: Final = (

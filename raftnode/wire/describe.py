@@ -11,7 +11,7 @@ from raftnode.wire.entries import decode_level
 from raftnode.wire.peer import decode_member_context
 
 LEAVING: Final = "leaving"
-"""What a voter is in joint consensus if it will no longer be a member after it."""
+"""The kind of a voter that a joint consensus removes."""
 
 
 def describe_entries(

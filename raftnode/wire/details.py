@@ -1,7 +1,6 @@
-"""What a node says about itself beside its status: its machine, its settings, its disk and how fast it works.
+"""The details that a node reports in addition to its status: its machine, settings, disk and speed.
 
-Only commands that look for the cause of something ask for it. The answer carries it encoded, so that other clients need
-not load this module.
+Only diagnostic commands ask for them. The answer carries them encoded, so that other clients need not load this module.
 """
 
 from typing import Final
@@ -11,20 +10,20 @@ import msgspec
 from raftnode.wire.frame import decode_as
 
 BUCKETS: Final = 28
-"""The last one begins at 67 s: whatever took longer is in it, too."""
+"""The last bucket begins at 67 s, and has no upper limit."""
 
 
 class Durations(msgspec.Struct, array_like=True):
     """How long something took each time, counted in buckets whose limits are powers of two microseconds."""
 
     counts: list[int]
-    """The first bucket is for what took less than 1 us; the one with number n for what took less than 2**n us."""
+    """Bucket n counts durations below 2**n us that fit no earlier bucket."""
     sum_us: int = 0
     max_us: int = 0
 
     @classmethod
     def none(cls) -> "Durations":
-        """Return a new count."""
+        """Return empty buckets."""
         return cls([0] * BUCKETS)
 
     def add(self, seconds: float) -> None:
@@ -37,7 +36,7 @@ class Durations(msgspec.Struct, array_like=True):
 
     @property
     def count(self) -> int:
-        """How many there were."""
+        """How many durations were counted."""
         return sum(self.counts)
 
     def quantile(self, share: float) -> float | None:
@@ -73,13 +72,13 @@ class NodeDetails(msgspec.Struct, frozen=True, array_like=True):
     data_dir: str = ""
     memory_bytes: int | None = None
     disk_free_bytes: int | None = None
-    """What this node can still write on the disk of its data directory."""
+    """The space available to this node on the disk of its data directory."""
     disk_bytes: int | None = None
     log_bytes: int | None = None
     snapshot_bytes: int | None = None
     settings_file: str = ""
     settings: dict[str, str] = {}
-    """Every setting in force, by its name in node.toml, with its value as it would stand there."""
+    """Every setting in force, by its name in node.toml, with its value as it would be written there."""
     set_in_file: list[str] = []
     """The settings whose value in force came from the file; the others have their defaults."""
     waiting_settings: dict[str, str] = {}
@@ -93,7 +92,7 @@ class NodeDetails(msgspec.Struct, frozen=True, array_like=True):
     round_trip_us: dict[int, int] = {}
     """How long a packet takes to each member and back, by id, if one was sent lately: as the kernel measures it."""
     log_lines: list[str] = []
-    """The newest lines of its log that are no events, oldest first."""
+    """The newest lines of its log that are not events, oldest first."""
     cpu_ms: int = 0
     """The processor time that the process has used since its start."""
     waiting: dict[str, int] = {}
@@ -105,7 +104,7 @@ class NodeDetails(msgspec.Struct, frozen=True, array_like=True):
     recent_sync: Durations | None = None
     """Each fsync of the log in the last 10 to 20 seconds."""
     copies: dict[int, list[Place]] = {}
-    """The members as which two processes run, by id, with the places of both."""
+    """The members that run as two processes, by id, with the places of both."""
 
 
 def encode_details(details: NodeDetails) -> bytes:

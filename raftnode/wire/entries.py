@@ -63,7 +63,7 @@ def decode_entry(data: bytes) -> OpenEntry | WriteEntry:
 
 
 def author_of(data: bytes) -> str:
-    """Return who asked for the entry with this data; empty: that is not known. It never raises."""
+    """Return the caller that wrote the entry with this data; empty if unknown. It never raises."""
     try:
         return decode_entry(data).by
     except SerializationError:

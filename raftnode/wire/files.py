@@ -46,7 +46,7 @@ def _warn(literal: str, expanded: str) -> None:
 
 def open_regular(path: str, flags: int) -> int:
     """Open a regular file, or a link to one, and return its descriptor: an `opener` for `open()`. Raises OSError."""
-    # Before it is opened: opening a device may do something.
+    # Check first, because opening a device may have side effects.
     if not stat.S_ISREG(os.stat(path).st_mode):
         raise OSError(errno.EINVAL, "it is not a regular file", path)
     # If a pipe takes its place now, it reads as an empty file.
@@ -110,7 +110,7 @@ def load_toml(data: bytes) -> dict[str, Any]:
 
 
 def _fancy_character(text: str, reason: str) -> str:
-    """Return a reason that names the character behind the mistake in `reason`; "" if the mistake has another cause."""
+    """Return a reason that names the character that caused the mistake in `reason`; "" for another cause."""
     found = re.search(r"line (\d+)", reason)
     line = text.split("\n")[int(found[1]) - 1].partition("#")[0] if found else ""
     fancy = next((character for character in line if character in _FANCY), "")

@@ -13,7 +13,7 @@ from raftnode.core.errors import SerializationError
 from raftnode.core.types import Number
 
 FRAME_BYTES_MAX: Final = 16 * 1024 * 1024
-"""The longest body that is accepted, in bytes: room for the largest value (8 MiB) and its surroundings."""
+"""The longest body that is accepted, in bytes: room for the largest value (8 MiB) and its message."""
 
 HELLO_BYTES_MAX: Final = 4096
 """The longest body that is accepted as the first frame, before the other side has identified itself."""
@@ -25,8 +25,8 @@ T = TypeVar("T")
 UNREADABLE: Final = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)
 """What msgspec raises for bytes that it cannot read.
 
-It answers a text that is not UTF-8 with UnicodeDecodeError and a deeply nested surplus field with RecursionError:
-neither may reach a caller that expects this package's errors.
+It raises UnicodeDecodeError for a text that is not UTF-8, and RecursionError for a deeply nested surplus field.
+Neither may reach a caller that expects this package's errors.
 """
 
 _length = struct.Struct(">I")
@@ -78,7 +78,7 @@ class FrameDecoder:
             data = bytes(self._buffer)
             self._buffer.clear()
         elif len(data) > HEADER_BYTES and _unpack_length(data)[0] == len(data) - HEADER_BYTES <= self._limit:
-            # One whole frame, which is what a client without further requests under way sends.
+            # Exactly one frame: the usual case for a client with one request in flight.
             self._limit = self._bytes_max
             return [data[HEADER_BYTES:]]
         bodies: list[bytes] = []
@@ -124,7 +124,7 @@ def decode_as(decoder: "msgspec.msgpack.Decoder[T]", data: bytes, what: str) -> 
 
 
 def beginning_of(body: bytes) -> Beginning | None:
-    """Return how a request or an answer that cannot be read begins; None: it is neither."""
+    """Return the beginning of an unreadable request or answer; None if the body is neither."""
     try:
         return msgspec.msgpack.decode(body, type=Beginning)
     except UNREADABLE:

@@ -1,4 +1,4 @@
-"""Who is calling, and what that caller may do. A certificate says both, in its one URI:
+"""A caller's identity and rights. A certificate has both in its only URI:
 
     raft://CLUSTER/node/NAME
     raft://CLUSTER/client/NAME?role=ROLE&role=ROLE&prefix=PREFIX
@@ -32,7 +32,7 @@ class Right(enum.Flag):
     OPERATE = enum.auto()
     """Change the members, hand over leadership, take snapshots."""
     DUMP = enum.auto()
-    """Take everything that the log and the snapshots hold."""
+    """Read everything in the log and the snapshots."""
 
 
 ROLES: Final = {
@@ -65,7 +65,7 @@ class Identity(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def rights(self) -> Right:
-        """What it may do. A node may do everything."""
+        """Its rights. A node has all rights."""
         if self.kind == NODE:
             return ~Right(0)
         return functools.reduce(operator.or_, (ROLES[role] for role in self.roles), Right.CONNECT)
@@ -79,7 +79,7 @@ class Identity(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Caller(msgspec.Struct, frozen=True):
-    """Who is at the other end of a connection, and how that was proved."""
+    """The identity at the other end of a connection, and how it was proved."""
 
     identity: Identity
     by: str = "certificate"
@@ -158,7 +158,7 @@ def check_prefixes(prefixes: tuple[bytes, ...]) -> None:
 def parse_serial(text: str) -> str:
     """Return a certificate's serial number as `openssl x509 -serial` prints it. Raises ValueError.
 
-    `text` may have colons and small letters, as other programs show it.
+    `text` may have colons and lowercase letters, as other programs show it.
     """
     if not re.fullmatch(r"[0-9A-Fa-f]+(:[0-9A-Fa-f]+)*", text):
         raise ValueError("is not a serial number in hexadecimal digits")

@@ -187,7 +187,7 @@ class Transact(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=8):
 class Renew(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=9):
     """Start the time to live again for each key that still has this create_revision. Only a leader writes this.
 
-    It is about times above SHORT_TTL_MS_MAX.
+    It is used for times above SHORT_TTL_MS_MAX.
     """
 
     keys: list[tuple[bytes, int]]
@@ -195,7 +195,7 @@ class Renew(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=9):
 
 @final
 class Clock(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=10):
-    """Advance the cluster clock by so many milliseconds, CLOCK_STEP_MS_MAX at most. Only a leader writes this."""
+    """Advance the cluster clock by this many milliseconds, CLOCK_STEP_MS_MAX at most. Only a leader writes this."""
 
     ms: int
 
@@ -322,13 +322,13 @@ class ChangesResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=
 
 
 class BadCommand(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=8):
-    """The command cannot be applied (an increment of a value that is no integer); nothing changed."""
+    """The command cannot be applied (an increment of a value that is not an integer); nothing changed."""
 
     reason: str
 
 
 class Deleted(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=9):
-    """How many keys were deleted. `more` says that a limit left further ones. `revision` is the machine's latest."""
+    """How many keys were deleted. `more` says that a limit left some keys. `revision` is the machine's latest."""
 
     revision: int
     count: int

@@ -1,4 +1,4 @@
-"""What a snapshot of the key-value store holds, as it stands in files and travels between nodes.
+"""What a snapshot of the key-value store holds, in files and between nodes.
 
     SessionHeader | RecordBatch ... | InnerChunk ... | SessionEnd        each a frame of raftnode.wire.frame
 

@@ -2,7 +2,7 @@
 
     stream = TlsStream(Credentials("/var/lib/raftnode/tls").accepting)
     frames = stream.receive(data_from_the_network)       # plain bytes, for a FrameDecoder
-    transport.write(stream.data_to_send())               # the handshake goes on by itself
+    transport.write(stream.data_to_send())               # the handshake continues
     transport.write(stream.protect(encode_frame(answer)))
 
 It does no I/O. OpenSSL proves that a certificate comes from the cluster's authority. The owner and the dates are
@@ -72,11 +72,11 @@ HANDSHAKE_BYTES_MAX: Final = 12 * 1024
 """How much the other side may send in a handshake. With 250 certificates it would take 50 times as long as usual."""
 
 RECORDS_EMPTY_MAX: Final = 32
-"""How many records without data a connection may bring: each request for new keys takes 25 us. Few ever need one."""
+"""The most records without data on one connection. Each request for new keys takes 25 us, and they are rare."""
 
 
 class TlsError(Exception):
-    """TLS cannot be spoken with the other side. `code` is one of the REJECT constants; "" for broken bytes.
+    """The TLS connection failed. `code` is one of the REJECT constants; "" for broken bytes.
 
     `by_other`: the other side refuses this one, not the reverse. `cause` is that of `Rejected`.
     """
@@ -91,7 +91,7 @@ class CredentialsError(Exception):
 
 
 class Certificate(NamedTuple):
-    """What a certificate says. Times are in seconds since 1970."""
+    """The fields of a certificate. Times are in seconds since 1970."""
 
     uris: tuple[str, ...]
     issuer: str
@@ -104,7 +104,7 @@ class Certificate(NamedTuple):
 
     @property
     def ends(self) -> float:
-        """When it ends, by itself or with its authority: a stolen CA key could sign for any period."""
+        """When it or its authority expires. The authority counts because a stolen CA key could sign for any period."""
         return min(self.not_after, self.authority_ends)
 
     @property
@@ -248,7 +248,7 @@ class TlsStream:
         self.has_begun = True
 
     def recognize(self, data: bytes) -> bytes:
-        """Return all that has come if the caller has named an authority, and b"" before that. Raises TlsError.
+        """Return all received bytes if the caller has named an authority, and b"" before that. Raises TlsError.
 
         This lets the program delay the handshake, which begins when `receive()` gets the returned bytes.
         """
@@ -266,7 +266,7 @@ class TlsStream:
         return greeting
 
     def _read(self, plain: list[bytes]) -> None:
-        """Add to `plain` what a record holds."""
+        """Add a record's data to `plain`."""
         try:
             piece = self._tls.read(_PIECE_BYTES)
             if piece:
@@ -316,7 +316,7 @@ class TlsStream:
         return self._outgoing.read()
 
     def _shake_hands(self) -> None:
-        """Go on with the handshake."""
+        """Continue the handshake."""
         if self._handshake_bytes > HANDSHAKE_BYTES_MAX:
             limit = f"{HANDSHAKE_BYTES_MAX} bytes of certificates"
             raise TlsError("", f"TLS failed: the other side shows more than {limit}")
@@ -502,7 +502,7 @@ class Credentials:
         context.minimum_version = ssl.TLSVersion.TLSv1_3
         # Some systems prefer a curve with which a handshake takes three times as long.
         context.set_ecdh_curve("prime256v1")
-        # Dates are judged by `Certificate.check_dates()`: a refusal can then name them, and nodes have some patience.
+        # `Certificate.check_dates()` checks the dates, so that a refusal can name them and nodes get a grace period.
         context.verify_flags |= ssl.VerifyFlags(_NO_CHECK_TIME)
         context.options |= ssl.Options(_NO_COMPRESSED_CERTIFICATES)
         authorities = trusted or self._authorities
@@ -521,7 +521,7 @@ def _uris(der: bytes) -> list[bytes]:
 
 
 def _record_end(data: bytes, start: int) -> int:
-    """Return where the record at `start` ends. If it is no record, pass only its header to the library."""
+    """Return where the record at `start` ends. If it is not a record, pass only its header to the library."""
     header = data[start : start + _HEADER_BYTES]
     size = _HEADER_BYTES + int.from_bytes(header[3:])
     return start + (size if header[1:2] == b"\3" and size <= _RECORD_BYTES_MAX else _HEADER_BYTES)
@@ -596,7 +596,7 @@ def _name(found: object) -> str:
 
 
 def _seconds(text: str) -> float:
-    """Return when `Jan  5 09:34:43 2018 GMT` is. `ssl.cert_time_to_seconds` takes a command 4 ms to load."""
+    """Parse a time such as `Jan  5 09:34:43 2018 GMT`. `ssl.cert_time_to_seconds` would take 4 ms to load."""
     try:
         month, day, clock, year, _ = text.split()
         hour, minute, second = map(int, clock.split(":"))
@@ -607,7 +607,7 @@ def _seconds(text: str) -> float:
 
 
 def _der_seconds(digits: bytes) -> float:
-    """Return when YYMMDDhhmmss or YYYYMMDDhhmmss is, in UTC. Raises ValueError."""
+    """Parse YYMMDDhhmmss or YYYYMMDDhhmmss as UTC. Raises ValueError."""
     if len(digits) == 12:
         digits = (b"20" if digits < b"50" else b"19") + digits
     month, day, hour, minute, second = (int(digits[at : at + 2]) for at in range(4, 14, 2))

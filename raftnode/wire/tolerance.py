@@ -1,4 +1,4 @@
-"""How many failures a cluster survives: one arithmetic for nodes and raftctl."""
+"""How many failures a cluster survives. Nodes and raftctl share this calculation."""
 
 from dataclasses import dataclass
 

@@ -204,7 +204,7 @@ def _show(
     columns: Sequence[Column],
     row: Sequence[str],
 ) -> None:
-    """Show an entry: its value only, or as the other arguments have it."""
+    """Show an entry as `record` or `row`; with --raw, only its value."""
     if chosen.raw:
         ctx.output.emit_bytes(chosen.value(view))
     else:

@@ -1,4 +1,4 @@
-"""Which entries of a log are shown: the filters that log range, log tail and log export have in common."""
+"""The filters that log range, log tail and log export share."""
 
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final, NamedTuple
@@ -58,16 +58,16 @@ RAW: Final = Opt("--raw", "Only the bytes of values that were set, without a lin
 
 
 class EntryFilter(NamedTuple):
-    """Chooses the entries that meet every condition. One that is None is met by all."""
+    """Selects the entries that meet every condition. A condition that is None is ignored."""
 
     kind: str | None = None
     terms: TermRange | None = None
     key: bytes | None = None
     session: int | None = None
     raw: bool = False
-    """Whether the values of the entries are wanted: those without one do not match."""
+    """Whether only values are printed. Entries without a value do not match then."""
     shown_key: bytes | None = None
-    """The key that `raftctl kv list` prints as `key`, if that is another one: it matches too."""
+    """The key that `raftctl kv list` prints as `key`, if that is a different key. It matches too."""
 
     @property
     def active(self) -> bool:
@@ -136,7 +136,7 @@ class EntryFilter(NamedTuple):
     ) -> int:
         """Return the index of the first of the last `count` matching entries in `first`..`last`. Reads from the end.
 
-        If fewer match, it is the first of those, and `last + 1` if none matches.
+        If fewer match, returns the index of the first match, or `last + 1` if there is no match.
         """
         if not self.active or not count:
             return max(first, last - count + 1)

@@ -62,7 +62,7 @@ class LogSource:
     data_dir: str | None = None
     """None: a member's log, of which only committed entries are shown."""
     segments: tuple[tuple[str, int], ...] | None = None
-    """The files of the log with their sizes; None of a member, which does not show them."""
+    """The files of the log with their sizes; None for a member, which does not report them."""
     damage: CommandError | None = None
     """The error for a part of the log that cannot be read, if there is one."""
 
@@ -214,7 +214,7 @@ def _online(ctx: CommandContext, cluster: Cluster, view: View, member: Member, *
 
 
 class MemberLog:
-    """The committed log of the member at `address` (empty: of any node), each page of it under its own deadline."""
+    """The committed log of the member at `address` (empty: of any node), with a new deadline for each page."""
 
     def __init__(self, ctx: CommandContext, cluster: Cluster, address: str) -> None:
         self._ctx = ctx
