@@ -215,8 +215,7 @@ def _read_params(function: Callable[..., None]) -> list[Param]:
 
 CREDENTIALS: Final = Opt(
     "--credentials",
-    "Speak TLS with the files in this directory. They are ca.crt, "
-    "and client.crt with client.key or node.crt with node.key.",
+    "Use the TLS files in this directory. They are ca.crt, and client.crt with client.key or node.crt with node.key.",
     "DIR",
 )
 

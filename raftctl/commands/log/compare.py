@@ -135,7 +135,7 @@ def _judge_ends(one: LogEnd, other: LogEnd, first: int) -> LogComparison:
     same = f"entries {first} to {last} are the same" if first <= last else "it has no entries"
     damaged = " and ".join(log.name for log in (one, other) if log.damaged)
     if damaged:
-        return LogComparison(Verdict.DAMAGED, f"{damaged}: damaged, and nothing behind the damage was compared; {same}")
+        return LogComparison(Verdict.DAMAGED, f"{damaged}: damaged, and nothing after the damage was compared; {same}")
     if last == long.last_index:
         end = f"hold the same entries, {first} to {last}" if first <= last else "are both empty"
         return LogComparison(Verdict.EQUAL, f"{one.name} and {other.name} {end}")

@@ -107,7 +107,7 @@ def trigger(
         names = ", ".join(m.name for m in chosen)
         left = (
             f"interrupted: {names} may still take a snapshot",
-            "it was asked for, and a node finishes what it began",
+            "the request was sent, and a node finishes a snapshot that it has begun",
             f"see what there is: {LIST}",
         )
         with tell_if_interrupted(lambda: left):
@@ -209,7 +209,7 @@ def inspect(
     *,
     data_dir: Annotated[str | None, DATA_DIR] = None,
     depth: Annotated[int, Opt("--depth", "How many parts of a key make its prefix.", "N")] = 1,
-    separator: Annotated[str, Opt("--separator", "What ends a part of a key.", "TEXT")] = "/",
+    separator: Annotated[str, Opt("--separator", "The text that separates the parts of a key.", "TEXT")] = "/",
     limit: Annotated[int, Opt("-n/--limit", "Show the N heaviest prefixes, and the others as one.", "N")] = 50,
 ) -> None:
     """Show what a snapshot holds: index, term, members, counts of keys and sessions, and sizes by key prefix.

@@ -118,7 +118,7 @@ def ask_watched(cluster: Cluster, addresses: Sequence[str], request: Request[T])
         for address in silent:
             # With little time left, a member may count as silent although it has answered.
             if not found.is_settled(address):
-                found.failures[address] = ConnectionFailed(address, "it does not say its status either")
+                found.failures[address] = ConnectionFailed(address, "it does not report its status either")
         return found, set(silent)
 
 
@@ -162,7 +162,7 @@ def ask_member(cluster: Cluster, member: Member, request: Request[T], resume_s: 
             if cluster.deadline.passed and not silent and patience is None:
                 late = f"{member.name} has not finished within {cluster.deadline.seconds:.3g} s"
                 advice = "give it more time, such as --timeout 10m; repeating the command is safe"
-                raise CannotGive(late, Unreachable(late, "it is up, and may still be at work", advice))
+                raise CannotGive(late, Unreachable(late, "it is up, and may still be working", advice))
             why = failure.reason
         elif failed.code is ErrorCode.SHUTTING_DOWN:
             why = failed.message

@@ -117,7 +117,7 @@ def save(
     are counted and removed; damaged files stay.
 
     With --data-dir, the backup is built from the snapshot and the log in the directory, without a node and without
-    changing anything there. The files do not show of every entry whether it is committed, so --entries chooses:
+    changing anything there. The files do not always show whether an entry is committed, so --entries chooses:
 
     - committed: Only entries that are certainly committed. Acknowledged writes from the last second may be missing.
     - all: The whole log: every acknowledged write in it, but perhaps also writes that were never acknowledged.
@@ -147,7 +147,9 @@ def save(
         )
         return
     _refuse(
-        entries is not None or accept_damage, "--entries and --accept-damage need --data-dir", "a node decides itself"
+        entries is not None or accept_damage,
+        "--entries and --accept-damage need --data-dir",
+        "a running node chooses the entries",
     )
     with ctx.cluster() as cluster:
         view = view_with_time_left(cluster) if from_ is None else take_view(cluster, ROUND_S)
@@ -381,7 +383,7 @@ def _pieces(
         except MemberLost as error:
             if not is_bound:
                 raise
-            advice = "repeat the command, which is safe; into a file, it goes on with another member"
+            advice = "repeat the command, which is safe; a copy into a file can continue with another member"
             raise Unreachable(f"{error.what}, and only a part was written", error.why, advice) from error
         snapshot = snapshot or piece.snapshot
         if piece.snapshot != snapshot:
