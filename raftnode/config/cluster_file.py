@@ -22,9 +22,8 @@ from typing import Any, Final
 
 from raftnode.config import data_files
 from raftnode.config.errors import NotFound, RefusedError
-from raftnode.config.settings import SettingsError, parse_toml, read_file, unknown
+from raftnode.config.settings import SettingsError, one_of, parse_toml, read_file, unknown, whole_number
 from raftnode.config.text import did_you_mean, nearest, quote, quote_path
-from raftnode.config.values import parse_whole
 from raftnode.core.membership import Configuration, make_configuration
 from raftnode.wire.address import is_loopback, normal_address, parse_address, parse_member_address, parse_node_name
 from raftnode.wire.files import decode_text, expand_home
@@ -270,11 +269,11 @@ def _node(path: Path, number: int, table: Any, flawed: _Flawed, data_dirs: bool)
         # Windows paths with backslashes cause this: "data\n1" has a line break.
         raise SettingsError(path, f"{where}data_dir", data_dir, "has a control character: write / in place of \\")
     node = ClusterNode(
-        id=_parsed(path, f"{where}id", table.get("id"), _node_id),
+        id=_parsed(path, f"{where}id", table.get("id"), whole_number(1, NODE_ID_MAX)),
         name=_parsed(path, f"{where}name", table.get("name"), parse_node_name),
         address=_parsed(path, f"{where}address", table.get("address"), _address),
         data_dir=None if data_dir is None else path.parent / expand_home(data_dir, str(path.parent)),
-        kind=_parsed(path, f"{where}kind", table.get("kind", "voter"), _kind),
+        kind=_parsed(path, f"{where}kind", table.get("kind", "voter"), one_of(*KINDS)),
     )
     try:
         parse_member_address(node.address)
@@ -339,16 +338,6 @@ def _parsed(path: Path, key: str, value: object, parse: Any) -> Any:
 def _address(value: object) -> str:
     parse_address(value)
     return str(value)
-
-
-def _node_id(value: object) -> int:
-    return parse_whole(None if isinstance(value, str) else value, 1, NODE_ID_MAX)
-
-
-def _kind(value: object) -> str:
-    if not isinstance(value, str) or value not in KINDS:
-        raise ValueError(f"must be one of {', '.join(KINDS)}")
-    return value
 
 
 def _cluster_id(value: object) -> str:

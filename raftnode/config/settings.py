@@ -82,7 +82,9 @@ def _bool(value: object) -> bool:
     return value
 
 
-def _count(least: int, most: int = WHOLE_MAX) -> Callable[[object], int]:
+def whole_number(least: int, most: int = WHOLE_MAX) -> Callable[[object], int]:
+    """Return the parser of a whole number within these bounds."""
+
     def parse(value: object) -> int:
         if isinstance(value, str):
             value = None  # in a file, a number in quotes is a mistake
@@ -125,7 +127,9 @@ def _priority(value: object) -> float:
     return float(value)
 
 
-def _one_of(*options: str) -> Callable[[object], str]:
+def one_of(*options: str) -> Callable[[object], str]:
+    """Return the parser of a text that must be one of these."""
+
     def parse(value: object) -> str:
         if not isinstance(value, str) or value not in options:
             raise ValueError(f"must be one of {', '.join(options)}")
@@ -222,7 +226,7 @@ class NodeSettings:
     )
     snapshot_entries: int = setting(
         "snapshot.entries",
-        _count(0),
+        whole_number(0),
         100_000,
         "Take a snapshot after each entry whose index is a multiple of this; rarer if the state is large; 0: never.",
         live=True,
@@ -236,12 +240,12 @@ class NodeSettings:
     )
     snapshot_trailing: int = setting(
         "snapshot.trailing_entries",
-        _count(0),
+        whole_number(0),
         10_000,
         "How many entries stay in the log after a snapshot, for members that are slightly behind.",
         live=True,
     )
-    snapshot_keep: int = setting("snapshot.keep", _count(1), 2, "How many snapshots to keep.", live=True)
+    snapshot_keep: int = setting("snapshot.keep", whole_number(1), 2, "How many snapshots to keep.", live=True)
     snapshot_send_rate: int = setting(
         "snapshot.send_rate",
         _Size(),
@@ -269,26 +273,26 @@ class NodeSettings:
     )
     event_files: int = setting(
         "events.files",
-        _count(1, 100),
+        whole_number(1, 100),
         8,
         "How many files of events to keep. The node also keeps their events in memory.",
     )
     log_level: str = setting(
         "log.level",
-        _one_of("debug", "info", "warn", "error"),
+        one_of("debug", "info", "warn", "error"),
         "info",
         "The lowest level to log: debug, info, warn or error.",
         live=True,
     )
     log_format: str = setting(
-        "log.format", _one_of("logfmt", "json"), "logfmt", "The format of the lines: logfmt or json.", live=True
+        "log.format", one_of("logfmt", "json"), "logfmt", "The format of the lines: logfmt or json.", live=True
     )
     connections_max: int = setting(
-        "limits.connections", _count(1), 10_000, "The most client connections at a time.", live=True
+        "limits.connections", whole_number(1), 10_000, "The most client connections at a time.", live=True
     )
     requests_in_flight_max: int = setting(
         "limits.requests_in_flight",
-        _count(1),
+        whole_number(1),
         4096,
         "The node stops reading from a connection that has this many unanswered requests.",
         live=True,
