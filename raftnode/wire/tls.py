@@ -566,9 +566,7 @@ def _load_pair(context: ssl.SSLContext, certificate: str, key: str) -> None:
         pem.load_pair(context, (certificate, key), texts, refuse)
     except pem.WrongKeyError as error:
         raise CredentialsError(f"{key} is not the key of {certificate}") from error
-    except pem.UnusualFileError as error:
-        raise CredentialsError(f"{certificate} and {key} cannot be used: {error}") from error
-    except ssl.SSLError as error:
+    except (pem.UnusualFileError, ssl.SSLError) as error:
         raise CredentialsError(f"{certificate} and {key} cannot be used: {error}") from error
     except OSError as error:
         # They were readable a moment ago, so they are being replaced.
