@@ -284,9 +284,9 @@ class NodeThread:
         _soon(self._program, run)
         while not done.acquire(timeout=LOOK_SECONDS):
             if self._program.is_closed():
-                raise NodeFailed("the program closed its event loop before it stopped the node")
+                raise MachineFailed("the program closed its event loop before it stopped the node")
         if not results:
-            raise errors[0] if errors else NodeFailed("the program was interrupted while the machine changed")
+            raise errors[0] if errors else MachineFailed("the program was interrupted while the machine changed")
         return results[0]
 
 

@@ -152,10 +152,13 @@ class Interrupted(Machine):
         raise KeyboardInterrupt
 
 
-def test_ctrl_c_in_a_command_reaches_the_program_and_ends_the_node(alone: Alone, tmp_path: Path) -> None:
+def test_ctrl_c_in_a_command_reaches_the_program_and_ends_the_node(
+    alone: Alone, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     with pytest.raises(KeyboardInterrupt):
         run_once(alone(Interrupted()), Interrupted.work)
     assert open_files(tmp_path) == []
+    assert "cause=machine" in caplog.text, "it is no bug of the node"
 
 
 class Where(Machine):
