@@ -28,6 +28,7 @@ STEP_S: Final = 1.0
 _FAILURES: Final = {
     "data-lost": "its data was gone",
     "storage": "its disk failed",
+    "machine": "its program could not apply an entry",
     "invariant": "a safety property did not hold",
     "open-files": "it could not open more files",
     "bug": "it met a programming error",
