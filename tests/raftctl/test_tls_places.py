@@ -95,6 +95,15 @@ def test_another_nodes_directory_here_is_left_alone(cli: Cli, directory: Path, t
     assert "replace DATA_DIR" in said
 
 
+@pytest.mark.parametrize("host", ["192.0.2.11", "m1.example.org"])
+def test_a_copy_of_a_silent_nodes_directory_is_not_the_node(cli: Cli, directory: Path, host: str) -> None:
+    """The plan of `recover` leaves one on the machine where it ran. Files that are installed there reach no node."""
+    file = write_file(directory / "cluster.toml", ClusterNode(1, "n1", f"{host}:7001", Path("data/n1")))
+    said = cli("tls renew n1 -f", file).err
+    assert f"  ssh {host} " in said
+    assert "  install" not in said
+
+
 def test_what_is_not_known_is_asked_for_once(cli: Cli, directory: Path) -> None:
     """The file was named, and does not have the node."""
     said = cli("tls node n4 -f", str(directory / "cluster.toml")).err
@@ -150,6 +159,18 @@ def test_a_container_here_has_its_own_directories(cli: Cli, running: FakeCluster
         f"scp -p {tmp_path}/pki/n2/* 127.0.0.1:{tmp_path}/tls/"
         in cli("tls renew n2 -f", f"{tmp_path}/cluster.toml").err
     )
+
+
+@pytest.mark.parametrize("is_here", [True, False])
+def test_a_node_on_this_kernel_is_here_only_if_its_address_is(
+    cli: Cli, running: FakeCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_here: bool
+) -> None:
+    """In a container it may have a path at which this machine has a copy of its directory."""
+    assert cli("cluster init --nodes 1 --name demo", str(tmp_path / "copy")).code == 0
+    running.details[1] = NodeDetails(machine=machine_id(), data_dir=str(tmp_path / "copy" / "data" / "n1"))
+    monkeypatch.setattr("raftctl.commands.tls.places.is_of_this_machine", lambda address: is_here)
+    said = cli("tls renew n1 -f", str(tmp_path / "cluster.toml")).err
+    assert ("  install" in said, "  ssh" in said) == (is_here, not is_here)
 
 
 def test_revoke_says_which_nodes_do_not_have_the_file(cli: Cli, running: FakeCluster, tmp_path: Path) -> None:

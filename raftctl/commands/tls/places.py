@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
 from raftctl.inspect.rescue import HOST
-from raftctl.local.cluster_files import NOBODY, holder_of, load_cluster_file
+from raftctl.local.cluster_files import NOBODY, holder_of, is_of_this_machine, is_surely_here, load_cluster_file
 from raftctl.view.take import ROUND_S, UNKNOWN_DIR, ask_details, known_directories, take_view
 from raftnode.client.errors import ConnectionDenied
 from raftnode.client.fanout import Answers
@@ -205,8 +205,11 @@ def _ask(cluster: Cluster, pki: "Pki", file: ClusterFile | None) -> dict[str, No
         place = replace(place, refuses=member.address in refusing)
         if member.id in directories:
             path, own = directories[member.id], (view.name, member.name)
-            # A container shares the machine's kernel, but has other directories.
-            may_be_here = member.id not in details or details[member.id].machine == machine_id()
+            if member.id in details:
+                # A container shares the machine's kernel, but has other addresses and directories.
+                may_be_here = details[member.id].machine == machine_id() and is_of_this_machine(member.address)
+            else:
+                may_be_here = is_surely_here(member.address)
             may_be_own = (own, None) if member.id in details else (own,)
             place = replace(place, data_dir=path, is_here=may_be_here and holder_of(path) in may_be_own)
         if member.status is not None:
@@ -233,7 +236,8 @@ def _credentials(pki: "Pki", *, revoked: bool = False) -> str:
 def _place_in_file(file: ClusterFile | None, name: str) -> NodeMachine:
     """Return a node's place as the cluster file shows it.
 
-    If the path is the same on each machine, the directory on this machine may be another node's.
+    If the path is the same on each machine, the directory on this machine may be another node's. It may also be a
+    copy of a node's directory, as a recovery leaves one.
     """
     node = None if file is None else file.node(name)
     if file is None or node is None:
@@ -243,7 +247,7 @@ def _place_in_file(file: ClusterFile | None, name: str) -> NodeMachine:
         return NodeMachine(name, host)
     holder = holder_of(node.data_path)
     is_local = is_loopback(parse_address(node.address)[0])
-    if holder == (file.name, name) or (is_local and holder in (None, NOBODY)):
+    if (holder == (file.name, name) and is_surely_here(node.address)) or (is_local and holder in (None, NOBODY)):
         return NodeMachine(name, host, node.data_path, is_here=True)
     if is_local or file.data_dir_there(node) is None:
         return NodeMachine(name, host)
