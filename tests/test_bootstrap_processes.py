@@ -96,6 +96,7 @@ def test_bootstrap_may_run_again(tmp_path: Path, cluster_file: Path) -> None:
         "n2", "--prefix", str(tmp_path / "n2"), "--cluster-file", str(cluster_file), "--credentials", "x"
     )
     assert (missing.returncode, "there is no certificate for n2 in x" in missing.stderr) == (2, True)
+    assert "raftctl tls node n2" in missing.stderr
     refused = bootstrap("n1", "--prefix", str(prefix), "--cluster-file", str(tmp_path / "other.toml"))
     assert refused.returncode == 2
     assert "n1 is formatted already" in refused.stderr

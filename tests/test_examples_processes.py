@@ -179,6 +179,27 @@ def test_a_script_finds_raftctl_with_the_short_path_of_cron(tmp_path: Path, argu
     assert (found.returncode, "found: wait --leader" in found.stderr) == (4, True)
 
 
+def test_a_refused_rolling_restart_does_not_blame_the_node_whose_turn_it_was(tmp_path: Path) -> None:
+    """Another member is down. The command that continues has all the options of the first one."""
+    member = '{"name": "n2", "kind": "voter", "address": "m2:7001", "uptime_ms": null, "drained": false}'
+    program = tmp_path / "raftctl"
+    program.write_text(
+        f"""#!/bin/sh\ncase $1 in status) echo '{{"leader": null, "members": [{member}]}}';; member) exit 6;; esac\n"""
+    )
+    program.chmod(0o755)
+    refused = subprocess.run(
+        [CLUSTERS / "rolling-restart.sh", "--restart", "false", "--timeout", "900"],
+        env={"PATH": f"{tmp_path}:{os.environ['PATH']}"},
+        capture_output=True,
+        text=True,
+        timeout=60,
+    )
+    said, command = refused.stderr.splitlines()
+    assert refused.returncode == 6
+    assert "n2 was not restarted" in said
+    assert command.endswith(" --restart false --timeout 900")
+
+
 @pytest.mark.usefixtures("tours")
 def test_the_operators_scripts_run_a_cluster_from_its_first_day_to_its_restoration(machines: Machines) -> None:
     """Five machines, restarted one by one, backed up, one of them replaced, and all restored: each script twice."""

@@ -14,7 +14,8 @@
 # again. Nothing is moved unless the backup is whole and fits the cluster file. It can be run again: it goes on where it
 # stopped.
 #
-# Writes that came after the backup are missing.
+# Writes that came after the backup are missing. The new log begins 2^40 indexes later, so that no revision or lock token is
+# used again.
 #
 # usage: restore.sh FILE NAME [OPTION...]
 #

@@ -66,13 +66,13 @@ for name in "${names[@]}"; do
   [[ $'\n'$found == *$'\n'"$name "* ]] || fail "$name is no member" "see the members: raftctl member list"
 done
 
-current=
+unfinished=
 stopped() {
   local status=$?
-  if [ "$status" -ne 0 ] && [ -n "$current" ]; then
-    say "stopped at $current, which may still be drained. When it works again, go on with the rest:"
+  if [ "$status" -ne 0 ] && [ -n "$unfinished" ]; then
+    say "$unfinished. When the members work, go on with:"
     printf '  %q' "$0" >&2
-    printf ' %q' --since "@${begun%???}.${begun: -3}" --restart "$restart" "${names[@]}" >&2
+    printf ' %q' --since "@${begun%???}.${begun: -3}" --restart "$restart" --timeout "$timeout" "${names[@]}" >&2
     echo >&2
   fi
   exit "$status"
@@ -89,7 +89,7 @@ for line in "${lines[@]}"; do
     if [ "$drained" = True ]; then raftctl member undrain "$name"; fi
     continue
   fi
-  current=$name
+  unfinished="$name was not restarted"
   if [ "$drained" = True ]; then
     # Since then, others may have failed.
     raftctl member can-stop "$name"
@@ -99,6 +99,7 @@ for line in "${lines[@]}"; do
   host=${address%:*}
   host=${host#[}
   asked=$(date +%s%3N)
+  unfinished="stopped at $name, which may still be drained"
   say "restarting $name"
   NAME=$name HOST=${host%]} ADDRESS=$address bash -c "$restart" </dev/null
   raftctl wait --up "$name" --timeout "${timeout}s" >/dev/null
@@ -106,7 +107,7 @@ for line in "${lines[@]}"; do
   [ "$started" -gt "$asked" ] ||
     fail "$name works, and it is still the old process" "--restart must return when the new one runs: $restart"
   if [ "$kind" = voter ]; then raftctl member undrain "$name"; fi
-  current=
+  unfinished=
 done
 say "all nodes have been restarted"
 raftctl status

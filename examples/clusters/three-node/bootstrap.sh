@@ -170,7 +170,7 @@ credentials=${credentials:-$(dirname "$cluster_file")/pki/$name}
 if [ ! -e "$data/tls/node.key" ]; then
   [ -f "$credentials/node.key" ] ||
     fail "there is no certificate for $name in $credentials, and without one the node does not start" \
-      "make it as the first lines of this script say, copy it there, and run this again"
+      "on the machine of the authority, run: raftctl tls node $name; copy its pki/$name to that path, and run this again"
   install -d -m 700 "$data" "$data/tls"
   # node.key comes last, so that what was interrupted is done again.
   install -m 600 "$credentials"/* "$data/tls/"
