@@ -10,7 +10,7 @@ from raftctl.cluster import Cluster
 from raftctl.diagnosis.findings import Facts, usual_clock
 from raftctl.diagnosis.record import REFUSED_S
 from raftctl.inspect.node_directory import NodeProcess, find_process
-from raftctl.local.cluster_files import holder_of
+from raftctl.local.cluster_files import holder_of, is_surely_here
 from raftctl.story.clocks import clock_offsets, with_right_times
 from raftctl.story.timeline import in_order
 from raftctl.view.cluster_view import Member, View, view_of
@@ -210,7 +210,10 @@ def _find_processes(
             continue
         for directory in dict.fromkeys(_likely_directories(member, beside, file)):
             found = find_process(directory) if os.path.isdir(directory) else None
-            if found is not None and (found.node_id, found.cluster_id) == (member.id, view.cluster_id):
+            if found is None or (found.node_id, found.cluster_id) != (member.id, view.cluster_id):
+                continue
+            # An unused directory may be a copy, as a recovery leaves one, of a member on another machine.
+            if found.process is not None or is_surely_here(member.address):
                 yield member.name, found
                 break
 

@@ -21,6 +21,7 @@ import pytest
 
 from raftctl.diagnosis.diagnose import CHECKS, HEALTH, diagnose
 from raftctl.diagnosis.findings import Facts
+from raftctl.diagnosis.gather import _find_processes
 from raftctl.inspect import node_directory
 from raftctl.inspect.node_directory import NodeProcess
 from raftctl.story.timeline import seconds_of
@@ -976,6 +977,16 @@ def format_alone(directory: Path) -> Path:
     )
     format_node(ClusterFile.load(file), "n1", directory)
     return directory
+
+
+@pytest.mark.parametrize(("host", "is_here"), [("127.0.0.1", True), ("192.0.2.11", False), ("m1.example.org", False)])
+def test_a_copy_of_a_silent_members_directory_is_not_the_member(tmp_path: Path, host: str, is_here: bool) -> None:
+    """The plan of `recover` leaves one on the machine where it ran. The doctor said to start a node on it."""
+    format_alone(tmp_path / "n1")
+    silent = wire.MemberStatus(1, "n1", f"{host}:7001", "voter", 9, 10, "replicate", 50, False, None)
+    view = build_view([make_status(2, [silent])])
+    beside = {"n2": Described(describe("n2", machine="this", data_dir=str(tmp_path / "n2")))}
+    assert ("n1" in dict(_find_processes(view, beside, "this", None))) == is_here
 
 
 def test_doctor_examines_data_directories_without_their_nodes(cli: Cli, tmp_path: Path) -> None:
