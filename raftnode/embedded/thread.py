@@ -42,6 +42,7 @@ from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.replica import Replica
 from raftnode.storage.data_dir import DataDir
 from raftnode.storage.filesystem import NoSpaceError
+from raftnode.storage.forks import guard_forks
 from raftnode.storage.ownership import denials_explained
 from raftnode.wire.client import NodeStatus
 from raftnode.wire.hello import MachineTuple
@@ -117,6 +118,7 @@ class NodeThread:
 
     def start(self) -> None:
         """Open the data directory, and run the node."""
+        guard_forks()
         # If the program exits without stopping the node, that is a crash for it, which loses nothing.
         threading.Thread(target=self._run, name=f"raftnode {self._opening.name}", daemon=True).start()
 

@@ -4,6 +4,7 @@ A child that outlives the node would otherwise keep the directory locked and the
 connections end, and removed files would keep their space.
 """
 
+import functools
 import os
 from contextlib import suppress
 from typing import Final
@@ -13,7 +14,7 @@ _private: Final[dict[int, tuple[int, int]]] = {}
 
 
 def keep_from_children(descriptor: int) -> None:
-    """Let this descriptor lead to /dev/null in each child that is forked from now on."""
+    """Let this descriptor lead to /dev/null in each child that is forked after `guard_forks()`."""
     with suppress(OSError):  # It is closed already, or its disk has failed, which its next use reports.
         _private[descriptor] = _identity(descriptor)
 
@@ -41,4 +42,7 @@ def _drop_in_child() -> None:
     _private.clear()
 
 
-os.register_at_fork(after_in_child=_drop_in_child)
+@functools.cache
+def guard_forks() -> None:
+    """Switch this on for the whole process. Only an embedded node does: other programs may fork to become a daemon."""
+    os.register_at_fork(after_in_child=_drop_in_child)
