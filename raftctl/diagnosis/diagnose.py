@@ -53,6 +53,7 @@ CHECKS: Final[tuple[Check, ...]] = (
     votes.find_removed_nodes,
     record.find_refused_nodes,
     record.find_flapping,
+    record.find_failed_snapshots,
     votes.find_missing_votes,
     votes.find_shared_machines,
     votes.find_forgotten_learners,

@@ -1,4 +1,4 @@
-"""Checks the recorded events: elections, refused nodes and backups."""
+"""Checks the recorded events: elections, refused nodes, snapshots and backups."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -9,6 +9,7 @@ from typing import Final
 from raftctl.diagnosis.findings import Facts, Finding, Severity
 from raftctl.output.text import human_duration
 from raftctl.story.incidents import Incident, find_incidents
+from raftnode.config.text import quote
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import EventRecord
 from raftnode.wire.hello import REJECT_NODE, REJECT_REMOVED
@@ -113,6 +114,17 @@ def _removed_nodes(facts: Facts) -> Iterator[tuple[str, str]]:
             yield str(event.data.get("member")), event.ts
             if event.data.get("address") in there:
                 yield str(event.data.get("id")), rfc3339(facts.now)
+
+
+def find_failed_snapshots(facts: Facts) -> Iterator[Finding]:
+    """Nodes whose latest attempt to save a snapshot failed."""
+    types = ("snapshot.failed", "snapshot.taken", "snapshot.installed")
+    latest = {event.node: event for event in facts.events if event.type in types}
+    for name, event in latest.items():
+        if event.type == "snapshot.failed" and facts.member(name) is not None:
+            text = f"{name} could not save its latest snapshot, which shortens the log: {event.data.get('reason')}"
+            again = f"raftctl snapshot trigger --node {quote(name)}"
+            yield Finding(Severity.WARNING, "snapshot.failed", name, text, again, evidence=(event.ts,))
 
 
 def find_old_backups(facts: Facts) -> Iterator[Finding]:

@@ -22,6 +22,7 @@ import pytest
 from raftctl.diagnosis.diagnose import CHECKS, HEALTH, diagnose
 from raftctl.diagnosis.findings import Facts
 from raftctl.diagnosis.gather import _find_processes
+from raftctl.diagnosis.record import find_failed_snapshots
 from raftctl.inspect import node_directory
 from raftctl.inspect.node_directory import NodeProcess
 from raftctl.story.timeline import seconds_of
@@ -248,6 +249,11 @@ CASES: dict[str, tuple[Callable[[], Facts], str, str]] = {
         ),
         "n3 is drained",
         "raftctl member undrain n3",
+    ),
+    "snapshot.failed": (
+        lambda: replace(healthy(), events=[*healthy().events, event("snapshot.failed", 5.0, reason="x is no int")]),
+        "n1 could not save its latest snapshot, which shortens the log: x is no int",
+        "raftctl snapshot trigger --node n1",
     ),
     "backup.none": (lambda: replace(healthy(), events=[]), "know of no backup", "raftctl snapshot save backup.snap"),
     "backup.old": (
@@ -1189,3 +1195,8 @@ def test_refused_settings_are_opened_in_an_editor(cli: Cli, tmp_path: Path) -> N
     (directory / "node.toml").write_text("[raft]\nheartbeat = 1\n")
     finding = cli("doctor -o json --data-dir", str(directory)).json["findings"][0]
     assert finding["next"] == f'"${{EDITOR:-vi}}" {directory}/node.toml'
+
+
+def test_a_failed_snapshot_is_forgotten_when_a_later_one_succeeds():
+    events = [event("snapshot.failed", 9.0, reason="full"), event("snapshot.taken", 5.0)]
+    assert list(find_failed_snapshots(replace(healthy(), events=events))) == []
