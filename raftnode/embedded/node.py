@@ -232,7 +232,7 @@ class Node(Generic[M]):
             TypeError: The arguments do not fit the command. Nothing happened.
             NotDone: Nothing happened, for example because there is no leader. It is safe to call again.
             OutcomeUnknown: The command may have run, or may still run.
-            Refused: Nothing happened, and calling again does not help.
+            Refused: Nothing happened, and calling again does not help until the cause is removed.
             CommandFailed: The command ran, but its result or exception cannot be given to the caller.
             Exception: The command raised it. Its changes up to that point remain, on every node alike.
         """

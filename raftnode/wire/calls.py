@@ -56,7 +56,7 @@ def conflict(own: MachineId | None, other: MachineId | None, whose: str) -> str 
     own_shapes = {own.version - age: shape for age, shape in enumerate(own.shapes)}
     other_shapes = {other.version - age: shape for age, shape in enumerate(other.shapes)}
     if not (common := sorted(own_shapes.keys() & other_shapes.keys())):
-        return f"{both}: the newer class must name the older one as its machine_previous"
+        return f"{both}: use a class that has both versions (machine_previous in man raftnode-embedded)"
     for version in common:
         if own_shapes[version] != other_shapes[version]:
             return (
