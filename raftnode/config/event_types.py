@@ -15,6 +15,7 @@ EVENT_LEVELS: Final = {
     "role.changed": "info",
     "leader.changed": "info",
     "leader.ready": "info",
+    "leader.stopping": "info",
     "leader.unreachable": "warn",
     "quorum.lost": "error",
     "quorum.recovered": "info",

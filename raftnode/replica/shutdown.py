@@ -26,19 +26,30 @@ class Shutdown(Part):
         self._transfers = transfers
         self._patience = home.settings.election_timeout_max
         self._alarm = home.timers.alarm(self._give_up)
+        self._watch = home.timers.alarm(self._look)
+        self._begun_at = 0.0
         self._deadline: float | None = None
 
     def begin(self) -> None:
         """Take no more requests and snapshots, and hand over. Calling it again changes nothing."""
         if self._deadline is not None:
             return
-        self._deadline = self._clock() + self._patience
+        self._begun_at = self._clock()
+        self._deadline = self._begun_at + self._patience
         self._alarm.set(self._deadline)
+        self._watch.set(self._begun_at + self._settings.heartbeat_interval)
         self._requests.close()
         self._snapshots.close()
         target = self._successors.best()
         if target is not None:
             self._transfers.begin(target, BY_SHUTDOWN)
+
+    def _look(self, now: float) -> None:
+        """Record that a leader takes no writes, unless its transfer shows that. It may be elected while it stops."""
+        if self._node.role is NodeRole.LEADER and not self._transfers.under_way:
+            self._events.emit("leader.stopping", self._node.current_term, seconds=round(now - self._begun_at, 3))
+        elif now < self._begun_at + self._patience - self._settings.heartbeat_interval:
+            self._watch.set(now + self._settings.heartbeat_interval)
 
     @property
     def has_begun(self) -> bool:
