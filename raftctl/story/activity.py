@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Final, NamedTuple
 
-from raftctl.story.outages import INF, number_of
+from raftctl.story.outages import INF, number_of, stopping_since
 from raftctl.story.runs import SILENT_S, Runs, heard_ago
 from raftctl.story.timeline import CLOCKS_BEAR_S, LATE_S, added_times, seconds_of, with_names, without_id
 from raftnode.wire.client import EventRecord
@@ -54,12 +54,14 @@ class NodeSpans:
     Attributes:
         missing_until: Until when its own events are missing, and only the others' are known; infinity: all of them.
         untold: The times in which its process ended, if no event shows when: from its last event to its next start.
+        stops: When it began to stop while it led. It took no writes from then on.
     """
 
     node: str
     spans: list[Span]
     missing_until: float = -INF
     untold: list[Untold] = field(default_factory=list)
+    stops: list[float] = field(default_factory=list)
 
     def note(self, at: float, doing: Doing) -> None:
         """Add what the node does from a moment on."""
@@ -165,6 +167,7 @@ def by_name(activities: Iterable[NodeSpans]) -> list[NodeSpans]:
         for span in later.spans:
             earlier.note(*span)
         earlier.untold += later.untold
+        earlier.stops += later.stops
     return sorted(found.values(), key=lambda activity: _natural(activity.node))
 
 
@@ -232,9 +235,13 @@ class _Contacts:
 
 
 def without_known_leader(activities: Iterable[NodeSpans]) -> list[tuple[float, float]]:
-    """Return the times in which no node with known events led, after the first leader was elected."""
+    """Return the times in which no node with known events led and took writes, after the first election."""
     spans = ((a, *pair) for a in activities for pair in pairwise([*a.spans, Span(INF, Doing.UNKNOWN)]))
-    led = sorted((s.begun, later.begun, s.begun >= a.missing_until) for a, s, later in spans if s.doing is Doing.LEADS)
+    led = sorted(
+        (s.begun, min([later.begun, *(at for at in a.stops if at >= s.begun)]), s.begun >= a.missing_until)
+        for a, s, later in spans
+        if s.doing is Doing.LEADS
+    )
     found, since = [], led[0][0] if led else INF
     for begun, ended, is_known in led:
         if is_known:
@@ -284,6 +291,8 @@ def _end_untold(own: NodeSpans, runs: Runs) -> None:
 def _take_own(own: NodeSpans, event: EventRecord, at: float) -> None:
     """Add a node's event about itself, other than its start."""
     data = event.data
+    if (since := stopping_since(event, at)) is not None and own.latest is Doing.LEADS:
+        own.stops.append(max(since, own.spans[-1].begun))
     match event.type:
         case "node.stopped" | "node.failed":
             own.note(at, Doing.ABSENT)

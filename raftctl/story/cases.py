@@ -282,9 +282,9 @@ class Cases:
         if event.type == "member.impaired" and event.term < self._term:
             # Ignore a former leader that does not know yet that the others have left it.
             return
-        is_full = (full := self._latest.get((event.node, "", "full"))) is not None and "full" in full.open
-        if is_full and data.get("state") == "down" and heard_ago(event) is None:
-            # A leader that cannot store its term has not asked anybody yet.
+        is_unheard = data.get("state") == "down" and heard_ago(event) is None
+        if is_unheard and (self._is_full(event.node) or self._is_full(str(data.get("member")))):
+            # A leader that cannot store its term has not asked anybody yet, and such a member cannot answer.
             return
         if event.type in _OWN:
             self.add(event.node, event, at)
@@ -302,6 +302,10 @@ class Cases:
             # A connection that never broke may be that of the process that is about to record its start.
             peer = str(data.get("peer"))
             self._seen.setdefault(peer, self._connected.get(peer, at))
+
+    def _is_full(self, node: str) -> bool:
+        """Whether a node's disk is full, according to the events so far."""
+        return (case := self._latest.get((node, "", "full"))) is not None and "full" in case.open
 
     def add(self, node: str, event: EventRecord, at: float, kind: str = "") -> None:
         """Add an event to the latest case of a node, or begin a new one. Each kind and fault has separate cases."""
@@ -437,7 +441,7 @@ class Cases:
             self._apart.setdefault(case.node, []).append(case)
         return case
 
-    def leader_elected(self, at: float, term: int) -> None:
+    def leader_elected(self, leader: str, at: float, term: int) -> None:
         """Note that there is a new leader, which will report again which members are impaired."""
         if term > self._term:
             self._term, self._elected = term, at
@@ -447,6 +451,9 @@ class Cases:
                 case.unconfirmed = at
             elif "full" in case.open and not case.having("storage.full"):
                 case.interrupt(at, at)
+        if (own := self._latest.get((leader, "", "contact"))) is not None:
+            # It has answered, so a later report about it is of another fault.
+            own.unconfirmed = -INF
 
 
 def _fault(event: EventRecord) -> str:

@@ -17,8 +17,8 @@ from raftctl.story.cases import JOIN_S, Case, Cases
 from raftctl.story.elections import LEADERSHIP, Election, Elections
 from raftctl.story.incident_texts import Story, no_witness, tell, tell_repeated
 from raftctl.story.others import Contacts, Others
-from raftctl.story.outages import INF, LOOK_S, Outage, Outages, number_of
-from raftctl.story.runs import Runs
+from raftctl.story.outages import INF, LOOK_S, Outage, Outages, number_of, stopping_since
+from raftctl.story.runs import Runs, heard_ago
 from raftctl.story.timeline import (
     CLOCKS_BEAR_S,
     added_times,
@@ -166,8 +166,8 @@ def _sort(events: Sequence[EventRecord]) -> list[Case]:
             removed.discard(str(event.data.get("member")))
         if event.type == "node.paused":
             paused[event.node] = at
-        if event.type == "transfer.begun" and event.data.get("by") == "shutdown":
-            cases.stopping[event.node] = at
+        if (since := stopping_since(event, at)) is not None:
+            cases.stopping[event.node] = since
         if event.type in LEADERSHIP:
             if event.node in removed:
                 # A removed node cannot find a leader, which is normal, and does not know what the members do.
@@ -181,7 +181,7 @@ def _sort(events: Sequence[EventRecord]) -> list[Case]:
             if way is not None:
                 cases.add_way(way)
             if len(elections.found) > known:
-                cases.leader_elected(at, event.term)
+                cases.leader_elected(elections.found[event.term].winner, at, event.term)
             continue
         if event.type == "node.started":
             elections.started(event.node, at, runs.gaps(event.node)[-1].ended)
@@ -451,8 +451,9 @@ def _may_explain(case: Case, outage: Outage) -> bool:
         return outage.event.type != "leader.changed"
     cause = "" if outage.event is None else outage.event.data.get("cause")
     is_first_start = all(event.data.get("after") == "first" for event in case.events)
+    is_good_news = all(event.type == "member.recovered" for event in case.events)
     return (
-        not (case.kind or is_first_start)
+        not (case.kind or is_first_start or is_good_news)
         and (not cause or (case.node == outage.node) == (cause == "node"))
         and case.begun <= outage.ended + CLOCKS_BEAR_S
         and (bool(case.open) or case.last >= outage.begun - CLOCKS_BEAR_S)
@@ -491,6 +492,9 @@ def _is_in_time(case: Case, at: float) -> bool:
     if case.fault == "contact" and case.having("member.impaired"):
         # If another leader had missed it before, it has been back since.
         return seconds_of(case.having("member.impaired")[-1]) >= at
+    if case.fault == "apart" and case.having("leader.changed") and case.times[1] < at:
+        # It had found a leader again before it was elected itself.
+        return False
     is_dated = case.fault in ("pause", "slow", "full") or bool(case.away or case.having("node.stopped"))
     return not is_dated or case.begun <= at + LOOK_S + MEASURED_S
 
@@ -520,6 +524,9 @@ def _find_cause(cases: Sequence[Case], election: Election, lost_at: float) -> Ca
     # A leader that stops hands over first, and the next leader needs some time to see that the last one is missing.
     signs = {"member.impaired"} if election.was_closed or not election.handed_over else set[str]()
     signs |= {"node.stopped"} if election.handed_over else set()
+    if not election.handed_over:
+        # If the next leader has heard from it, it was back, and what follows is another fault.
+        later = [case for case in later if heard_ago(case.events[0]) is None]
     found = [*lasted, *(case for case in later if case.events[0].type in signs)]
     by_disk = any(e.data.get("by") == "disk" or role_cause(e) == RoleCause.FULL_DISK for e in election.events)
     # Prefer cases with a cause to those that others only noticed.

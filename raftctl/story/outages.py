@@ -95,6 +95,8 @@ class _Reign:
     stalls: list[tuple[float, float, EventRecord]] = field(default_factory=list)
     full_since: float = INF
     hands_over_since: float = INF
+    stops_since: float = INF
+    """Since when its leader has been stopping, and has taken no writes."""
     powerless_since: float = INF
     """Since when it has led without a majority that can store entries, if that still lasts."""
     has_stepped_down: bool = False
@@ -136,6 +138,8 @@ class Outages:
         """The voters whose events are known, and since when."""
         self._campaigns: dict[str, float] = {}
         """When a majority let a node ask for votes, because it knew no leader either."""
+        self._stopping: dict[str, float] = {}
+        """When a node's present process began to stop."""
 
     def take(self, event: EventRecord, at: float, ended: float = INF) -> None:
         """Take an event. `ended`: for a start, when the last process ended according to the others."""
@@ -145,6 +149,10 @@ class Outages:
         self._names[node_id_of(event)] = node
         if event.type in MEMBER_CHANGES and node in self._open:
             self._open[node].changed_at = at
+        if (since := stopping_since(event, at)) is not None:
+            self._stopping.setdefault(node, since)
+            if node in self._open:
+                self._open[node].stops_since = self._stopping[node]
         match event.type:
             case "leader.ready":
                 self._succeed(event, at)
@@ -205,7 +213,7 @@ class Outages:
     def _reign(self, node: str, since: float = -INF, term: int = 0) -> _Reign:
         """Return the reign of a node that leads now."""
         if node not in self._open:
-            self._open[node] = reign = _Reign(node, since, term)
+            self._open[node] = reign = _Reign(node, since, term, stops_since=self._stopping.get(node, INF))
             self._reigns.append(reign)
             self._latest.append(reign)
             self._have_led.add(node)
@@ -221,9 +229,8 @@ class Outages:
         if before is not None:
             followed, heard_at = str(before), at - (number_of(event, "silent_seconds") or 0.0)
             self._left[event.node] = followed, heard_at
-            paused_at, paused_until = self._paused.get(event.node, (-INF, -INF))
-            # Messages that the node read after a pause had arrived before.
-            self._contacts[event.node] = followed, paused_at if paused_until >= heard_at - STALLED_S else heard_at
+            is_late = self._is_read_late(event.node, followed, heard_at)
+            self._contacts[event.node] = followed, self._paused[event.node][0] if is_late else heard_at
             if followed not in self._have_led and followed not in self._elected:
                 self._reign(followed)
             self._hear(event, followed, at)
@@ -247,7 +254,7 @@ class Outages:
     def _hear(self, event: EventRecord, leader: str, at: float) -> None:
         """Note until when a node heard from a leader. A node that was cut off alone lost it earlier than the others."""
         silent, reign = number_of(event, "silent_seconds"), self._last_reigns.get(leader)
-        if silent is None or reign is None or self._paused_until(event.node) >= at - silent - STALLED_S:
+        if silent is None or reign is None or self._is_read_late(event.node, leader, at - silent):
             return
         if reign.since <= at - silent <= reign.replaced_at:
             reign.heard_until = max(reign.heard_until, at - silent)
@@ -260,8 +267,7 @@ class Outages:
         self._elected.discard(node)
         self._close(node, at, is_sure=False)
         silent, (before, _) = number_of(event, "after_seconds"), self._left.get(node, ("", 0.0))
-        if silent is not None and self._paused_until(node) >= at - silent - STALLED_S:
-            # Messages that it read then had arrived before.
+        if silent is not None and self._is_read_late(node, before, at - silent):
             silent = None
         self._end_others(at, before, None if silent is None else at - silent, node)
         self._reign(node, at, event.term).ready = event
@@ -307,6 +313,12 @@ class Outages:
         """Return when a node's latest pause ended."""
         return self._paused.get(node, (-INF, -INF))[1]
 
+    def _is_read_late(self, node: str, leader: str, heard_at: float) -> bool:
+        """Whether a leader's message may have arrived during a pause of the node that read it at `heard_at`."""
+        until, reign = self._paused_until(node), self._last_reigns.get(leader)
+        is_elected_later = reign is not None and reign.ready is not None and reign.since > until
+        return until >= heard_at - STALLED_S and not is_elected_later
+
     def _step_down(self, event: EventRecord, at: float) -> None:
         node = event.node
         if node in self._elected:
@@ -333,6 +345,7 @@ class Outages:
         """Add the start of a node. If it was killed, the event may show until when it worked."""
         self._elected.discard(event.node)
         self._left.pop(event.node, None)
+        self._stopping.pop(event.node, None)
         self._seekers.discard(event.node)
         until, now = time_of(event.data.get("alive_until")), time_of(event.ts)
         if (until is None or now is None) and ended >= at:
@@ -412,8 +425,19 @@ class Outages:
         return Outage(last.until, next.since, term, next.reign.node, absent, is_unknown, event=next.event)
 
     def _pieces(self, reign: _Reign) -> Iterator["_Piece"]:
-        """Return the parts of a reign in which its leader could commit."""
-        end = reign.until if reign.is_sure else min(reign.until, reign.bound)
+        """Return the parts of a reign in which its leader could commit.
+
+        Its first entry counts even if it was the only one, so that the outages before and after keep their own causes.
+        """
+        pieces = list(self._working(reign))
+        if reign.ready is not None and not pieces:
+            yield _Piece(reign.since, reign.since, reign, reign.ready, ends_reign=True)
+        yield from pieces
+
+    def _working(self, reign: _Reign) -> Iterator["_Piece"]:
+        """Return the parts of a reign that lasted for some time."""
+        end = reign.until if reign.is_sure else min(reign.until, reign.bound, reign.hands_over_since)
+        end = min(end, reign.stops_since)
         if end == INF and reign.node not in self._heard and reign.node not in self._follows.values():
             # This is only what the others know: other missing nodes may still follow the leader.
             end = max((at for leader, at in self._contacts.values() if leader == reign.node), default=INF)
@@ -445,6 +469,13 @@ def number_of(event: EventRecord, name: str) -> float | None:
     """Return a field that must be a number of seconds; None if it is not."""
     value = event.data.get(name)
     return float(value) if isinstance(value, int | float) and 0 <= value < 1e9 else None
+
+
+def stopping_since(event: EventRecord, at: float) -> float | None:
+    """Return when a leader began to stop, and so to refuse writes; None: the event is not about that."""
+    if event.type == "leader.stopping":
+        return at - (number_of(event, "seconds") or 0.0)
+    return at if event.type == "transfer.begun" and event.data.get("by") == "shutdown" else None
 
 
 def time_of(value: object) -> float | None:

@@ -9,6 +9,8 @@ from dataclasses import dataclass
 from datetime import datetime
 from itertools import combinations, pairwise
 
+import pytest
+
 from raftctl.story.activity import Doing, NodeSpans, Span, find_activities
 from raftctl.story.incident_texts import reason_of
 from raftctl.story.incidents import Incident, find_incidents, outages_of, unknown_times, unseen_times
@@ -17,13 +19,32 @@ from raftctl.story.timeline import is_minority, without_late_leaders
 from raftnode.wire.client import EventRecord
 from raftnode.wire.codes import role_details
 from tests.raftctl.histories import INF, STEP_S, History, Times, common, outside, union
-from tests.support.scale import HISTORIES
+from tests.support.scale import HISTORIES, counted
 
 TOLERANCE_S = 0.5 + STEP_S
 """The writer adds its step."""
 LATE_S = 5.0
 """The last seconds, of which the picture says that their faults may not be recorded yet."""
 NODES = ("n1", "n2", "n3", "n4")
+
+FOUND = {
+    449: "a node is elected while it stops",
+    513: "a leader commits only its first entry",
+    747: "a full disk is no lack of contact",
+    76: "the recovery of a member explains no outage",
+    202: "a candidate with a full disk has asked nobody",
+    314: "a transfer has not ended",
+    379: "a leader's disk is full at once",
+    401: "a leader stops, and the events of the next one are missing",
+    435: "a node is elected soon after it had no leader",
+    470: "a leader stops without a successor",
+    484: "a leader is elected after its follower's pause",
+    607: "a missing node has led between two reports about it",
+    673: "a member cannot store the term, and writes stop",
+    762: "a member cannot store the term",
+    797: "a former leader is paused after the cut has ended",
+}
+"""The seeds of histories that once had an untrue claim."""
 
 
 def slack(seconds: float) -> float:
@@ -298,11 +319,11 @@ def untrue_claims(truth: History) -> Iterator[str]:
 
 
 def test_the_claims_are_true() -> None:
-    """Times are right to half a second, or to a tenth of their length.
-
-    What one node tells is always true. Of the whole cluster, about one history in fifty has an untrue claim: for
-    example, a leader that is being stopped takes no writes for two seconds, and records that only if it hands over.
-    """
+    """Times are right to half a second, or to a tenth of their length."""
     untrue = {seed: claims for seed in range(HISTORIES) if (claims := list(untrue_claims(History(seed))))}
-    assert not [(seed, claim) for seed, claims in untrue.items() for claim in claims if claim.startswith("own ")]
-    assert len(untrue) <= HISTORIES // 25, untrue
+    assert not untrue
+
+
+@pytest.mark.parametrize("seed", list(FOUND)[: counted(3, len(FOUND))], ids=FOUND.get)
+def test_claims_that_were_untrue(seed: int) -> None:
+    assert not list(untrue_claims(History(seed)))
