@@ -19,6 +19,9 @@ from raftnode.wire.codes import RoleCause, role_cause
 
 MOMENT_S: Final = 0.001
 
+UNNOTICED_S: Final = 2.0
+"""How long followers may need to notice that their leader is silent."""
+
 _POWERLESS: Final = (RoleCause.CHECK_QUORUM, RoleCause.FULL_DISK, RoleCause.PAUSED)
 
 
@@ -81,8 +84,8 @@ class NodeSpans:
         return self.spans[-1].doing if self.spans else Doing.UNKNOWN
 
 
-def find_activities(events: Iterable[EventRecord]) -> list[NodeSpans]:
-    """Return what each node did, by name. `events` are those of all nodes in one order."""
+def find_activities(events: Iterable[EventRecord], now: float = INF) -> list[NodeSpans]:
+    """Return what each node did, by name. `events` are those of all nodes in one order, as they were at `now`."""
     events = with_names(events)
     heard = {event.node for event in events}
     told = {node for node, first in {e.node: e.type for e in reversed(events)}.items() if first != "node.started"}
@@ -150,6 +153,8 @@ def find_activities(events: Iterable[EventRecord]) -> list[NodeSpans]:
                     other.note(at, Doing.UNKNOWN)
     for other in found.values():
         _end_untold(other, runs)
+        if other.is_missing and other.latest is Doing.LEADS and now < INF:
+            other.note(max(other.spans[-1].begun + MOMENT_S, now - UNNOTICED_S), Doing.UNKNOWN)
     # A leader reports a lost follower late or never, so no event shows until when a node followed.
     blind = dict.fromkeys((Doing.LEADS, Doing.ABSENT), contacts.blind()) | {Doing.FOLLOWS: [(-INF, INF)]}
     seen = (_without(activity, blind) if activity.is_missing else activity for activity in found.values())

@@ -326,7 +326,7 @@ class Cases:
                 begun = self._runs.gaps(node)[-1].ended
             elif (contact := self._latest.get((node, "", "contact"))) is not None:
                 # It was a member before its first start, so what others missed until now does not count.
-                contact.begun = at
+                contact.begun = contact.last = at
         fault = "" if kind else _fault(event)
         about = str(event.data.get("caller", event.data.get("peer", ""))) if kind in _WARNINGS else fault
         case = self._latest.get((node, kind, about))

@@ -131,6 +131,8 @@ class Way:
     """When the node's process ended, if it had found no leader by then."""
     resumes: float = float("inf")
     """When the node's last process ended, if that had found no leader either."""
+    has_resumed: bool = False
+    """Whether the node leads, and has committed again after it reported the loss of its majority."""
 
     @property
     def begun(self) -> float:
@@ -168,6 +170,8 @@ class Elections:
         self.follows: dict[str, list[float]] = {}
         self._ways: dict[str, Way] = {}
         self._vain: list[Way] = []
+        self._past: list[Way] = []
+        """The reports of leaders about a lost majority that was back before they stopped leading."""
 
     def started(self, node: str, at: float, ended: float) -> None:
         """Note that a node was started and follows no leader. Its last process ended at `ended`."""
@@ -176,6 +180,11 @@ class Elections:
             way.until = ended
             self._vain.append(way)
         self._ways[node] = Way(node, None, at, resumes=ended if way is not None and way.events else at)
+
+    def resumed(self, node: str) -> None:
+        """Note that a leader can commit again. It may record only seconds later that it has its majority back."""
+        if (way := self._ways.get(node)) is not None and way.events and way.still_leads:
+            way.has_resumed = True
 
     def take(self, event: EventRecord, at: float) -> Way | None:
         """Add an event. Returns the way that ends with it, if that is not part of an election."""
@@ -186,6 +195,9 @@ class Elections:
         if event.type == "leader.ready" or (event.type == "quorum.recovered" and not way.events):
             self._add_to_won(event)
             return None
+        if way.has_resumed and event.type != "quorum.recovered":
+            self._past.append(way)
+            way = self._ways[node] = Way(node, way.before)
         way.add(event, at)
         if event.type == "leader.changed":
             if data.get("from") is not None and way.before == ("", UNKNOWN):
@@ -204,7 +216,7 @@ class Elections:
 
         The last elections are those without a winner yet.
         """
-        strays: list[Way] = []
+        strays = list(self._past)
         found = sorted(self.found.values(), key=lambda election: election.begun)
         open_: dict[str, Election] = {}
         for way in [*self._vain, *self._ways.values()]:
@@ -215,7 +227,7 @@ class Elections:
             election = next((election for election in later if way.times[0] <= election.won + LATE_S), None)
             if election is None or election.begun > way.times[-1]:
                 # The leader until the next election, or the present one, led during this time.
-                leader = self._leader if election is None else election.before
+                leader = (self._leader or self._found_since(way)) if election is None else election.before
                 if way.still_leads or (leader not in ("", way.node) and before in ("", leader)):
                     strays.append(way)
                     continue
@@ -227,6 +239,14 @@ class Elections:
     def _leader(self) -> str:
         """The leader after the last event, as far as its own events show; empty: none."""
         return next((node for node, way in self._ways.items() if way.still_leads), "")
+
+    def _found_since(self, start: Way) -> str:
+        """Return the leader that another node has found since a node was started without one; empty: none."""
+        ways = (way for way in self._ways.values() if start.before is None and not way.events)
+        return next((way.before[0] for way in ways if way.before and self._knows_since(way) > start.since), "")
+
+    def _knows_since(self, way: Way) -> float:
+        return max(self.follows.get(way.node, []), default=float("-inf"))
 
     def _end(self, way: Way, leader: str, term: int) -> Way | None:
         at, election = way.times[-1], self.found.get(term)

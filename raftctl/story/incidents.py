@@ -183,6 +183,8 @@ def _sort(events: Sequence[EventRecord]) -> list[Case]:
             if len(elections.found) > known:
                 cases.leader_elected(elections.found[event.term].winner, at, event.term)
             continue
+        if event.type == "writes.resumed":
+            elections.resumed(event.node)
         if event.type == "node.started":
             elections.started(event.node, at, runs.gaps(event.node)[-1].ended)
         cases.take(event, at)
@@ -365,12 +367,14 @@ def _cause_of_signs(case: Case, causes: Mapping[str, _Causes]) -> Case | None:
 
 
 def _with_outages(cases: list[Case], outages: Iterable[Outage], contacts: Contacts) -> list[Case]:
-    """Add each outage to the election that ended it, or to the case nearest to its beginning."""
+    """Add each outage to the first election in it, or to the case nearest to its beginning."""
     elections = {election.term: (case, election) for case in cases for election in case.elections}
     for outage in outages:
         # An election without a winner has no term yet.
         if (outage.term or outage.ended == INF) and (found := elections.get(outage.term)):
-            case, election = found
+            # A leader that never committed anything did not end the outage, and its loss did not begin it.
+            vain = [(c, e) for c, e in elections.values() if outage.begun + LOOK_S < e.won < found[1].begun]
+            case, election = min([found, *vain], key=lambda known: known[1].won)
             election.outage = outage
             has_no_majority = any(role_cause(e) == RoleCause.CHECK_QUORUM for e in election.events + case.events)
             case.others = _others(cases, contacts, election.before, outage, has_no_majority=has_no_majority)

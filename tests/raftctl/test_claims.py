@@ -32,6 +32,7 @@ FOUND = {
     513: "a leader commits only its first entry",
     747: "a full disk is no lack of contact",
     76: "the recovery of a member explains no outage",
+    82: "an outage has two elections",
     202: "a candidate with a full disk has asked nobody",
     314: "a transfer has not ended",
     379: "a leader's disk is full at once",
@@ -43,6 +44,12 @@ FOUND = {
     673: "a member cannot store the term, and writes stop",
     762: "a member cannot store the term",
     797: "a former leader is paused after the cut has ended",
+    10045: "a node with a full disk refuses a new member",
+    10121: "a member is missed before its first start",
+    10154: "a leader commits nothing",
+    10185: "a leader without events is elected while a node is cut off",
+    10217: "nobody has missed a paused leader yet",
+    10292: "a leader is stopped just after its majority is back",
 }
 """The seeds of histories that once had an untrue claim."""
 
@@ -226,7 +233,7 @@ CLAIMS: dict[str, Callable[..., object]] = {
             )
         )
     ),
-    rf"{N} (?:lost contact with n\d, which led, and )?had no leader \d+ times, (?:for {S} in all|the last .*)": (
+    rf"{N} (?:lost contact with n\d, which led, and )?had no leader \d+ times, (?:for (?:more than )?{S} in all|the last .*)": (
         lambda t, n, s: not s or length(outside(t.truth.led(n)), t.start, t.end) >= seconds(s) - slack(seconds(s))
     ),
     rf"{N} had no contact with {NS}": lambda t, n, ns: all(t.during(t.apart(n, o)) for o in names(ns)),
@@ -246,7 +253,9 @@ CLAIMS: dict[str, Callable[..., object]] = {
     r"(?:n\d learned that )?(?:n4|it) (was added as a learner|was removed).*": lambda t, what: t.during(
         t.truth["n4 added" if "added" in what else "n4 removed"]
     ),
-    rf"(?:later )?{NS} refused n4: WORDS": lambda t, ns: t.during(t.truth["n4 removed"]),
+    rf"(?:later )?{NS} refused n4: WORDS": lambda t, ns: all(
+        t.during(union(t.truth["n4 removed"], t.truth[f"{n} full"])) for n in names(ns)
+    ),
     r"no event (?:says|shows) .*|the events of .*|n\d may still be without room": _says_little,
     r"its process ended before it recorded that it had room": _says_little,
     r"n\d (?:reported|could not save its newest events|had no majority of the voters): WORDS": _says_little,
@@ -301,7 +310,7 @@ def _untrue_view(truth: History, events: list[EventRecord], now: float, *, is_pa
     blind = [(-INF, INF)] if is_partial else unknown_times(events, outages_of(incidents))
     for incident in incidents:
         yield from _untrue_parts(Told(truth, incident, now))
-    activities = find_own_activities(events) if is_partial else find_activities(events)
+    activities = find_own_activities(events) if is_partial else find_activities(events, now)
     yield from _untrue_outages(truth, incidents, blind + unseen_times(activities, outages_of(incidents)), now)
     for activity in activities:
         yield from _untrue_signs(truth, activity, now)

@@ -99,7 +99,7 @@ def _picture(
     clock = with_local_times if sys.stdout.isatty() else str
     if end <= begin:
         return ""
-    activities = find_own_activities(events) if is_partial else find_activities(events)
+    activities = find_own_activities(events) if is_partial else find_activities(events, last)
     blind = [(-INF, INF)] if is_partial else unknown_times(events, outages) + unseen_times(activities, outages)
     drawn = draw(activities, outages, begin, end, columns=terminal_columns(), clock=clock, blind=blind)
     return f"{drawn}\na fault of the last few seconds may not be recorded yet" if end == last else drawn
