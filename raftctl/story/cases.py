@@ -10,7 +10,7 @@ from typing import Final
 
 from raftctl.story.elections import Election, Way
 from raftctl.story.others import Others
-from raftctl.story.outages import INF, Outage
+from raftctl.story.outages import INF, LOOK_S, Outage
 from raftctl.story.runs import Downtime, Runs, ends_run, heard_ago, lasted_until
 from raftctl.story.timeline import CLOCKS_BEAR_S, without_id
 from raftnode.config.event_types import MEMBER_CHANGES
@@ -371,9 +371,11 @@ class Cases:
         repeats = event.type == case.events[-1].type == "node.refused"
         patience = REPEAT_S if case.kind or repeats else JOIN_S
         begins = event.type in _BEGINS and not (case.fault == "full" and event.type == "member.impaired")
+        # If the new leader has heard from the node, the earlier trouble had ended.
+        has_answered = heard_ago(event) is not None and _begun(event, at) > case.unconfirmed + LOOK_S
         return (
             bool(case.open)
-            or at - case.unconfirmed <= JOIN_S
+            or (at - case.unconfirmed <= JOIN_S and not has_answered)
             or at <= case.resumes_until
             or (at - case.last <= patience and (not begins or not case.having(*_BEGINS)))
         )

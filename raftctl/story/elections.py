@@ -12,7 +12,7 @@ others', it is not an election, but a problem of that node.
 from dataclasses import dataclass, field
 from typing import Final
 
-from raftctl.story.outages import Outage
+from raftctl.story.outages import Outage, number_of
 from raftctl.story.timeline import CLOCKS_BEAR_S, seconds_of
 from raftnode.wire.client import EventRecord
 from raftnode.wire.codes import RoleCause, role_cause
@@ -97,6 +97,12 @@ class Election:
             self.events = [event for event in self.events if event.cursor not in gone]
             self.begun = min(way.times[0] for way in self.ways)
         return alone
+
+    @property
+    def heard_until(self) -> float:
+        """When a node last heard from the leader before, at the latest when the election began."""
+        silences = ((e, number_of(e, "silent_seconds")) for e in self.events if e.data.get("from") == self.before)
+        return min(self.begun, max((seconds_of(e) - s for e, s in silences if s is not None), default=self.begun))
 
     @property
     def handed_over(self) -> bool:

@@ -483,7 +483,10 @@ def _join(cases: list[Case], elections: Sequence[Election], runs: Runs, lost_at:
                     found.pop(case, None)
         if cause is None:
             gaps = runs.gaps(election.before)
-            cause = Case(election.before, election.begun, election.last, fault="contact", gaps=gaps)
+            # Without its own events and an outage, only the others' last contact dates the loss.
+            is_undated = election.is_untold and election.term not in lost_at
+            begun = election.heard_until if is_undated else election.begun
+            cause = Case(election.before, begun, election.last, fault="contact", gaps=gaps)
         found[cause] = None
         cause.elections.append(election)
         if cause.fault not in ("pause", "slow", "full"):

@@ -122,7 +122,7 @@ def without_late_leaders(events: Sequence[EventRecord]) -> list[EventRecord]:
     """Return the events without a node's short return to a lost leader, just before the next leader.
 
     After a cut, the network delivers old heartbeats. They count only if the sender's events show that it still led,
-    or if it asked the node to take over.
+    or if it asked a node to take over afterwards.
     """
     leaders: dict[str, object] = {}
     changes: dict[str, list[tuple[EventRecord, bool]]] = {}
@@ -130,14 +130,14 @@ def without_late_leaders(events: Sequence[EventRecord]) -> list[EventRecord]:
         if event.type == "leader.changed":
             leader = leaders[event.node] = event.data.get("to")
             changes.setdefault(event.node, []).append((event, leaders.get(str(leader)) == leader))
-    asked = {(e.node, str(e.data.get("leader")), e.term) for e in events if e.type == "transfer.requested"}
+    asked = {(str(e.data.get("leader")), e.term): seconds_of(e) for e in events if e.type == "transfer.requested"}
     for own in changes.values():
         for index, ((lost, _), (back, leads), (end, _)) in enumerate(zip(own, own[1:], own[2:], strict=False)):
             found = next((event for event, _ in own[index + 2 : index + 4] if event.data.get("to")), back)
             silent = end.data.get("silent_seconds")
             heard_s = seconds_of(end) - seconds_of(back) - (silent if isinstance(silent, int | float) else 0.0)
             is_return = (lost.data.get("from"), lost.term) == (back.data.get("to"), back.term)
-            is_old = not leads and (back.node, str(back.data.get("to")), back.term) not in asked
+            is_old = not leads and asked.get((str(back.data.get("to")), back.term), 0.0) < seconds_of(back)
             if is_return and is_old and heard_s < LATE_S and found.term > back.term:
                 events = list(_without_return(events, back, found))
     return list(events)

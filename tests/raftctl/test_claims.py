@@ -50,6 +50,9 @@ FOUND = {
     10185: "a leader without events is elected while a node is cut off",
     10217: "nobody has missed a paused leader yet",
     10292: "a leader is stopped just after its majority is back",
+    20101: "a node returns to a leader that hands over to another one",
+    20241: "a leader without events is elected again",
+    20284: "a member is missed by two leaders, and answers in between",
 }
 """The seeds of histories that once had an untrue claim."""
 
@@ -149,6 +152,7 @@ def _says_little(told: Told, *parts: str) -> bool:
 
 
 N, NS, S, T = r"(n\d)", r"(n\d(?:(?:, | and )n\d)*)", r"([0-9.]+m?s)", r"(\d{4}-\S+Z)"
+MORE = "(?:more than )?"
 ROLE, UNCLEAN = r"(led|followed n\d)", r"after an unclean end \(.*\)"
 
 CLAIMS: dict[str, Callable[..., object]] = {
@@ -233,7 +237,7 @@ CLAIMS: dict[str, Callable[..., object]] = {
             )
         )
     ),
-    rf"{N} (?:lost contact with n\d, which led, and )?had no leader \d+ times, (?:for (?:more than )?{S} in all|the last .*)": (
+    rf"{N} (?:lost contact with n\d, which led, and )?had no leader \d+ times, (?:for {MORE}{S} in all|the last .*)": (
         lambda t, n, s: not s or length(outside(t.truth.led(n)), t.start, t.end) >= seconds(s) - slack(seconds(s))
     ),
     rf"{N} had no contact with {NS}": lambda t, n, ns: all(t.during(t.apart(n, o)) for o in names(ns)),
