@@ -433,9 +433,9 @@ def _others(
 
 
 def _covers(begun: float, ended: float, outage: Outage) -> bool:
-    """Whether a time includes the beginning of an outage, or half of it."""
+    """Whether a time includes half of an outage, or its beginning for more than a moment."""
     common = min(ended, outage.ended) - max(begun, outage.begun)
-    return common > 0 and (begun <= outage.begun + MEASURED_S or common > outage.seconds / 2)
+    return common > outage.seconds / 2 or (begun <= outage.begun + MEASURED_S and common > MEASURED_S / 2)
 
 
 def _absences(case: Case) -> Iterator[tuple[float, float]]:

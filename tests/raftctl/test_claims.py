@@ -53,6 +53,7 @@ FOUND = {
     20101: "a node returns to a leader that hands over to another one",
     20241: "a leader without events is elected again",
     20284: "a member is missed by two leaders, and answers in between",
+    30189: "a node is killed just after the outage has ended",
 }
 """The seeds of histories that once had an untrue claim."""
 
