@@ -192,15 +192,17 @@ def test_a_watch_leaves_a_node_that_is_gone(nodes: FakeCluster, fault: str) -> N
     """It shows no sign of life, or it is cut off from the others and would never learn of a change."""
     put(nodes, b"k", b"1")
 
-    def interfere(node: int, request: Any) -> Reply | None:
-        if node != 1:
-            return None
-        if isinstance(request, wire.GetStatus) and fault == "without a leader" and nodes.count(wire.Watch):
-            return wire.StatusResult(0, nodes.status(1)) if nodes.leader == 1 else isolated()
-        return SILENCE if nodes.count(wire.Watch) else None
+    watched: list[int] = []
 
-    def isolated() -> Reply:
-        return wire.StatusResult(0, wire.NodeStatus(**{**_fields(nodes.status(1)), "leader_address": ""}))
+    def interfere(node: int, request: Any) -> Reply | None:
+        # On a busy machine, any node may be the first to answer, and so get the watch.
+        if isinstance(request, wire.Watch):
+            watched.append(node)
+        if watched[:1] != [node]:
+            return None
+        if isinstance(request, wire.GetStatus) and fault == "without a leader":
+            return wire.StatusResult(0, wire.NodeStatus(**{**_fields(nodes.status(node)), "leader_address": ""}))
+        return SILENCE
 
     nodes.leader = 2
     nodes.interfere = interfere
@@ -217,10 +219,10 @@ def test_a_watch_leaves_a_node_that_is_gone(nodes: FakeCluster, fault: str) -> N
 
     works: list[Callable[[], None]] = [lambda: asyncio.run(story()), block]
     for watch in works:
-        for node in nodes.nodes.values():
-            node.requests.clear()
+        watched.clear()
         began = time.monotonic()
         watch()
+        assert watched[-1] != watched[0]
         assert 0.5 < time.monotonic() - began < 3.0
 
 
