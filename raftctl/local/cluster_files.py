@@ -99,6 +99,30 @@ def nodes_here(file: ClusterFile, nodes: Sequence[ClusterNode]) -> tuple[Cluster
     return tuple(n for n in nodes if (owner := owners[n.data_path]) is not None and owner.node_name == n.name)
 
 
+def made_for_other_machines(file: ClusterFile) -> tuple[ClusterNode, ...]:
+    """Return the nodes whose data directories here are copies, such as those that the plan of `recover` leaves.
+
+    The address alone does not show a copy: behind NAT, a machine does not have the address of its node. So the
+    directories here must also be those of several hosts.
+    """
+    if file.is_on_one_machine:
+        return ()
+    with_data = [n for n in file.nodes if holder_of(n.data_path) == (file.name, n.name)]
+    if len({parse_address(n.address)[0] for n in with_data}) < 2:
+        return ()
+    return tuple(n for n in with_data if not is_of_this_machine(listening_address(n)))
+
+
+def answering_for(nodes: Sequence[ClusterNode], deadline: Deadline, trust: Trust | None) -> list[ClusterNode]:
+    """Return the nodes at whose addresses a process answers with the identity that their data directories here have."""
+    from raftnode.storage.format import existing_identity
+
+    answers = ask_all([n.address for n in nodes], GetStatus(0), deadline.capped(ASK_S), trust=trust).answers
+    found = {address: (a.status.cluster_id, a.status.node_id) for address, a in answers.items()}
+    owners = ((n, existing_identity(Path(n.data_path))) for n in nodes if n.address in found)
+    return [n for n, owner in owners if owner is not None and (owner.cluster_id, owner.node_id) == found[n.address]]
+
+
 def listening_address(node: ClusterNode) -> str:
     """Return the address of a node on this machine, which may have moved since the cluster file was written."""
     from raftnode.storage.data_dir import DataDirError

@@ -162,6 +162,7 @@ def test_only_the_node_of_this_machine_is_started(
     assert "if this is the machine of n1, mount its disk; if that is impossible, bring it back" in got.err
     assert "raftnode format" not in got.err
     assert cli("cluster up --dry-run --node n2 -f", str(file)).err.endswith("on its own machine; n2 runs at h2:1\n")
+    del answers.answers["h2:1"]
     format_node(load_cluster_file(str(file)), "n2", None)
     got = cli("cluster up --dry-run -f", str(file))
     assert got.out == "changed: false  would start: n2\n"
@@ -313,3 +314,45 @@ def test_a_bad_cluster_file_names_the_file_and_the_key(tmp_path: Path, text: str
 def test_a_cluster_file_that_is_not_there(cli: Cli, tmp_path: Path) -> None:
     """And a node that is not in it."""
     assert cli("cluster up -f", str(tmp_path / "cluster.toml")).code == 2
+
+
+def formatted_here(file: Path, *hosts: str) -> None:
+    """Write a cluster file with a node at each host, and make all data directories here, as `recover` does."""
+    nodes = (f"[[node]]\nid={i}\nname='n{i}'\naddress='{h}:{i}'\ndata_dir='n{i}'\n" for i, h in enumerate(hosts, 1))
+    file.write_text("[cluster]\nname='demo'\n" + "".join(nodes))
+    for number in range(1, len(hosts) + 1):
+        format_node(load_cluster_file(str(file)), f"n{number}", None)
+
+
+def test_directories_that_were_made_for_other_machines_are_not_started(
+    cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A node that listens at all addresses would run on the copy, and could vote twice in a term."""
+    own: set[str] = set()
+    monkeypatch.setattr("raftctl.local.cluster_files.ask_all", lambda *_, **__: Answers())
+    monkeypatch.setattr("raftctl.local.cluster_files.is_of_this_machine", own.__contains__)
+    file = tmp_path / "cluster.toml"
+    formatted_here(file, "h1", "h2", "h3")
+    got = cli("cluster up --dry-run -f", str(file))
+    assert (got.code, got.error, "has no data" in got.err) == (3, "E_NO_NODE", False), got
+    own.add("h2:2")
+    got = cli("cluster up --dry-run -f", str(file))
+    assert (got.out, got.err) == ("changed: false  would start: n2\n", "not on this machine: n1, n3\n")
+    assert cli("cluster up --dry-run --node n1 -f", str(file)).error == "E_NO_NODE"
+    (tmp_path / "n3" / "identity.json").write_text("damaged")
+    assert cli("cluster up --dry-run --node n2 -f", str(file)).code == 0
+    # Behind NAT, a machine does not have the address of its node.
+    for name in ("n2", "n3"):
+        shutil.rmtree(tmp_path / name)
+    assert cli("cluster up --dry-run -f", str(file)).out == "changed: false  would start: n1\n"
+
+
+def test_a_copy_of_a_running_node_is_not_started(cli: Cli, made: Path) -> None:
+    """The answers of the running node would count as proof that the copy has started."""
+    file = load_cluster_file(str(made))
+    node = file.nodes[1]
+    with fixed_node(node.address, make_status(node.id, [], cluster_id=file.id)):
+        for options in ("--dry-run", "--no-wait"):
+            got = cli(f"cluster up {options} -f", str(made))
+            assert (got.code, got.error, "n2 already runs" in got.err) == (8, "E_ADDRESS_TAKEN", True), got
+    assert not list(made.parent.glob("data/*/raftnode.log"))

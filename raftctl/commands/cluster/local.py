@@ -14,12 +14,14 @@ from raftctl.cluster import Cluster
 from raftctl.local.cluster_files import (
     CLUSTER_FILE,
     NODE,
+    answering_for,
     chosen_credentials,
     find_lost_data,
     is_surely_here,
     listening_address,
     load_cluster_file,
     local_credentials,
+    made_for_other_machines,
     nodes_here,
 )
 from raftctl.local.credentials import load_credentials
@@ -80,7 +82,8 @@ def up(
     RAFTCTL_CREDENTIALS, else pki/admin beside the cluster file, else a node's data directory.
 
     With --no-wait, it returns as soon as the nodes answer, or after three seconds if they are still reading their logs.
-    If the nodes are on several machines, only those that were formatted on this one are started.
+    If the nodes are on several machines, only those that were formatted on this one are started. If the
+    directories of several machines are here, the addresses decide. A copy of a running node's directory is refused.
 
     Example: raftctl cluster up -f demo/cluster.toml
     """
@@ -92,6 +95,9 @@ def up(
     stopped = [n for n in chosen if not lock_held(n.data_path)]
     started = [n.name for n in stopped]
     _check_data(file, stopped)
+    credentials = credentials or chosen_credentials(file)
+    trust = _load_trust(credentials, needed=wait and not dry_run) if credentials else None
+    _check_not_running(stopped, deadline, trust)
     if dry_run:
         would = f"would start: {', '.join(started) or 'nothing'}"
         record = ctx.changed(bool(started), would=would, would_start=started)
@@ -101,9 +107,7 @@ def up(
     here = {n.name: n.address for n in chosen}
     addresses = [here.get(n.name, n.address) for n in file.nodes]
     endpoints = ",".join(addresses)
-    credentials = credentials or chosen_credentials(file)
     reach = f"-e {quote(endpoints)}" + (f" --credentials {quote(credentials)}" if credentials else "")
-    trust = _load_trust(credentials, needed=wait) if credentials else None
 
     def left() -> tuple[str, str, str]:
         running = ", ".join(child.name for child in children)
@@ -161,20 +165,22 @@ def _on_this_machine(
     """Return the nodes that this machine can start. Raises NotFound if there are none, or a named one is not here."""
     from raftnode.storage.witnesses import is_without_data
 
-    here = nodes_here(file, picked)
+    copies = [n for n in made_for_other_machines(file) if n in picked and not lock_held(n.data_path)]
+    here = tuple(n for n in nodes_here(file, picked) if n not in copies)
     away = [n for n in picked if n not in here]
     lost = [n for n in away if n.kind == "voter" and is_surely_here(n.address) and is_without_data(Path(n.data_path))]
     if lost and (is_named or not here):
         # Report a node without its data before any node is started.
         return (*here, *lost)
     if away and (is_named or not here):
-        names = ", ".join(n.name for n in away)
-        raise NotFound(
-            f"{names} {'is' if len(away) == 1 else 'are'} not on this machine",
-            f"{away[0].data_path} has no data of {'it' if len(away) == 1 else 'them'}",
-            f"start each node on its own machine{_if_it_is_here(file, away[0])}",
-            code="E_NO_NODE",
-        )
+        if copies:
+            why = f"{copies[0].data_path} is for {copies[0].address}, and this machine does not have that address"
+            advice = f"; if {copies[0].name} has moved here, correct its address in {file.path}"
+        else:
+            why = f"{away[0].data_path} has no data of {'it' if len(away) == 1 else 'them'}"
+            advice = _if_it_is_here(file, away[0])
+        what = f"{', '.join(n.name for n in away)} {'is' if len(away) == 1 else 'are'} not on this machine"
+        raise NotFound(what, why, f"start each node on its own machine{advice}", code="E_NO_NODE")
     for node in lost:
         look = f"raftctl doctor --data-dir {quote(node.data_path)}"
         ctx.note(f"{node.name} belongs to this machine, but {node.data_path} has no data of it; see what to do: {look}")
@@ -220,6 +226,19 @@ def _check_data(file: ClusterFile, nodes: Sequence[ClusterNode]) -> None:
         reason = "no other node shows whether it had data"
         way = f"{MOUNT}; if it had data, {AS_NEW_MEMBER}; only if the cluster has never run, "
     raise NotFound(what, reason, f"{way}format it: {format_command(file, node)}", code="E_NO_DATA_DIR")
+
+
+def _check_not_running(stopped: Sequence[ClusterNode], deadline: Deadline, trust: Trust | None) -> None:
+    """Raise ConflictError for a node that runs on another data directory, before any is started."""
+    for node in answering_for(stopped, deadline, trust):
+        # Another command may have started it on this directory since the first look.
+        if not lock_held(node.data_path):
+            raise ConflictError(
+                f"{node.name} already runs at {node.address}, on another data directory",
+                f"{node.data_path} has the same identity, and two processes of one node can lose writes",
+                "nothing was started; do not start a copy of a data directory; choose other nodes with --node",
+                code="E_ADDRESS_TAKEN",
+            )
 
 
 def _say_who_moved(ctx: CommandContext, file: ClusterFile, report: Report) -> None:
