@@ -67,8 +67,13 @@ def draw(
     if not is_beside:
         margin = 2
     width = min(max(columns - margin, WIDTH_MIN), WIDTH_MAX)
-    step = max(end - begin, 0.001 * width) / width
+    end = max(end, begin + MOMENT_S * width)
+    step = (end - begin) / width
     times = [begin + step * column for column in range(width + 1)]
+    if any(end - step < span.begun <= end for activity in activities for span in activity.spans):
+        # What a node began to do at the end would be hidden, so the last column is that moment.
+        step = (end - begin) / (width - 1)
+        times = [*(begin + step * column for column in range(width - 1)), end, end + MOMENT_S]
     rows = [_row(activity, times) for activity in activities]
     cut = [(outage.begun, max(outage.ended, outage.begun + MOMENT_S)) for outage in outages]
     signs = (_SIGN if _overlaps(cut, a, b) else _BLIND if _overlaps(blind, a, b) else " " for a, b in pairwise(times))
@@ -76,7 +81,7 @@ def draw(
     # Tenths of a second are too coarse for the width of a column.
     width_text = f"{step:.2f}s" if 0.1 <= step < 1.0 else lasting(step)
     lines = [
-        f"{clock(rfc3339(begin))} to {clock(rfc3339(times[-1]))}, a column is {width_text}",
+        f"{clock(rfc3339(begin))} to {clock(rfc3339(end))}, a column is {width_text}",
         (" " * margin + _ticks(times, clock)).rstrip(),
     ]
     for name, row in zip([*names, NO_WRITES], rows, strict=True):

@@ -143,3 +143,13 @@ def test_a_long_list_of_missing_nodes_is_wrapped() -> None:
     names = {"n2": f"{NAME}002", "n3": f"{NAME}003"}
     lines = picture([renamed(event, names) for event in events if event.node == "n1"], end)
     assert f"the events of {NAME}002 and {NAME}003 are missing" in " ".join(lines)
+
+
+@pytest.mark.parametrize(("node", "sign"), [("n1", "-"), ("n2", "L")])
+def test_a_picture_that_ends_with_a_change_shows_the_new_state(node: str, sign: str) -> None:
+    """The picture of a data directory ends with its last event, which is often that it found a leader."""
+    own = [event for event in night()[0] if event.node == node]
+    end = next(seconds_of(event) for event in own if event.type == "leader.changed")
+    lines = picture([event for event in own if seconds_of(event) <= end], end)
+    assert f" to {rfc3339(end)}," in lines[0]
+    assert f"{node:11}{'?' * 68}{sign}" in lines
