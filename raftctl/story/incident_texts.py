@@ -203,6 +203,8 @@ def _about_leader(case: Case, heard: Collection[str]) -> Story:
         handed = "handed over" if election.handed_over else "stopped leading"
         cause = f"{before} was {election.asked}"
         return Story("leader.transferred", f"{before} {handed}, because it was {election.asked}", cause)
+    if not before and case.others.down:
+        return Story("cluster.started", f"for some or all of an outage, {', and '.join(case.others.texts())}")
     if not before:
         return Story("leader.elected", "no event shows who led before")
     if election.handed_over:

@@ -476,10 +476,11 @@ def _join(cases: list[Case], elections: Sequence[Election], runs: Runs, lost_at:
         if election.before:
             cause = _find_cause(about.get(election.before, []), election, lost_at.get(election.term, election.begun))
         elif starts := [run for node in election.newcomers if (run := _last_run(about.get(node, []), election))]:
-            cause = _together(starts)
-            for case in starts:
-                # If a node's end had effects before all nodes were started again, it stays a separate incident.
-                if not case.elections:
+            # If a node's end had other effects, or writes went on without it, each end stays a separate incident.
+            since = lost_at.get(election.term, -INF) - CLOCKS_BEAR_S
+            if not any(case.elections or case.begun < since for case in starts):
+                cause = _together(starts)
+                for case in starts:
                     found.pop(case, None)
         if cause is None:
             gaps = runs.gaps(election.before)

@@ -274,7 +274,7 @@ def test_a_leader_that_handed_over_and_is_still_stopped_was_not_lost() -> None:
     ]
 
 
-def test_nodes_that_were_killed_one_after_another_are_one_incident() -> None:
+def test_nodes_that_were_killed_one_after_another_are_told_once_each() -> None:
     """The leader missed the first one before it was killed too. No event says for how long the last one was down."""
     cluster, leader = quiet_cluster()
     for node in (*cluster.followers(leader)[:1], leader, *cluster.followers(leader)[1:]):
@@ -283,8 +283,13 @@ def test_nodes_that_were_killed_one_after_another_are_one_incident() -> None:
     for node in cluster.nodes:
         cluster.restart(node)
     cluster.run_for(6.0)
-    _, found = find_incidents(timeline(cluster))
-    assert found.text.startswith(f"n1, n2 and n3 were started again {UNCLEAN};")
+    _, *found = find_incidents(timeline(cluster))
+    assert [(incident.code, incident.node) for incident in found] == [
+        ("node.crashed", "n1"),
+        ("node.crashed", "n2"),
+        ("cluster.started", ""),
+        ("node.crashed", "n3"),
+    ]
 
 
 def test_a_node_that_connects_late_because_it_was_stopped_has_no_wrong_clock() -> None:

@@ -400,3 +400,25 @@ def test_nodes_that_were_all_killed_are_named_once() -> None:
         f"n1, n2 and n3 were away for up to 4.2s, and started again {UNCLEAN}; n2 was elected; "
         "nobody could write for about 5.2s"
     )
+
+
+@pytest.mark.parametrize("is_leader_first", [False, True])
+def test_a_node_that_was_down_before_all_others_is_not_part_of_their_incident(*, is_leader_first: bool) -> None:
+    """Writes went on without it, so the outage has its own time, and each start is told once."""
+    story = Story()
+    first = story.leader if is_leader_first else story.followers[0]
+    story.cluster.kill(first)
+    story.write_for(4.0)
+    killed_at, others = story.cluster.clock.now, [node for node in story.cluster.nodes if node != first]
+    for node in others:
+        story.cluster.kill(node)
+    story.write_for(3.0)
+    for node in (first, *others):
+        story.cluster.restart(node)
+    story.write_for(3.0)
+    _, *found = find_incidents(timeline(story.cluster))
+    (outage,) = [incident for incident in found if any(outage.seconds > 3.0 for outage in incident.outages)]
+    assert datetime.fromisoformat(outage.start).timestamp() == pytest.approx(killed_at, abs=TOLERANCE_S)
+    assert outage.text.startswith("for some or all of an outage, n1, n2 and n3 did not run; ")
+    starts = [event.node for incident in found for event in incident.events if event.type == "node.started"]
+    assert sorted(starts) == ["n1", "n2", "n3"]
