@@ -185,6 +185,7 @@ CLAIMS: dict[str, Callable[..., object]] = {
     ),
     rf"the process of {N} did not run for about {S}.*": lambda t, n, s: t.lasted(t.down(n), s) and t.at(t.down(n)),
     rf"{NS} did not run(?: either)?": lambda t, ns: all(t.stops_writes(t.down(n)) for n in names(ns)),
+    rf"for some or all of an outage, {NS} did not run": lambda t, ns: all(t.stops_writes(t.down(n)) for n in names(ns)),
     # Disks.
     rf"the disk of {N} was full: WORDS": lambda t, n: t.during(t.truth[f"{n} full"]),
     rf"{NS} had reported a full disk": lambda t, ns: all(t.shortly_after(t.truth[f"{n} full"]) for n in names(ns)),
