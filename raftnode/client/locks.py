@@ -190,6 +190,8 @@ class Keeping:
         self._held: HeldKey | None = None
         """The key that was created last, even if it is lost."""
         self._is_over = False
+        self._is_creating = False
+        self._on_created: Callable[[], object] = lambda: None
         self._lock = RLock()
 
     async def begin(self) -> None:
@@ -227,11 +229,7 @@ class Keeping:
             try:
                 if contender.taken and not await contender.wait(Deadline(REST_S)):
                     continue
-                if self._is_over:
-                    return
-                if (held := await contender.attempt(self._store.deadline(None))) is not None:
-                    contender.taken.clear()
-                    await self._keep(held)
+                if await self._create_again(contender):
                     return
                 self.failure = why_not_acquired(contender)
             except ClientError as error:
@@ -240,13 +238,36 @@ class Keeping:
                     return
                 await self._store.dispatcher.network.sleep(REST_S)
 
+    async def _create_again(self, contender: Contender) -> bool:
+        """Try once, unless the block has ended. Return False if another client has the key."""
+        with self._lock:
+            if self._is_over:
+                return True
+            self._is_creating = True
+        try:
+            if (held := await contender.attempt(self._store.deadline(None))) is not None:
+                contender.taken.clear()
+                await self._keep(held)
+            return held is not None
+        finally:
+            with self._lock:
+                self._is_creating = False
+                self._on_created()
+
     async def end(self) -> None:
-        """Remove the key."""
+        """Remove the key. If it is being created again, wait a moment for that attempt, which then removes it."""
         with self._lock:
             self._is_over = True
         if self._held is not None:
             self._keeper.remove(self._held)
             await release(self._store, self._held)
+        with suppress(ClientClosed):
+            with self._lock:
+                if not self._is_creating:
+                    return
+                created = self._store.dispatcher.network.scope().signal()
+                self._on_created = created.give
+            await created.wait(Deadline(min(self._store.timeout, LAST_S)))
 
 
 class KeptKey:

@@ -27,6 +27,8 @@ from raftnode.client import (
     copying,
 )
 from raftnode.client.holding import now
+from raftnode.client.locking import Contender
+from raftnode.client.locks import release
 from raftnode.client.transport import Deadline
 from raftnode.wire import client as wire
 from raftnode.wire import kv
@@ -212,6 +214,31 @@ def test_a_kept_key_exists_while_its_block_runs(nodes: FakeCluster, client: Clie
         until(lambda: nodes.count(wire.Watch))
         change(nodes, kv.Delete(b"api/h1"))
         until(lambda: has(nodes, b"api/h1") == b"127.0.0.1:80")
+    assert has(nodes, b"api/h1") is None
+
+
+def test_a_kept_key_is_removed_if_its_block_ends_while_it_is_created_again(
+    nodes: FakeCluster, client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The node has created it, but the client does not know the new token yet."""
+    released, claim = threading.Event(), Contender._claim
+
+    async def late_claim(*arguments):
+        assert released.wait(30)
+        return await claim(*arguments)
+
+    async def noted_release(*arguments):
+        try:
+            return await release(*arguments)
+        finally:
+            released.set()
+
+    with client.keep("api/h1", "127.0.0.1:80"):
+        until(lambda: nodes.count(wire.Watch))
+        monkeypatch.setattr("raftnode.client.locks.release", noted_release)
+        monkeypatch.setattr(Contender, "_claim", lambda *given: (claim if given[3] is None else late_claim)(*given))
+        change(nodes, kv.Delete(b"api/h1"))
+        until(lambda: has(nodes, b"api/h1"))
     assert has(nodes, b"api/h1") is None
 
 
