@@ -23,6 +23,10 @@ class Target:
     run: Callable[[bytes], object]
     reset: Callable[[], None] = _nothing
 
+    def _repr_pretty_(self, printer, cycle):
+        """Give hypothesis the name alone: megabytes of seeds would hide the failure that it reports."""
+        printer.text(f"<{self.name}>")
+
 
 def decoding(*decoders: Callable[[bytes], object]) -> Callable[[bytes], None]:
     """Return what feeds decoders, which may raise SerializationError."""

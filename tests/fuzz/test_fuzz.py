@@ -38,9 +38,9 @@ def test_every_reader_takes_mutated_bytes(every: dict[str, Target]) -> None:
 @given(data=st.data())
 def test_no_edits_of_right_bytes_make_a_reader_fail(every: dict[str, Target], data: st.DataObject) -> None:
     """The same targets and seeds, edited by hypothesis, which makes the edits few and small where it finds some."""
-    target = every[data.draw(st.sampled_from(sorted(every)), "target")]
+    target = every[data.draw(st.sampled_from(sorted(every)), label="target")]
     target.reset()
-    for given_bytes in data.draw(inputs(target), "inputs"):
+    for given_bytes in data.draw(inputs(target), label="inputs"):
         target.run(given_bytes)
 
 
