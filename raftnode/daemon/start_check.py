@@ -1,6 +1,7 @@
 """Finds out what keeps a node from starting: its address, its ports, its files for TLS, or lost data."""
 
 import asyncio
+from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -82,17 +83,21 @@ async def open_security(files: TlsFiles, settings: NodeSettings, listen: str) ->
     return security
 
 
-def find_lost_data(cluster: ClusterFile, node: ClusterNode, path: Path) -> LostData:
-    """Return what remains of the cluster of `node` if its data directory `path` is missing or empty."""
+def find_lost_data(cluster: ClusterFile, node: ClusterNode, path: Path, tls: Sequence[Path] | None = None) -> LostData:
+    """Return what remains of the cluster of `node` if its data directory `path` is missing or empty.
+
+    `tls` has the directories with credentials for asking the other nodes; None: those in the data directories.
+    """
     others = [voter for voter in cluster.voters if voter.id != node.id]
-    addresses = [other.address for other in others]
-    asked = ask_all(addresses, GetStatus(0), Deadline(ASK_S), trust=_find_trust([path, *_directories(others)]))
+    if tls is None:
+        tls = [directory / data_files.TLS for directory in (path, *_directories(others))]
+    asked = ask_all([other.address for other in others], GetStatus(0), Deadline(ASK_S), trust=_find_trust(tls))
     return lost_data(cluster, node, path, witnesses_here(cluster, node), asked.answers.values())
 
 
-def check_first_start(cluster: ClusterFile, node: ClusterNode, path: Path) -> None:
+def check_first_start(cluster: ClusterFile, node: ClusterNode, path: Path, tls: Sequence[Path] | None = None) -> None:
     """Raise RefusedError if the node had data, because the other nodes would refuse it with a new directory."""
-    check_never_ran(find_lost_data(cluster, node, path), "formatting")
+    check_never_ran(find_lost_data(cluster, node, path, tls), "formatting")
 
 
 def lost_while_running(lost: DataDirLost, identity: NodeIdentity) -> CommandError:
@@ -124,10 +129,9 @@ def _directories(nodes: list[ClusterNode]) -> list[Path]:
     return [node.data_dir for node in nodes if node.data_dir is not None]
 
 
-def _find_trust(directories: list[Path]) -> "Trust | None":
-    """Return the first usable credentials in data directories on this machine; None: nodes with TLS will not answer."""
-    for directory in directories:
-        tls = directory / data_files.TLS
+def _find_trust(directories: Sequence[Path]) -> "Trust | None":
+    """Return the first usable credentials in these directories; None: nodes with TLS will not answer."""
+    for tls in directories:
         try:
             if tls.exists():
                 return load_trust(tls)

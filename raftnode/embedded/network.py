@@ -4,7 +4,7 @@ from collections.abc import Awaitable
 from typing import TypeVar, cast
 
 from raftnode.client.async_network import AsyncioNetwork, LoopScope
-from raftnode.client.errors import ClientClosed
+from raftnode.client.errors import ClientClosed, ConnectionFailed
 from raftnode.client.guard import ClusterGuard
 from raftnode.client.long_poll import LongPoll
 from raftnode.client.transport import Deadline
@@ -30,7 +30,12 @@ class NodeNetwork(AsyncioNetwork):
     def call(
         self, address: str, request: Request[T], deadline: Deadline, dial_s: float, poll: LongPoll | None = None
     ) -> Awaitable[T | Failed]:
-        if address != self._node.status.address:
+        status = self._node.status
+        if address != status.address:
+            if not status.leader_id:
+                # Members that have lost their data may form a new cluster with the same id and addresses. A client
+                # cannot tell it from the old one, but this node never follows its leader.
+                raise ConnectionFailed(address, f"not asked, because {status.node_name} has no leader")
             return super().call(address, request, deadline, dial_s, poll)
         if self._is_closed:
             raise ClientClosed

@@ -21,7 +21,7 @@ from raftnode.embedded.adapter import Adapter
 from raftnode.embedded.machine import Machine
 from raftnode.embedded.network import NodeNetwork
 from raftnode.embedded.opening import Opening
-from raftnode.embedded.thread import NodeFailed, NodeThread
+from raftnode.embedded.thread import NodeFailed, NodeThread, way_back
 from raftnode.machine.protocol import CommandRefused
 from raftnode.wire.client import (
     ChangeMembers,
@@ -36,7 +36,8 @@ from raftnode.wire.client import (
     TransferLeadership,
     TriggerSnapshot,
 )
-from raftnode.wire.codes import Refusal
+from raftnode.wire.codes import Refusal, dial_refusal
+from raftnode.wire.hello import REJECT_INSTANCE
 
 LONG_S: Final = 60.0
 """How long a new member may take to catch up, and a snapshot to be written, by default."""
@@ -81,7 +82,7 @@ class Node(Generic[M]):
         """Check the arguments, and touch no file yet. Raises ValueError and TypeError.
 
         Args:
-            data_dir: The node's own directory. It is made if it is missing.
+            data_dir: The node's own directory. It is made if it is missing, unless a member knows that it had data.
             machine: A new instance. The node fills it from its disk.
             name: This member's name.
             members: The names and "host:port" addresses of a new cluster's voters, the same on each of them.
@@ -246,7 +247,7 @@ class Node(Generic[M]):
                 written = await dispatcher.write(call, deadline)
             finally:
                 turns.give_back(token)
-        except (ClientClosed, OutcomeUnknown) as error:
+        except (ClientClosed, NotDone, OutcomeUnknown) as error:
             raise self._explained(error) from None
         try:
             return self._adapter.decode(method, written.result)
@@ -339,13 +340,16 @@ class Node(Generic[M]):
     async def _ask(self, call: Awaitable[T]) -> T:
         try:
             return await call
-        except (ClientClosed, OutcomeUnknown) as error:
+        except (ClientClosed, NotDone, OutcomeUnknown) as error:
             raise self._explained(error) from None
 
     def _explained(self, error: ClientError) -> ClientError:
-        """Return the error of a call, with the reason if the node's end has caused it."""
+        """Return the error of a call, with the reason if the node's end or a lost directory has caused it."""
         if isinstance(error, ClientClosed):
             return NotDone(self._why_stopped())
+        if isinstance(error, NotDone):
+            reason = self._why_stopped() or _why_apart(self.status())
+            return NotDone(reason) if reason else error
         if self._dispatcher is None or self._started().ended.done():
             return OutcomeUnknown(f"the call was under way, and may take effect: {self._why_stopped()}")
         return error
@@ -358,7 +362,19 @@ class Node(Generic[M]):
             return str(failure)
         if self._dispatcher is None:
             return f"node {self._opening.name} was stopped"
-        return thread.shut_out and f"{thread.shut_out}; it can come back as a new member: an empty directory, and join="
+        return thread.shut_out and f"{thread.shut_out}; {way_back(self._opening.name)}"
+
+
+def _why_apart(status: NodeStatus) -> str:
+    """Return why a node has no leader, if it and other members refuse each other's directories; else empty."""
+    names = [member.name for member in status.members if dial_refusal(status, member.id) == REJECT_INSTANCE]
+    if status.leader_id or not names:
+        return ""
+    return (
+        f"there is no leader, and {status.node_name} and {', '.join(names)} refuse each other, because one side has "
+        "lost its data and was formatted again; keep all directories, and see which: "
+        f"raftctl doctor -e {quote(status.address)}; then see A LOST DIRECTORY in raftnode-embedded(7)"
+    )
 
 
 def _find(members: list[MemberStatus], name: str) -> MemberStatus:

@@ -1,8 +1,9 @@
 """Checks the arguments of a Node, and opens its data directory: formats it, joins a cluster, or checks whose it is."""
 
+import asyncio
 import os
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final, Self
 
@@ -13,11 +14,15 @@ from raftnode.config.settings import SETTINGS, NodeSettings, read_values, unknow
 from raftnode.config.text import quote
 from raftnode.core.errors import SerializationError
 from raftnode.daemon.join import JoinRequest, join
+from raftnode.daemon.loop import new_event_loop
 from raftnode.daemon.run import check_machine, open_data_dir
+from raftnode.daemon.security import OFF
+from raftnode.daemon.start_check import check_first_start, open_security
+from raftnode.daemon.tls_files import TlsFiles
 from raftnode.machine.protocol import StateMachine
 from raftnode.machine.sessions.machine import SessionMachine
-from raftnode.storage.data_dir import DataDir, format_data_dir, read_boots
-from raftnode.storage.format import existing_identity, formatting, leave_template
+from raftnode.storage.data_dir import DataDir, read_boots
+from raftnode.storage.format import existing_identity, format_node
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.wire.address import normal_address, parse_address, parse_member_address, parse_node_name, split_endpoints
 from raftnode.wire.hello import MachineTuple
@@ -107,10 +112,10 @@ class Opening:
             values["tls.mode"] = "required"
         return NodeSettings.from_values(Path(f"settings= with {file}") if self.values else file, values), values
 
-    def open(self, machine: StateMachine) -> DataDir:
+    def open(self, machine: StateMachine, settings: NodeSettings) -> DataDir:
         """Return the locked data directory, which is made if there is none."""
         if existing_identity(self.path) is None:
-            self._make()
+            self._make(settings)
         data_dir = open_data_dir(self.path)
         try:
             self._check_owner(data_dir, machine)
@@ -119,7 +124,7 @@ class Opening:
             raise
         return data_dir
 
-    def _make(self) -> None:
+    def _make(self, settings: NodeSettings) -> None:
         if self.endpoints:
             request = JoinRequest(
                 self.endpoints,
@@ -139,22 +144,18 @@ class Opening:
                 "check the path; or give members= for a new cluster, or join= for a running one",
             )
         name = self.cluster or self._certified_cluster() or CLUSTER_NAME
-        cluster = ClusterFile(self.path, name, derived_id(name, self.founders), "", self.founders)
-        (own,) = cluster.pick([self.name])
-        with formatting(self.path):
-            if existing_identity(self.path) is None:
-                format_data_dir(
-                    self.path,
-                    cluster_id=cluster.id,
-                    cluster_name=cluster.name,
-                    node_id=own.id,
-                    node_name=own.name,
-                    address=own.address,
-                    capacity="voter",
-                    configuration=cluster.configuration(),
-                    machine=self.machine,
-                )
-                leave_template(self.path)
+        # If the other nodes have their directories beside this one, those show a loss even while the nodes are down.
+        nodes = tuple(replace(node, data_dir=self.path.parent / node.name) for node in self.founders)
+
+        def check(cluster: ClusterFile, own: ClusterNode, path: Path) -> None:
+            # Without usable credentials the others would not answer, and the next start would not ask them again.
+            files = TlsFiles(path, cluster.name, own.name, directory=self.credentials)
+            with asyncio.Runner(loop_factory=new_event_loop) as runner:
+                security = runner.run(open_security(files, settings, settings.listen or own.address))
+            check_first_start(cluster, own, path, [] if security.mode == OFF else [files.directory])
+
+        cluster = ClusterFile(self.path, name, derived_id(name, nodes), "", nodes)
+        format_node(cluster, self.name, self.path, check, self.machine)
 
     def _certified_cluster(self) -> str:
         """Return the cluster's name in the node's certificate; empty: it has none."""

@@ -24,7 +24,9 @@ from typing import Any, Final, TypeVar
 
 from raftnode.config import data_files
 from raftnode.config.errors import CommandError
+from raftnode.config.lost_data import MOUNT
 from raftnode.config.settings import NodeSettings
+from raftnode.config.text import quote
 from raftnode.core.errors import RaftError
 from raftnode.daemon.host import SettingsSource
 from raftnode.daemon.log import LogWriter
@@ -177,7 +179,7 @@ class NodeThread:
         self.settings, self._values = self._opening.read_settings()
         self.log.configure(self.settings.log_level, self.settings.log_format)
         with (
-            contextlib.closing(self._opening.open(self._adapter)) as data_dir,
+            contextlib.closing(self._opening.open(self._adapter, self.settings)) as data_dir,
             self._standstill,
             asyncio.Runner(loop_factory=new_event_loop) as runner,
         ):
@@ -299,9 +301,19 @@ def _soon(loop: asyncio.AbstractEventLoop | None, work: Callable[[], object]) ->
             loop.call_soon_threadsafe(work)
 
 
+def way_back(name: str) -> str:
+    """Return the advice for a node that was removed, or has lost its data."""
+    return (
+        f"it can come back as a new member: remove it if it is still listed (raftctl member remove {quote(name)}), "
+        "start it on an empty directory with join= and address= in place of members=, and call add_member(); "
+        "for raftctl member replace, or if a majority is lost, see A LOST DIRECTORY in raftnode-embedded(7)"
+    )
+
+
 def _explain(name: str, error: BaseException) -> str:
     if isinstance(error, CommandError):
-        advice = _TLS_ADVICE if error.code == "E_TLS_MISSING" else error.next_step
+        own = {"E_TLS_MISSING": _TLS_ADVICE, "E_LOST_DATA": f"{MOUNT}; otherwise {way_back(name)}"}
+        advice = own.get(error.code, error.next_step)
         return f"{error.what}: {'; '.join((error.why, *error.details, advice))}"
     if isinstance(error, MachineFailed):
         return f"node {name} has stopped: {error}"

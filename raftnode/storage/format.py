@@ -16,6 +16,7 @@ from raftnode.storage.data_dir import (
     DataDirError,
     NoDataDir,
     NodeIdentity,
+    StoredMachine,
     format_data_dir,
     read_identity,
 )
@@ -28,10 +29,12 @@ def format_node(
     name: str,
     data_dir: Path | None,
     check: Callable[[ClusterFile, ClusterNode, Path], None] | None = None,
+    machine: StoredMachine | None = None,
 ) -> tuple[Path, NodeIdentity, bool]:
     """Format the data directory of the node `name`; return (directory, identity, whether it was written now).
 
-    A directory that has this identity already is left alone. `check` may refuse a new one. Raises CommandError.
+    A directory that has this identity already is left alone. `check` may refuse a new one. `machine` is that of an
+    embedded node. Raises CommandError.
     """
     node = cluster.node(name)
     if node is None:
@@ -66,6 +69,7 @@ def format_node(
                 address=node.address,
                 capacity="voter",
                 configuration=configuration,
+                machine=machine,
             )
             leave_template(path)
             return path, identity, True

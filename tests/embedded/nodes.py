@@ -113,7 +113,8 @@ class Nodes:
 
     async def start(self, name: str, machine: Machine, **options: Any) -> Node[Any]:
         options = {"members": None if "join" in options else self.members, "settings": self.settings, **options}
-        self.running[name] = await Node(self.path / name, machine, name=name, **options).__aenter__()
+        path = options.pop("path", self.path / name)
+        self.running[name] = await Node(path, machine, name=name, **options).__aenter__()
         return self.running[name]
 
     async def stop(self, name: str) -> None:

@@ -498,6 +498,13 @@ def test_a_node_says_why_it_cannot_start(alone: Alone, options: dict[str, Any], 
         run_once(alone(**options))
 
 
+def test_a_node_without_its_credentials_formats_nothing(alone: Alone, tmp_path: Path) -> None:
+    """It cannot ask the members whether it has lost its data."""
+    with pytest.raises(NodeFailed, match="without TLS"):
+        run_once(alone(settings={"node": {"listen": "0.0.0.0:7001"}}))
+    assert not (tmp_path / "a").exists()
+
+
 @pytest.mark.parametrize(
     ("options", "message"),
     [
