@@ -27,7 +27,7 @@ The modules, from the bottom up:
     fanout          many nodes at once
     sharing         limits concurrent calls, and lets one caller do work for all
     blocking        the blocking network; async_network and link are that of asyncio
-    requests        which node answers a request, when it may be repeated, and how older nodes are asked
+    requests        which node answers a request, and how older nodes are asked
     nodes           the nodes that a client knows
     session         numbers the writes of a session
     cluster         finds the leader and repeats requests, over any network

@@ -29,7 +29,7 @@ from raftnode.client.errors import (
     failed_error,
 )
 from raftnode.client.nodes import KnownNodes, StatusAnswers, leader_as_told, leader_itself
-from raftnode.client.requests import Repeat, is_for_leader, node_wait_s, repeat_of
+from raftnode.client.requests import is_for_leader
 from raftnode.client.session import WriteSession
 from raftnode.client.transport import PAUSE_S, Deadline
 from raftnode.wire.client import (
@@ -106,8 +106,8 @@ class Dispatcher:
 
         Raises NoNodeAnswers, NoLeader, OutcomeUnknown, Refused, WrongCluster.
         """
-        repeat = repeat_of(request)
-        doubt = ""  # Why an earlier try may have taken effect.
+        is_repeatable, is_write = request.is_repeatable(), isinstance(request, Write)
+        doubt = ""  # Why an earlier try of a write may have taken effect.
         said = ""
         is_first = True
         moved = False
@@ -115,7 +115,7 @@ class Dispatcher:
             while True:
                 address = self._leader or await self._find_leader(deadline, said, quick=is_first)
                 is_first = False
-                limit = deadline if repeat is Repeat.NEVER else deadline.for_one_try(ATTEMPT_S)
+                limit = deadline.for_one_try(ATTEMPT_S) if is_repeatable else deadline
                 try:
                     answer = await self.network.call(address, request, limit, DIAL_S)
                 except ConnectionDenied as error:
@@ -124,9 +124,9 @@ class Dispatcher:
                     continue
                 except ConnectionFailed as error:
                     self._lose_leader(address)
-                    if error.sent and repeat is Repeat.NEVER:
+                    if error.sent and not is_repeatable:
                         raise OutcomeUnknown(str(error)) from error
-                    if error.sent and repeat is Repeat.ONCE_APPLIED and not (doubt and deadline.passed):
+                    if error.sent and is_write and not (doubt and deadline.passed):
                         # If the last try had no time left, the error of the try before says more.
                         doubt = str(error)
                     await self._pause(deadline, said, str(error))
@@ -136,9 +136,9 @@ class Dispatcher:
                     return answer
                 said = answer.message
                 if answer.outcome == UNKNOWN and answer.code is not ErrorCode.SESSION_EXPIRED:
-                    if repeat is Repeat.NEVER:
+                    if not is_repeatable:
                         raise failed_error(answer)
-                    doubt = said if repeat is Repeat.ONCE_APPLIED else ""
+                    doubt = said if is_write else ""
                 elif answer.code is ErrorCode.NOT_LEADER:
                     self._lose_leader(address)
                     if answer.leader_address:
@@ -302,7 +302,7 @@ class Dispatcher:
     async def _attempt(
         self, address: str, request: Request[T], deadline: Deadline, poll: LongPoll | None = None
     ) -> T | Failed:
-        wait_s = node_wait_s(request)
+        wait_s = request.wait_s()
         if wait_s is None:
             limit = deadline
         elif wait_s == 0.0:

@@ -1,4 +1,4 @@
-"""Which nodes answer a request, whether to repeat it if the answer is lost, and how nodes of other versions are asked.
+"""Which nodes answer a request, and how nodes of other versions are asked.
 
 A node that names its version in its Welcome answers every request, even one that it does not know. Earlier nodes name
 no version, and close the connection if they do not know a request. That looks like a crash, which leaves the outcome of
@@ -8,7 +8,6 @@ know only if the status shows a later version.
 
 from __future__ import annotations
 
-import enum
 import re
 from typing import Any, Final
 
@@ -20,44 +19,14 @@ from raftnode.wire.client import (
     NOT_DONE,
     UNKNOWN,
     Answer,
-    ChangeMembers,
     Consistency,
     ErrorCode,
     Failed,
-    GetEvents,
-    GetLog,
-    MemberAction,
     Read,
     Request,
     StatusResult,
-    TransferLeadership,
-    TriggerSnapshot,
-    Watch,
-    Write,
     unknown_request,
 )
-
-
-class Repeat(enum.Enum):
-    """What may be done when a request's answer is lost."""
-
-    FREELY = enum.auto()
-    """It changes nothing, or repeating it is harmless: send it again."""
-    ONCE_APPLIED = enum.auto()
-    """It belongs to a session, so it can be sent again. If no try is answered, its outcome is unknown."""
-    NEVER = enum.auto()
-    """Do not send it again. Its outcome is unknown, and the caller has to find out."""
-
-
-def repeat_of(request: Request[Any]) -> Repeat:
-    """Return what may be done when the answer to this request is lost."""
-    match request:
-        case Write(session=session):
-            return Repeat.ONCE_APPLIED if session else Repeat.NEVER
-        case ChangeMembers(dry_run=False) | TransferLeadership(dry_run=False):
-            return Repeat.NEVER
-        case _:
-            return Repeat.FREELY
 
 
 def is_for_leader(request: Request[Any]) -> bool:
@@ -67,30 +36,9 @@ def is_for_leader(request: Request[Any]) -> bool:
     return request.leader_only
 
 
-def node_wait_s(request: Request[Any]) -> float | None:
-    """Return how long the node itself may wait before it answers, in seconds; None: unknown."""
-    match request:
-        case TriggerSnapshot():
-            return None
-        case (
-            Watch(wait_ms=wait_ms)
-            | GetLog(wait_ms=wait_ms)
-            | GetEvents(wait_ms=wait_ms)
-            | ChangeMembers(wait_ms=wait_ms)
-        ):
-            return wait_ms / 1000
-        case _:
-            return 0.0
-
-
-_LATER_ACTIONS: Final = frozenset({MemberAction.UPDATE, MemberAction.DRAIN, MemberAction.UNDRAIN})
-
-
 def is_later(request: Request[Any]) -> bool:
     """Return whether this request is newer than version 0.1.0."""
-    if isinstance(request, ChangeMembers):
-        return any(operation.action in _LATER_ACTIONS for operation in request.operations)
-    return request.is_later
+    return request.is_later or request.has_later_parts()
 
 
 def failure_of_later(answer: Answer) -> Failed | None:

@@ -11,7 +11,6 @@ from raftnode.client.copying import Copy
 from raftnode.client.errors import NotDone
 from raftnode.client.iterators import ChangeQueue
 from raftnode.client.reading import ChangeReader, PartReader, expect
-from raftnode.client.requests import node_wait_s
 from raftnode.client.transport import Deadline
 from raftnode.wire import kv
 from raftnode.wire.client import Consistency, Read, Request
@@ -61,7 +60,7 @@ class Store:
     async def call(self, request: Request[T], timeout: float | None) -> T:
         """Send any request to a node that can answer it."""
         deadline = self.deadline(timeout)
-        if node_wait_s(request) == 0.0:
+        if request.wait_s() == 0.0:
             return await self._call_in_turn(request, deadline)
         # Such a request can take long, so it does not take a turn from other calls.
         with self.activity:

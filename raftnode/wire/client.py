@@ -86,7 +86,7 @@ class Request(msgspec.Struct, Generic[AnswerT_co], frozen=True, array_like=True,
     """The base of all requests. The parameter is the type of the answer: a `Written` answers a `Request["Written"]`.
 
     `id` is the client's choice. Requests that are under way on one connection have different ids. The class variables
-    are all that access checks, routing and clients know about a request.
+    and methods are all that access checks, routing and clients know about a request.
     """
 
     right: ClassVar = Right(0)
@@ -105,6 +105,18 @@ class Request(msgspec.Struct, Generic[AnswerT_co], frozen=True, array_like=True,
     """Whether a node of 0.1.0 closes the connection on it."""
 
     id: Number
+
+    def wait_s(self) -> float | None:
+        """Return how long the node itself may wait before it answers, in seconds; None: unknown."""
+        return 0.0
+
+    def is_repeatable(self) -> bool:
+        """Return whether it may be sent again if its answer is lost."""
+        return True
+
+    def has_later_parts(self) -> bool:
+        """Return whether a node of 0.1.0 closes the connection because of a field's value."""
+        return False
 
 
 # Requests.
@@ -141,6 +153,9 @@ class Write(Request["Written"], frozen=True, array_like=True, gc=False, tag=21):
     acknowledged: Number
     command: bytes
 
+    def is_repeatable(self) -> bool:
+        return self.session != 0
+
 
 class Read(Request["ReadResult"], frozen=True, array_like=True, gc=False, tag=22):
     """Ask the state machine. LINEARIZABLE: leader only. LOCAL: any node, from its own state."""
@@ -160,6 +175,9 @@ class Watch(Request["ReadResult"], frozen=True, array_like=True, gc=False, tag=2
 
     query: bytes
     wait_ms: Number
+
+    def wait_s(self) -> float:
+        return self.wait_ms / 1000
 
 
 class EvaluateWrite(Request["ReadResult"], frozen=True, array_like=True, gc=False, tag=24):
@@ -230,6 +248,9 @@ class GetLog(Request["LogResult"], frozen=True, array_like=True, gc=False, tag=3
     bytes_max: Count = 1024 * 1024
     level: Number = 1
 
+    def wait_s(self) -> float:
+        return self.wait_ms / 1000
+
 
 class GetEvents(Request["EventsResult"], frozen=True, array_like=True, gc=False, tag=32):
     """Ask for the node's events after `cursor` (empty: the oldest kept); wait up to `wait_ms` for one.
@@ -243,6 +264,9 @@ class GetEvents(Request["EventsResult"], frozen=True, array_like=True, gc=False,
     types: str = ""
     limit: Count = 1000
     wait_ms: Number = 0
+
+    def wait_s(self) -> float:
+        return self.wait_ms / 1000
 
 
 class GetCaller(Request["CallerResult"], frozen=True, array_like=True, gc=False, tag=33):
@@ -348,6 +372,16 @@ class ChangeMembers(Request["MembersChanged"], frozen=True, array_like=True, gc=
     wait_ms: Number = 0
     accept_quorum_loss: str = ""
 
+    def wait_s(self) -> float:
+        return self.wait_ms / 1000
+
+    def is_repeatable(self) -> bool:
+        return self.dry_run
+
+    def has_later_parts(self) -> bool:
+        later = (MemberAction.UPDATE, MemberAction.DRAIN, MemberAction.UNDRAIN)
+        return any(operation.action in later for operation in self.operations)
+
 
 class TransferLeadership(Request["LeadershipTransferred"], frozen=True, array_like=True, gc=False, tag=41):
     """Hand leadership to `target` (0: the most up-to-date voter); answered when it leads. Leader only."""
@@ -359,6 +393,9 @@ class TransferLeadership(Request["LeadershipTransferred"], frozen=True, array_li
     target: Number = 0
     dry_run: bool = False
 
+    def is_repeatable(self) -> bool:
+        return self.dry_run
+
 
 class TriggerSnapshot(Request["SnapshotTaken"], frozen=True, array_like=True, gc=False, tag=42):
     """Take a snapshot on this node now; answered when it is durable. Any node."""
@@ -366,6 +403,9 @@ class TriggerSnapshot(Request["SnapshotTaken"], frozen=True, array_like=True, gc
     right: ClassVar = Right.OPERATE | Right.DUMP
     needs_state: ClassVar = True
     changes: ClassVar = True
+
+    def wait_s(self) -> None:
+        return None
 
 
 class ListSnapshots(Request["SnapshotsResult"], frozen=True, array_like=True, gc=False, tag=43):
