@@ -19,7 +19,7 @@ from raftctl.view.problems import (
 from raftnode.client.fanout import Answers
 from raftnode.config.errors import NotFound, UsageError
 from raftnode.config.text import did_you_mean, nearest, quote
-from raftnode.wire.client import LAGGING_ENTRIES, MemberState, MemberStatus, NodeStatus, StatusResult
+from raftnode.wire.common import LAGGING_ENTRIES, MemberState, MemberStatus, NodeStatus, StatusResult
 from raftnode.wire.counted import counted
 
 FRESH_MS: Final = 3000

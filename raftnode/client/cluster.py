@@ -32,7 +32,7 @@ from raftnode.client.nodes import KnownNodes, StatusAnswers, leader_as_told, lea
 from raftnode.client.requests import is_for_leader
 from raftnode.client.session import WriteSession
 from raftnode.client.transport import PAUSE_S, Deadline
-from raftnode.wire.client import (
+from raftnode.wire.common import (
     STATUS_PROBE_S,
     UNKNOWN,
     ErrorCode,

@@ -15,10 +15,11 @@ from raftnode.client.errors import ConnectionFailed
 from raftnode.client.guard import ClusterGuard
 from raftnode.client.protocol import ClientProtocol
 from raftnode.client.transport import RECEIVE_BYTES, Deadline, host_and_port, os_reason
-from raftnode.wire.client import Answer, Failed, Request
+from raftnode.wire.common import Failed, Request
 
 if TYPE_CHECKING:
     from raftnode.client.long_poll import LongPoll, Pulse
+    from raftnode.wire.client import Answer
 
 
 # Not `socket`: see names.py.

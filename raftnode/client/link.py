@@ -20,7 +20,8 @@ from raftnode.client.long_poll import LongPoll, Pulse
 from raftnode.client.protocol import ClientProtocol
 from raftnode.client.timeouts import Timeouts
 from raftnode.client.transport import Deadline, host_and_port, os_reason
-from raftnode.wire.client import Answer, Failed, Request
+from raftnode.wire.client import Answer
+from raftnode.wire.common import Failed, Request
 
 SILENCE_S: Final = 1.0
 """If a call times out, the connection is closed too if the node has owed an answer and sent nothing for this long.

@@ -22,7 +22,8 @@ from raftnode.client.holding import HoldTime, now
 from raftnode.client.reading import LONG_POLL_S, SILENCE_S, ChangeReader, expect
 from raftnode.client.transport import PAUSE_S, Deadline
 from raftnode.wire import kv
-from raftnode.wire.client import KEPT_KEYS_MAX, ErrorCode, KeepAlive, Read, Written
+from raftnode.wire.client import KEPT_KEYS_MAX, KeepAlive
+from raftnode.wire.common import ErrorCode, Read, Written
 
 if TYPE_CHECKING:
     from raftnode.client.cluster import Dispatcher

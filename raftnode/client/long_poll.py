@@ -7,7 +7,8 @@ from typing import Final
 from raftnode.client.errors import ClientClosed
 from raftnode.client.protocol import ClientProtocol
 from raftnode.client.transport import Deadline, forks
-from raftnode.wire.client import Answer, GetStatus, StatusResult
+from raftnode.wire.client import Answer
+from raftnode.wire.common import GetStatus, StatusResult
 
 BEATS: Final = 3
 """How often a node is asked for a sign of life before it counts as gone."""

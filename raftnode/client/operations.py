@@ -13,7 +13,7 @@ from raftnode.client.locks import HeldLock
 from raftnode.client.store import Store
 from raftnode.client.transactions import Condition, Operation, transaction
 from raftnode.wire import kv
-from raftnode.wire.client import MemberStatus, NodeStatus, Request
+from raftnode.wire.common import MemberStatus, NodeStatus, Request
 from raftnode.wire.kv import KeyValue, Transacted
 from raftnode.wire.kv import PutResult as Written
 

@@ -14,7 +14,7 @@ request. After an exception the connection is unusable and must be closed.
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
@@ -22,9 +22,12 @@ from raftnode import __version__
 from raftnode.client.errors import ConnectionFailed, Refused
 from raftnode.client.guard import ClusterGuard
 from raftnode.client.requests import failure_of_later, is_later, of_older_leader, unreadable_answer, with_own_version
-from raftnode.wire.client import ANSWERED_BY, Answer, ErrorCode, Failed, GetStatus, Request, decode_answer
+from raftnode.wire.common import ErrorCode, Failed, GetStatus, Request, answer_name, decode_common_answer
 from raftnode.wire.frame import FrameDecoder, FrameError, beginning_of, encode_frame
 from raftnode.wire.hello import Welcome
+
+if TYPE_CHECKING:
+    from raftnode.wire.client import Answer
 
 
 class ClientProtocol:
@@ -150,16 +153,13 @@ class ClientProtocol:
                     self._knows_all = self.welcome.version != ""
                     self._settle_doubts()
                     continue
-                try:
-                    answer = decode_answer(body)
-                except FrameError as error:
-                    answer = self._take_unreadable(body, error)
+                answer = decode_common_answer(body) or self._take_other(body)
                 if type(answer) is Failed and answer.version:
                     answer = with_own_version(answer)
                 elif type(answer) is Failed and self.welcome.level == 1:
                     answer = of_older_leader(answer, self.welcome.node_name)
                 request = self._in_flight.pop(answer.id, None)
-                if request is not None and (type(answer) is ANSWERED_BY[request] or type(answer) is Failed):
+                if request is not None and (type(answer).__name__ == answer_name(request) or type(answer) is Failed):
                     if answer.id == self._status_id:
                         answers += self._take_status(answer)
                     else:
@@ -169,6 +169,16 @@ class ClientProtocol:
         except FrameError as error:
             raise self.failure(f"does not speak this protocol: {error}") from error
         return answers
+
+    def _take_other(self, body: bytes) -> Answer:
+        """Return an answer that is not a common one. Raises FrameError."""
+        # A caller that sent another request has loaded this already.
+        from raftnode.wire.client import decode_answer
+
+        try:
+            return decode_answer(body)
+        except FrameError as error:
+            return self._take_unreadable(body, error)
 
     def _take_unreadable(self, body: bytes, error: FrameError) -> Answer:
         """Return a failure if the node runs another version, which explains the error. Otherwise raise the error."""

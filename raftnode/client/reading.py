@@ -10,7 +10,8 @@ from raftnode.client.long_poll import LongPoll
 from raftnode.client.transport import PAUSE_S, Deadline
 from raftnode.core.errors import SerializationError
 from raftnode.wire import kv
-from raftnode.wire.client import ErrorCode, Read, Watch
+from raftnode.wire.client import Watch
+from raftnode.wire.common import ErrorCode, Read
 
 if TYPE_CHECKING:
     from raftnode.client.cluster import Dispatcher

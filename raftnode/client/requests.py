@@ -8,17 +8,15 @@ know only if the status shows a later version.
 
 from __future__ import annotations
 
-import re
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import replace
 
 from raftnode import __version__
 from raftnode.client.errors import UNREADABLE_ANSWER
-from raftnode.wire.client import (
+from raftnode.wire.common import (
     NOT_DONE,
     UNKNOWN,
-    Answer,
     Consistency,
     ErrorCode,
     Failed,
@@ -27,6 +25,9 @@ from raftnode.wire.client import (
     StatusResult,
     unknown_request,
 )
+
+if TYPE_CHECKING:
+    from raftnode.wire.client import Answer
 
 
 def is_for_leader(request: Request[Any]) -> bool:
@@ -60,13 +61,13 @@ def unreadable_answer(request: type[Request[Any]], number: int, node: str, versi
     return Failed(number, ErrorCode.BAD_REQUEST, message, outcome, version=version, reason_code=UNREADABLE_ANSWER)
 
 
-_UNKNOWN_COMMAND: Final = re.compile(r"not a key-value command: Invalid value [578] - at `\$\[0\]`")
+_UNKNOWN_COMMAND: Final = tuple(f"not a key-value command: Invalid value {tag} - at `$[0]`" for tag in (5, 7, 8))
 """How the released versions refuse PutExpiring, DeletePrefix and Transact. They give no code for it."""
 
 
 def of_older_leader(failed: Failed, node: str) -> Failed:
     """Return the failure at a node of feature level 1, in the words of a newer leader if it lacks the command."""
-    if not _UNKNOWN_COMMAND.fullmatch(failed.message):
+    if failed.message not in _UNKNOWN_COMMAND:
         return failed
     from raftnode.wire.codes import Refusal
 

@@ -13,7 +13,7 @@ from raftnode.client.iterators import ChangeQueue
 from raftnode.client.reading import ChangeReader, PartReader, expect
 from raftnode.client.transport import Deadline
 from raftnode.wire import kv
-from raftnode.wire.client import Consistency, Read, Request
+from raftnode.wire.common import Consistency, Read, Request
 
 if TYPE_CHECKING:
     from raftnode.client.network import ClientNetwork

@@ -7,7 +7,6 @@ In PREFIX every byte but letters, digits and `-._~/:` is written as %XX. Nothing
 nothing is replicated: there is no list of users to bootstrap, to lose, or to need a quorum for.
 """
 
-import enum
 import functools
 import operator
 import re
@@ -16,24 +15,7 @@ from typing import Final
 import msgspec
 
 from raftnode.wire.address import parse_node_name
-
-
-class Right(enum.Flag):
-    """What a request needs. Each request in `raftnode.wire.client` names one, or several of which any suffices."""
-
-    CONNECT = enum.auto()
-    """Ask for one's own identity, and for a node's status, which clients need to find the leader. Every role has it."""
-    STATUS = enum.auto()
-    """Ask for events, and for the list of snapshots."""
-    READ = enum.auto()
-    """Read keys, within the caller's prefixes."""
-    WRITE = enum.auto()
-    """Change keys, within the caller's prefixes."""
-    OPERATE = enum.auto()
-    """Change the members, hand over leadership, take snapshots."""
-    DUMP = enum.auto()
-    """Read everything in the log and the snapshots."""
-
+from raftnode.wire.common import Right as Right
 
 ROLES: Final = {
     "monitor": Right.CONNECT | Right.STATUS,

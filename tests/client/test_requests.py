@@ -91,6 +91,29 @@ def test_what_answers_a_request_is_what_its_type_says() -> None:
     assert ANSWERED_BY[GetStatus].__name__ == "StatusResult"
 
 
+@pytest.mark.parametrize(
+    ("request_", "is_repeatable", "wait_s"),
+    [
+        (Read(0, b""), True, 0),
+        (Write(0, 7, 1, 0, b""), True, 0),
+        (Write(0, 0, 1, 0, b""), False, 0),
+        (Watch(0, b"", 1500), True, 1.5),
+        (GetLog(0, 1, 1, 1500), True, 1.5),
+        (GetEvents(0, wait_ms=1500), True, 1.5),
+        (ChangeMembers(0, [], wait_ms=1500), False, 1.5),
+        (ChangeMembers(0, [], dry_run=True), True, 0),
+        (TransferLeadership(0), False, 0),
+        (TransferLeadership(0, dry_run=True), True, 0),
+        (TriggerSnapshot(0), True, None),
+    ],
+)
+def test_a_request_says_how_a_client_sends_it(
+    request_: Request[Any], is_repeatable: bool, wait_s: float | None
+) -> None:
+    """A change without a session must not be sent twice, and a node that waits on purpose is not silent."""
+    assert (request_.is_repeatable(), request_.wait_s()) == (is_repeatable, wait_s)
+
+
 def test_a_failure_is_temporary_where_the_same_request_may_succeed_later() -> None:
     """The others are refusals: the same request would be refused again."""
     lasting = {code for code in ErrorCode if not code.is_temporary}

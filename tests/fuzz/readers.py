@@ -93,6 +93,7 @@ READERS = {
     "raftnode.storage.watermark:read_watermark": "the watermark, sealed",
     "raftnode.wire.client:decode_answer": "answers",
     "raftnode.wire.client:decode_request": "requests",
+    "raftnode.wire.common:decode_common_answer": "answers",
     "raftnode.wire.details:decode_details": "a node's details",
     "raftnode.wire.entries:decode_entry": "entries",
     "raftnode.wire.entries:decode_level": "entries",

@@ -13,6 +13,7 @@ from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.protocol import CommandRefused
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.wire.client import StatusResult, decode_answer, decode_request
+from raftnode.wire.common import decode_common_answer
 from raftnode.wire.details import Durations, NodeDetails, decode_details, encode_details
 from raftnode.wire.entries import decode_entry, decode_level
 from raftnode.wire.frame import FRAME_BYTES_MAX, HEADER_BYTES, HELLO_BYTES_MAX, FrameDecoder, FrameError
@@ -44,7 +45,7 @@ def wire_targets(live: LiveReplica) -> list[Target]:
         Target("frames", stream, _frames),
         Target("peer messages", made.peers, decoding(decode_message)),
         Target("requests", made.requests, decoding(decode_request)),
-        Target("answers", made.answers, decoding(decode_answer)),
+        Target("answers", made.answers, decoding(decode_common_answer, decode_answer)),
         Target("hellos", made.hellos, decoding(decode_hello, decode_hello_answer)),
         Target("entries", made.entries + made.requests, _entry),
         Target("a node's details", [encode_details(_DETAILS)], decoding(decode_details)),

@@ -21,7 +21,7 @@ from raftnode.config.errors import (
 from raftnode.config.interrupts import Interrupted
 from raftnode.config.text import did_you_mean
 from raftnode.wire import kv
-from raftnode.wire.client import Consistency, ErrorCode, EvaluateWrite, Read
+from raftnode.wire.common import Consistency, ErrorCode, Read
 
 R = TypeVar("R")
 L = TypeVar("L", kv.ListResult, kv.ChangesResult)
@@ -164,6 +164,9 @@ def write(ctx: CommandContext, key: bytes, change: kv.KvCommand, expected: type[
 
 def evaluate(cluster: Cluster, key: bytes, change: kv.KvCommand) -> bytes:
     """Return the encoded result that `change` of a key would have now, and write nothing. Raises CommandError."""
+    # Loaded here because it takes time, and only a dry run needs it.
+    from raftnode.wire.client import EvaluateWrite
+
     command = kv.encode(change)
     # Only 0.1.0 reports no TLS status. It would hang up if asked to evaluate a write, so this program does that.
     # It knows only basic commands.

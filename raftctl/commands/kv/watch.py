@@ -21,7 +21,8 @@ from raftnode.client.reading import LONG_POLL_S, SILENCE_S, Gap
 from raftnode.client.transport import Deadline
 from raftnode.config.errors import UsageError
 from raftnode.wire import kv
-from raftnode.wire.client import Read, Watch
+from raftnode.wire.client import Watch
+from raftnode.wire.common import Read
 
 if TYPE_CHECKING:
     from raftctl.commands.kv.watch_program import Program
