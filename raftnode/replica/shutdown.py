@@ -29,6 +29,7 @@ class Shutdown(Part):
         self._watch = home.timers.alarm(self._look)
         self._begun_at = 0.0
         self._deadline: float | None = None
+        self._is_recorded = False
 
     def begin(self) -> None:
         """Take no more requests and snapshots, and hand over. Calling it again changes nothing."""
@@ -40,15 +41,24 @@ class Shutdown(Part):
         self._watch.set(self._begun_at + self._settings.heartbeat_interval)
         self._requests.close()
         self._snapshots.close()
+        self._hand_over()
+
+    def _hand_over(self) -> None:
         target = self._successors.best()
         if target is not None:
             self._transfers.begin(target, BY_SHUTDOWN)
 
     def _look(self, now: float) -> None:
-        """Record that a leader takes no writes, unless its transfer shows that. It may be elected while it stops."""
+        """Hand over if that was impossible at first: a node may be elected while it stops, or find a successor late.
+
+        Record that a leader takes no writes, unless a transfer has shown that since the beginning.
+        """
         if self._node.role is NodeRole.LEADER and not self._transfers.under_way:
-            self._events.emit("leader.stopping", self._node.current_term, seconds=round(now - self._begun_at, 3))
-        elif now < self._begun_at + self._patience - self._settings.heartbeat_interval:
+            if not self._is_recorded:
+                self._is_recorded = True
+                self._events.emit("leader.stopping", self._node.current_term, seconds=round(now - self._begun_at, 3))
+            self._hand_over()
+        if now < self._begun_at + self._patience - self._settings.heartbeat_interval:
             self._watch.set(now + self._settings.heartbeat_interval)
 
     @property

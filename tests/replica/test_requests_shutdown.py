@@ -35,6 +35,20 @@ def test_a_leader_hands_over_before_it_ends() -> None:
     assert cluster.clock.now - begun < 0.2
 
 
+def test_a_node_that_is_elected_while_it_stops_hands_over() -> None:
+    """It takes no writes, so the cluster would wait for its deadline, and then for an election."""
+    cluster = Cluster()
+    leader, client = cluster.leader(), cluster.client()
+    cluster.settle()
+    cluster.run_for(0.2)
+    stopping = cluster.followers(leader)[0]
+    cluster.replica(stopping).begin_shutdown()
+    client.send(leader, wire.TransferLeadership(client.next_id(), stopping))
+    assert cluster.leader(but=[leader]) == stopping
+    assert stop(cluster, stopping) < 0.3
+    assert cluster.replica(stopping).node.leader_id not in (None, stopping)
+
+
 def test_a_leader_that_nobody_can_follow_does_not_wait_for_ever() -> None:
     """The deadline is one election timeout."""
     cluster = Cluster()
