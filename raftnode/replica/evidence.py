@@ -120,6 +120,8 @@ class Evidence(Part):
         """The members that are not up according to the events."""
         self._faults: dict[NodeId, str] = {}
         """The reasons that are sent to members that answer but are not up."""
+        self.worked_until: float | None = None
+        """When this leader could last commit an entry, set by WriteWatch; None: never in this term, or no leader."""
 
     # Questions.
 

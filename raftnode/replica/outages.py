@@ -111,8 +111,9 @@ class QuorumWatch(Part):
     def _note(self, reason: str) -> None:
         term = self._node.current_term
         if reason and self._lost_at is None:
-            self._lost_at = self._clock()
-            self._events.emit("quorum.lost", term, reason=reason)
+            self._lost_at, until = self._clock(), self._evidence.worked_until
+            known = {} if until is None else {"no_writes_seconds": round(self._lost_at - until, 3)}
+            self._events.emit("quorum.lost", term, reason=reason, **known)
         elif not reason and self._lost_at is not None:
             seconds, self._lost_at = self._clock() - self._lost_at, None
             self._events.emit("quorum.recovered", term, after_seconds=round(seconds, 1))
@@ -145,8 +146,6 @@ class WriteWatch(Part):
         self._gap = max(GAP_SECONDS, 3 * home.settings.heartbeat_interval)
         self._alarm = home.timers.alarm(self._look)
         self._looked_at = home.clock()
-        self._worked_until: float | None = None
-        """When this leader could last commit an entry; None: it never could in this term, or does not lead."""
         self._question: Question | None = None
         """Asked when a gap was noticed. The answers show whether it continues."""
         self._cause = ""
@@ -162,34 +161,36 @@ class WriteWatch(Part):
 
     def leader_ready(self) -> None:
         """Note that this leader has committed its first entry."""
-        self._worked_until = self._looked_at = self._clock()
+        self._evidence.worked_until = self._looked_at = self._clock()
         self._question, self._cause = None, ""
         self._alarm.set(self._looked_at + LOOK_SECONDS)
 
     def leadership_lost(self) -> float | None:
         """Return how many seconds ago this leader could last commit an entry; None: it never could."""
-        until, self._worked_until = self._worked_until, None
+        until, self._evidence.worked_until = self._evidence.worked_until, None
         self._question, self._cause = None, ""
         return None if until is None else self._clock() - until
 
     def _look(self, now: float) -> None:
         looked_at, self._looked_at = self._looked_at, now
-        if self._worked_until is not None and self._node.role is NodeRole.LEADER:
+        until = self._evidence.worked_until
+        if until is not None and self._node.role is NodeRole.LEADER:
             if self._question is None:
-                self._check(self._worked_until, now - looked_at >= self._gap, now)
+                self._check(until, now - looked_at >= self._gap, now)
             else:
-                self._check_again(self._worked_until, self._question, now)
+                self._check_again(until, self._question, now)
         if self._question is None and now >= self._mark_at:
             self._mark_at = now + MARK_SECONDS
             self._mark(now)
-        self._alarm.set(now + (MARK_SECONDS if self._worked_until is None else LOOK_SECONDS))
+        self._alarm.set(now + (MARK_SECONDS if until is None else LOOK_SECONDS))
 
     def _check(self, until: float, is_late: bool, now: float) -> None:
         """Check whether entries can be committed. If this node did not run, earlier messages prove nothing."""
         if not is_late:
-            self._worked_until = until = max(until, self._evidence.quorum_contact())
+            self._evidence.worked_until = until = max(until, self._evidence.quorum_contact())
         if now - until >= self._gap:
-            self._question, self._cause = self._evidence.ask(), "node" if is_late else "voters"
+            is_held_up = is_late or self._evidence.refuses_writes
+            self._question, self._cause = self._evidence.ask(), "node" if is_held_up else "voters"
 
     def _check_again(self, until: float, question: Question, now: float) -> None:
         """Check whether a majority has answered since the gap was noticed."""
@@ -199,7 +200,7 @@ class WriteWatch(Part):
         seconds = now - until
         if seconds - self._pauses.seconds_since(until) >= self._gap:
             self._record(seconds)
-        self._worked_until, self._question, self._cause = now, None, ""
+        self._evidence.worked_until, self._question, self._cause = now, None, ""
 
     def _record(self, seconds: float) -> None:
         """Record that entries can be committed again. Skip some short gaps, to leave room for other events."""
@@ -216,6 +217,6 @@ class WriteWatch(Part):
             self._log_seen, self._log_moved_at = log, now
         moves = now - self._log_moved_at < STILL_SECONDS
         if moves or self._is_marked:
-            ago = 0.0 if self._worked_until is None else now - self._worked_until
+            ago = 0.0 if self._evidence.worked_until is None else now - self._evidence.worked_until
             self._events.note_alive(ago if moves else None)
         self._is_marked = moves

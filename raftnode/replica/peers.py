@@ -24,9 +24,15 @@ from raftnode.wire.peer import PeerMessage, PeerResponse
 
 REFUSED: Final = "peer_messages_refused"
 
+_OF_LEADERS: Final = frozenset({AppendEntriesRequest, InstallSnapshotRequest, TimeoutNowRequest})
+
 
 class Peers(Part):
-    """Handles what peers send. `heard` has the time of each peer's last message, in any term and role."""
+    """Handles what peers send. `heard` has the time of each peer's last message, in any term and role.
+
+    While this node follows a peer, only that peer's messages as a leader count. If it has stepped down and asks for
+    votes, this node has had no leader since the last of them.
+    """
 
     def __init__(
         self,
@@ -51,10 +57,12 @@ class Peers(Part):
 
     def handle(self, messages: list[tuple[NodeId, PeerMessage]], responses: list[tuple[NodeId, PeerResponse]]) -> None:
         """Handle messages, and add the responses. Forbidden messages are refused, counted and recorded."""
-        now, heard = self._clock(), self._heard
+        now, heard, leader = self._clock(), self._heard, self._node.leader_id
         for peer, message in messages:
             # A node that is not a member could use any number of ids.
-            if peer in heard or self._node.configuration.holds(peer):
+            if (peer != leader or type(message) in _OF_LEADERS) and (
+                peer in heard or self._node.configuration.holds(peer)
+            ):
                 heard[peer] = now
             try:
                 response = self._dispatch(peer, message)

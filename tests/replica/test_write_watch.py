@@ -4,6 +4,7 @@ from datetime import datetime
 
 import pytest
 
+from raftnode.core.messages import TimeoutNowRequest
 from raftnode.core.types import NodeRole
 from raftnode.wire.client import EventRecord, Written
 from tests.support.replicas import Cluster, put
@@ -31,6 +32,11 @@ def hold(cluster: Cluster, nodes: list[int], seconds: float) -> None:
         cluster.nodes[node].paused = False
         cluster.nodes[node].turn()
     cluster.run_for(0.5)
+
+
+def fill(cluster: Cluster, node: int) -> None:
+    fs = cluster.nodes[node].fs
+    fs.capacity_bytes = sum(len(fs.contents(path)) for path in fs.files())
 
 
 def test_a_majority_that_stops_for_a_moment_is_an_event_of_the_leader() -> None:
@@ -93,8 +99,7 @@ def test_a_leader_with_a_full_disk_still_commits_with_the_others() -> None:
     cluster = Cluster(room_bytes=1 << 16)
     client, leader = cluster.client(), cluster.leader()
     cluster.run_for(5.0)
-    fs = cluster.nodes[leader].fs
-    fs.capacity_bytes = sum(len(fs.contents(path)) for path in fs.files())
+    fill(cluster, leader)
     while cluster.replica(leader).node.role is NodeRole.LEADER:
         assert isinstance(client.ask(leader, put(client, b"k")), Written)
         cluster.run_for(0.05)
@@ -109,8 +114,7 @@ def test_a_leader_whose_log_has_room_on_a_full_disk_is_part_of_its_majority() ->
     client, leader = cluster.client(), cluster.leader()
     cluster.run_for(5.0)
     cluster.kill(cluster.followers(leader)[0])
-    fs = cluster.nodes[leader].fs
-    fs.capacity_bytes = sum(len(fs.contents(path)) for path in fs.files())
+    fill(cluster, leader)
     while cluster.replica(leader).node.role is NodeRole.LEADER:
         assert isinstance(client.ask(leader, put(client, b"k")), Written)
         cluster.run_for(0.1)
@@ -123,9 +127,51 @@ def test_the_only_voter_keeps_its_quorum_while_its_log_has_room_on_a_full_disk()
     cluster = Cluster(1, room_bytes=1 << 16)
     client, leader = cluster.client(), cluster.leader()
     cluster.run_for(5.0)
-    fs = cluster.nodes[leader].fs
-    fs.capacity_bytes = sum(len(fs.contents(path)) for path in fs.files())
+    fill(cluster, leader)
     cluster.run_for(9.0)
     assert isinstance(client.ask(leader, put(client, b"k")), Written)
     assert events(cluster, leader, "storage.full")
     assert events(cluster, leader, "quorum.lost") == []
+
+
+def test_a_former_leader_that_asks_for_votes_does_not_count_as_a_leader() -> None:
+    """It hears nothing and steps down. The others' time without a leader begins with its last heartbeat."""
+    cluster, leader = busy_cluster()
+    followers = cluster.followers(leader)
+    cluster.network.blocked.update((follower, leader) for follower in followers)
+    cluster.run_until(lambda: cluster.replica(leader).node.role is not NodeRole.LEADER)
+    stepped_down_at = cluster.clock.now
+    cluster.run_for(0.8)
+    cluster.replica(leader).node.election_deadline_override(cluster.clock.now)
+    cluster.nodes[leader].turn()
+    second = cluster.leader(but=[leader])
+    cluster.run_until(lambda: events(cluster, second, "leader.ready"))
+    lost = next(event for event in events(cluster, second, "leader.changed") if event.data["from"] is not None)
+    (ready,) = events(cluster, second, "leader.ready")
+    for seconds in lost.data["silent_seconds"], ready.data["after_seconds"]:
+        assert seconds == pytest.approx(cluster.clock.now - stepped_down_at, abs=0.2)
+
+
+def test_a_leader_does_not_blame_the_voters_for_its_own_full_disk() -> None:
+    """It cannot hand over, because the requests for that are lost."""
+    cluster, leader = busy_cluster()
+    client = cluster.client()
+    cluster.network.drop = lambda packet: isinstance(packet.message, TimeoutNowRequest)
+    fill(cluster, leader)
+    client.send(leader, put(client, b"k"))
+    cluster.run_for(0.8)
+    cluster.nodes[leader].fs.capacity_bytes = None
+    cluster.run_until(lambda: events(cluster, leader, "writes.resumed"))
+    assert events(cluster, leader, "writes.resumed")[0].data["cause"] == "node"
+
+
+def test_a_leader_that_stays_without_a_majority_says_since_when() -> None:
+    """Followers with full disks still answer, so it does not step down. It reports the loss seconds later."""
+    cluster, leader = busy_cluster()
+    client, filled_at = cluster.client(), cluster.clock.now
+    for follower in cluster.followers(leader):
+        fill(cluster, follower)
+    client.send(leader, put(client, b"k"))
+    cluster.run_until(lambda: events(cluster, leader, "quorum.lost"))
+    (lost,) = events(cluster, leader, "quorum.lost")
+    assert lost.data["no_writes_seconds"] == pytest.approx(cluster.clock.now - filled_at, abs=0.2)
