@@ -176,6 +176,8 @@ class Elections:
         self.follows: dict[str, list[float]] = {}
         self._ways: dict[str, Way] = {}
         self._vain: list[Way] = []
+        self._unseen: dict[int, tuple[str, float]] = {}
+        """The leaders whose elections no event shows, by term, and when a node first followed each."""
         self._past: list[Way] = []
         """The reports of leaders about a lost majority that was back before they stopped leading."""
 
@@ -237,9 +239,19 @@ class Elections:
                 if way.still_leads or (leader not in ("", way.node) and before in ("", leader)):
                     strays.append(way)
                     continue
+            if election is None and (election := self._unseen_after(way)) is not None:
+                found = sorted([*found, election], key=lambda election: election.begun)
             election = election or open_.setdefault(before, Election(way.times[0], way.times[-1], before))
             election.add(way)
         return found + list(open_.values()), strays
+
+    def _unseen_after(self, way: Way) -> Election | None:
+        """Return the election of a leader that nodes only found after their start, if it replaced that of `way`."""
+        before, since = way.before or ("", UNKNOWN)
+        for term, (leader, at) in sorted(self._unseen.items()):
+            if UNKNOWN < since < term and way.times[0] <= at and term not in self.found:
+                return Election(way.times[0], at, before, leader, term, at)
+        return None
 
     @property
     def _leader(self) -> str:
@@ -261,6 +273,7 @@ class Elections:
         if election is None:
             # The winner's own events come first. If they are missing, it may have led long before this node's start.
             if way.before is None and leader != way.node:
+                self._unseen.setdefault(term, (leader, at))
                 return way
             before = way.before[0] if way.before else ""
             election = self.found[term] = Election(way.times[0], at, before, leader, term, at)

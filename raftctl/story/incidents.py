@@ -471,10 +471,14 @@ def _join(cases: list[Case], elections: Sequence[Election], runs: Runs, lost_at:
     for case in cases:
         if not case.kind:
             about.setdefault(case.node, []).append(case)
+    elected: dict[str, float] = {}
     for election in elections:
         cause: Case | None = None
         if election.before:
-            cause = _find_cause(about.get(election.before, []), election, lost_at.get(election.term, election.begun))
+            # A fault that had ended when the leader was elected is not why it was lost.
+            led_since = elected.get(election.before, -INF)
+            faults = [case for case in about.get(election.before, []) if case.open or case.last >= led_since]
+            cause = _find_cause(faults, election, lost_at.get(election.term, election.begun))
         elif starts := [run for node in election.newcomers if (run := _last_run(about.get(node, []), election))]:
             # If a node's end had other effects, or writes went on without it, each end stays a separate incident.
             since = lost_at.get(election.term, -INF) - CLOCKS_BEAR_S
@@ -489,6 +493,7 @@ def _join(cases: list[Case], elections: Sequence[Election], runs: Runs, lost_at:
             begun = election.heard_until if is_undated else election.begun
             cause = Case(election.before, begun, election.last, fault="contact", gaps=gaps)
         found[cause] = None
+        elected[election.winner] = election.won
         cause.elections.append(election)
         if cause.fault not in ("pause", "slow", "full"):
             cause.begun = min(cause.begun, election.begun)

@@ -177,10 +177,8 @@ class Outages:
                 self._follow(event, at)
             case "quorum.lost" if node not in self._open and node in self._left:
                 self._seekers.add(node)
-            case "quorum.lost" if node in self._open and at - self._paused_until(node) >= STALLED_S:
-                # Just after its own pause, a leader has heard from no member, whether it has a majority or not.
-                reign = self._open[node]
-                reign.powerless_since = max([reign.since, *self._impaired.values()] if self._impaired else [at])
+            case "quorum.lost" if node in self._open:
+                self._lose_majority(self._open[node], event, at)
             case "quorum.recovered":
                 self._seekers.discard(node)
                 if node in self._open:
@@ -319,6 +317,14 @@ class Outages:
         is_elected_later = reign is not None and reign.ready is not None and reign.since > until
         return until >= heard_at - STALLED_S and not is_elected_later
 
+    def _lose_majority(self, reign: _Reign, event: EventRecord, at: float) -> None:
+        """Add the report of a leader that goes on leading. Earlier releases do not say since when it cannot commit."""
+        if (seconds := number_of(event, "no_writes_seconds")) is not None:
+            reign.powerless_since = max(reign.since, at - seconds)
+        elif at - self._paused_until(reign.node) >= STALLED_S:
+            # Just after its own pause, a leader has heard from no member, whether it has a majority or not.
+            reign.powerless_since = max([reign.since, *self._impaired.values()] if self._impaired else [at])
+
     def _step_down(self, event: EventRecord, at: float) -> None:
         node = event.node
         if node in self._elected:
@@ -441,6 +447,8 @@ class Outages:
         if end == INF and reign.node not in self._heard and reign.node not in self._follows.values():
             # This is only what the others know: other missing nodes may still follow the leader.
             end = max((at for leader, at in self._contacts.values() if leader == reign.node), default=INF)
+        is_powerless = reign.powerless_since < end and not reign.has_stepped_down
+        end = reign.powerless_since if is_powerless else end
         since, event = reign.since, reign.ready
         for begun, ended, stall in sorted(reign.stalls, key=lambda stall: stall[:2]):
             if since < begun < end:
@@ -449,10 +457,8 @@ class Outages:
                 break
             if ended > since:
                 since, event = ended, stall
-        if since <= reign.powerless_since < end and not reign.has_stepped_down:
-            yield _Piece(since, reign.powerless_since, reign, event, ends_reign=False)
-        elif since < end:
-            yield _Piece(since, end, reign, event, ends_reign=True)
+        if since < end or (is_powerless and since == end):
+            yield _Piece(since, end, reign, event, ends_reign=not is_powerless)
 
 
 class _Piece(NamedTuple):

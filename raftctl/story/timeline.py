@@ -9,6 +9,7 @@ import re
 from collections import Counter, deque
 from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
+from itertools import pairwise
 from typing import Final
 
 from msgspec.structs import replace
@@ -122,7 +123,7 @@ def without_late_leaders(events: Sequence[EventRecord]) -> list[EventRecord]:
     """Return the events without a node's short return to a lost leader, just before the next leader.
 
     After a cut, the network delivers old heartbeats. They count only if the sender's events show that it still led,
-    or if it asked a node to take over afterwards.
+    if it asked a node to take over afterwards, or if a node that had not lost it heard from it afterwards.
     """
     leaders: dict[str, object] = {}
     changes: dict[str, list[tuple[EventRecord, bool]]] = {}
@@ -130,17 +131,29 @@ def without_late_leaders(events: Sequence[EventRecord]) -> list[EventRecord]:
         if event.type == "leader.changed":
             leader = leaders[event.node] = event.data.get("to")
             changes.setdefault(event.node, []).append((event, leaders.get(str(leader)) == leader))
-    asked = {(str(e.data.get("leader")), e.term): seconds_of(e) for e in events if e.type == "transfer.requested"}
+    led_until = {(str(e.data.get("leader")), e.term): seconds_of(e) for e in events if e.type == "transfer.requested"}
+    for own in changes.values():
+        followed = set[tuple[str, int]]()
+        for (begin, _), (end, _) in pairwise(own):
+            reign = str(begin.data.get("to")), begin.term
+            if reign not in followed and "silent_seconds" in end.data:
+                led_until[reign] = max(led_until.get(reign, 0.0), _heard_at(end))
+            followed.add(reign)
     for own in changes.values():
         for index, ((lost, _), (back, leads), (end, _)) in enumerate(zip(own, own[1:], own[2:], strict=False)):
             found = next((event for event, _ in own[index + 2 : index + 4] if event.data.get("to")), back)
-            silent = end.data.get("silent_seconds")
-            heard_s = seconds_of(end) - seconds_of(back) - (silent if isinstance(silent, int | float) else 0.0)
+            heard_s = _heard_at(end) - seconds_of(back)
             is_return = (lost.data.get("from"), lost.term) == (back.data.get("to"), back.term)
-            is_old = not leads and asked.get((str(back.data.get("to")), back.term), 0.0) < seconds_of(back)
+            is_old = not leads and led_until.get((str(back.data.get("to")), back.term), 0.0) < seconds_of(back)
             if is_return and is_old and heard_s < LATE_S and found.term > back.term:
                 events = list(_without_return(events, back, found))
     return list(events)
+
+
+def _heard_at(change: EventRecord) -> float:
+    """Return when a node last heard from the leader that it had until this change."""
+    silent = change.data.get("silent_seconds")
+    return seconds_of(change) - (silent if isinstance(silent, int | float) else 0.0)
 
 
 def _without_return(events: Iterable[EventRecord], back: EventRecord, found: EventRecord) -> Iterator[EventRecord]:

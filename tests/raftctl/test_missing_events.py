@@ -852,3 +852,59 @@ def test_a_return_to_a_leader_counts_if_it_still_led_or_was_heard_for_long(chang
     """Delayed messages arrive within a moment."""
     events = story(LATE_HEARTBEATS.replace(*change))
     assert without_late_leaders(events) == events
+
+
+def test_a_return_to_a_leader_counts_if_a_node_that_had_not_lost_it_still_heard_from_it() -> None:
+    """Only n1 was cut off. n2 was paused a second after the cut, and its events are missing."""
+    witness = """ 1 n3 1 leader.changed   from=null to=n2
+    22 n3 2 leader.changed   from=n2 to=n1 silent_seconds={}"""
+    events = story(LATE_HEARTBEATS + witness.format(1.0), "n1", "n3")
+    assert without_late_leaders(events) == events
+    events = story(LATE_HEARTBEATS + witness.format(3.0), "n1", "n3")
+    assert without_late_leaders(events) != events
+
+
+def test_a_leader_without_events_was_elected_if_a_restarted_node_follows_it() -> None:
+    """All nodes were stopped. n3 was elected after their start, and is paused now."""
+    events = story("""
+         1 n1 1 leader.changed from=null to=n1
+         1 n1 1 leader.ready
+         3 n1 1 transfer.begun to=n2 by=shutdown
+         5 n1 1 node.stopped
+         8 n1 1 node.started   after=stop
+        10 n1 2 leader.changed from=null to=n3
+        13 n1 2 leader.changed from=n3 to=null silent_seconds=1.5
+    """)
+    (stopped,) = [incident for incident in find_incidents(events) if incident.code == "node.restarted"]
+    assert "; n3 took over" in stopped.text
+
+
+@pytest.mark.parametrize(
+    "between", ["22.0 n1 1 member.impaired member=n4 state=down", "23.5 n1 1 node.paused seconds=2.0"]
+)
+def test_a_leader_knows_best_since_when_it_has_had_no_majority(between: str) -> None:
+    """Neither a learner that is missed later nor its own pause changes that."""
+    events = story(f"""
+         1.0 n1 1 leader.changed from=null to=n1
+         1.0 n1 1 leader.ready
+        {between}
+        24.0 n1 1 quorum.lost    reason=n2-and-n3-are-full no_writes_seconds=4.0
+    """)
+    assert [(outage.begun, outage.ended) for outage in outages_of(find_incidents(events))] == [(20.0, INF)]
+
+
+def test_a_fault_that_ended_before_a_node_was_elected_does_not_explain_its_loss() -> None:
+    """n2 had room again, took over, and was cut off at once."""
+    events = story("""
+         1.0 n2 1 leader.changed    from=null to=n1
+         3.0 n2 1 storage.full      reason=no-room
+         9.3 n2 1 storage.recovered
+         9.4 n2 2 role.changed      was=candidate now=leader code=elected voters=[1,2]
+         9.4 n2 2 leader.changed    from=n1 to=n2
+         9.4 n2 2 leader.ready
+        11.6 n2 2 role.changed      was=leader now=follower code=check-quorum no_writes_seconds=2.0
+        11.6 n2 2 leader.changed    from=n2 to=null
+    """)
+    (full,) = [incident for incident in find_incidents(events) if incident.code == "storage.full"]
+    assert full.is_over
+    assert not full.outages
