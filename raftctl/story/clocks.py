@@ -341,7 +341,9 @@ def _contacts(runs: Iterable[_Run]) -> tuple[list[_Contact], list[_Contact]]:
             sight, peer = _Sight(run, position, seconds_of(event), 0.0), str(event.data.get("peer"))
             if event.type == "leader.changed" and event.data.get("to") is not None and not has_followed:
                 has_followed = True
-                late = min(LATE_S, sight.seconds - begun)
+                # A node that has campaigned since its start may have waited for any time.
+                has_waited = any(earlier.type == "role.changed" for earlier in run.events[:position])
+                late = min(INF if has_waited else LATE_S, sight.seconds - begun)
                 starts.setdefault((event.term, event.node), []).append(sight._replace(late=late))
             elif event.type == "peer.disconnected":
                 broken.add((run, peer))

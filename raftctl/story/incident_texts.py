@@ -7,7 +7,7 @@ from raftctl.output.text import human_duration, with_article
 from raftctl.story.cases import CHANGE, Case
 from raftctl.story.elections import Election
 from raftctl.story.others import NO_VOTE
-from raftctl.story.outages import INF, Outage
+from raftctl.story.outages import INF, LOOK_S, Outage
 from raftctl.story.runs import ends_run
 from raftctl.story.timeline import LATE_S, seconds_of, without_id
 from raftnode.config.text import name_list as _names
@@ -271,13 +271,19 @@ def _about_transfer(before: str, transfer: EventRecord) -> tuple[str, str]:
     return f"{before} handed over, because {who} asked it to", "an operator asked for it"
 
 
-def about_stepping_down(node: str, events: Iterable[EventRecord]) -> tuple[str, str]:
-    """Return a code, and why a node stopped leading or was asked to lead, from its own events; empty: neither."""
+def about_stepping_down(node: str, events: Iterable[EventRecord], resumed: float) -> tuple[str, str]:
+    """Return a code, and why a node stopped leading or was asked to lead, from its own events; empty: neither.
+
+    `resumed`: when its last pause ended.
+    """
     for event in events:
         if event.type == "transfer.begun" and event.data.get("by") != "shutdown":
             return "leader.transferred", _about_transfer(node, event)[0]
         if event.type == "transfer.requested":
-            return "leader.transferred", f"{event.data.get('leader')} asked {node} to take over"
+            leader = event.data.get("leader")
+            if seconds_of(event) - resumed < LOOK_S:
+                return "leader.transferred", f"after a pause, {node} read a request of {leader} to take over"
+            return "leader.transferred", f"{leader} asked {node} to take over"
         if event.type == "role.changed" and event.data.get("was") == "leader":
             if role_cause(event) == RoleCause.CHECK_QUORUM:
                 return "quorum.lost", f"{node} had no answer from a majority of the voters, and stopped leading"

@@ -47,7 +47,7 @@ class Outage:
         node: The leader when it ended, or the leader before it if it has not ended.
         missing: The nodes whose events are missing and could show that it lasted longer, or that it has ended.
         since_unknown: Whether no event shows when it began. `begun` is then any time at which writes were impossible.
-        event: The event that shows its end; None: it has not ended.
+        event: The event that shows its end; None: it has not ended, or the next outage follows at once.
     """
 
     begun: float
@@ -100,6 +100,8 @@ class _Reign:
     powerless_since: float = INF
     """Since when it has led without a majority that can store entries, if that still lasts."""
     has_stepped_down: bool = False
+    killed_at: float = INF
+    """When its process ended, if it had led without a majority until then."""
 
 
 class Outages:
@@ -361,6 +363,8 @@ class Outages:
             until = ended if until is None or now is None else at - max(0.0, now - until)
             self._lose_contact(event.node, until)
             reign = self._open.get(event.node)
+            if reign is not None and reign.powerless_since + LOOK_S < ended < min(at, reign.replaced_at):
+                reign.killed_at = ended
             if reign is not None and reign.is_measured and 0 <= reign.bound - until < LOOK_S:
                 # The node stored that time just before it was killed, and the next leader has heard from it later.
                 until = reign.bound
@@ -427,18 +431,21 @@ class Outages:
         absent = tuple(sorted({reign.node, *missing})) if is_missing else ()
         if next is None:
             return Outage(last.until, INF, 0, reign.node, tuple(missing), is_unknown)
-        term = next.reign.term if next.event is next.reign.ready else 0
+        term = next.reign.term if next.event is next.reign.ready and next.since != next.reign.killed_at else 0
         return Outage(last.until, next.since, term, next.reign.node, absent, is_unknown, event=next.event)
 
     def _pieces(self, reign: _Reign) -> Iterator["_Piece"]:
         """Return the parts of a reign in which its leader could commit.
 
         Its first entry counts even if it was the only one, so that the outages before and after keep their own causes.
+        For the same reason, an outage is divided when a leader without a majority is killed.
         """
         pieces = list(self._working(reign))
         if reign.ready is not None and not pieces:
             yield _Piece(reign.since, reign.since, reign, reign.ready, ends_reign=True)
         yield from pieces
+        if reign.killed_at < INF:
+            yield _Piece(reign.killed_at, reign.killed_at, reign, None, ends_reign=True)
 
     def _working(self, reign: _Reign) -> Iterator["_Piece"]:
         """Return the parts of a reign that lasted for some time."""

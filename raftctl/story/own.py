@@ -70,6 +70,8 @@ class _Record:
         """The events that show why the leader is about to change."""
         self._last = self._resumed = -INF
         """When the node recorded its last event, and when its last pause ended."""
+        self._transfer_at = INF
+        """When the node last began to hand over."""
         self._is_removed = False
         for event in events:
             self._take(event, at := seconds_of(event))
@@ -117,8 +119,11 @@ class _Record:
             case "transfer.ended" if data.get("outcome") == "failed":
                 self._why = []
                 text = f"{node} could not hand over to {data.get('to')}: {reason_of(event)}"
-                self._add(event, at, Story("transfer.failed", text))
-            case "transfer.begun" | "transfer.requested" | "role.changed":
+                self._add(event, min(at, self._transfer_at), Story("transfer.failed", text))
+            case "transfer.begun":
+                self._transfer_at = at
+                self._why.append(event)
+            case "transfer.requested" | "role.changed":
                 self._why.append(event)
             case "writes.resumed":
                 since = at - (number_of(event, "after_seconds") or 0.0)
@@ -194,7 +199,7 @@ class _Record:
     def _follow(self, event: EventRecord, at: float) -> None:
         node, before, leader = self._node, event.data.get("from"), event.data.get("to")
         if before is not None and "seeks" not in self._open:
-            self._before, (code, why) = str(before), about_stepping_down(node, self._why)
+            self._before, (code, why) = str(before), about_stepping_down(node, self._why, self._resumed)
             # What the node did before its last pause is known.
             since = max(
                 [at - (number_of(event, "silent_seconds") or 0.0), *(s.begun for s in self.activity.spans[-1:])]

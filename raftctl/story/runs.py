@@ -64,6 +64,8 @@ class Runs:
         """The nodes that would have recorded something else soon after their last event."""
         self._broken: dict[tuple[str, str], tuple[float, float]] = {}
         """When another node's connection to a node broke, and until when it was broken."""
+        self._missed: dict[str, set[str]] = {}
+        """The members that are not up according to each node that leads."""
 
     def take(self, event: EventRecord, at: float) -> None:
         """Take an event."""
@@ -75,6 +77,7 @@ class Runs:
             self._silences.pop(node, None)
             self._unheard.pop(node, None)
         self._own[node] = at, event.type
+        self._note_members(event)
         if event.type == "leader.changed":
             self._leaders[node] = str(data.get("to") or "")
         if event.type != "peer.disconnected":
@@ -123,6 +126,15 @@ class Runs:
                 elif data.get("to") is not None:
                     self._hear(str(data["to"]), at)
 
+    def _note_members(self, event: EventRecord) -> None:
+        missed = self._missed.setdefault(event.node, set())
+        if event.type == "member.impaired":
+            missed.add(str(event.data.get("member")))
+        elif event.type in ("member.recovered", "member.removed"):
+            missed.discard(str(event.data.get("member")))
+        elif event.type in ("leader.changed", "node.started"):
+            missed.clear()
+
     def leader_of(self, node: str) -> str:
         """Return the leader that a node followed last; empty: it had lost it."""
         return self._leaders.get(node, "")
@@ -170,7 +182,10 @@ class Runs:
                 has_paused = 0.0 <= times[0] - self._paused.get(other, -INF) < CLOCKS_BEAR_S
                 (late if has_paused else found).append(times[0])
         alive_until, now = time_of(start.data.get("alive_until")), time_of(start.ts)
-        alive = [] if alive_until is None or now is None else [at - max(0.0, now - alive_until)]
+        missed = self._missed.get(node, set())
+        # A leader saves when it could last commit. Without a majority, it may have run for longer.
+        is_alone = bool(missed) and 2 * len(missed) >= len(missed | self._own.keys())
+        alive = [] if alive_until is None or now is None or is_alone else [at - max(0.0, now - alive_until)]
         since, until = self._silences.get(node, (at, -INF))
         if found and until >= min(found) - _CONFIRMED_S:
             # The process may have been paused before it was killed.

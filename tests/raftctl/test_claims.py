@@ -211,6 +211,10 @@ CLAIMS: dict[str, Callable[..., object]] = {
     rf"{N} handed over and closed its connections, as a stopping node does": lambda t, n: t.during(t.down(n)),
     rf"{N} began to hand over": Told.led,
     rf"{N} asked n\d to take over": Told.led,
+    rf"after a pause, {N} read a request of {N} to take over": lambda t, n, led: any(
+        t.at([(b, b)]) and length(t.truth.leads(led), a - TOLERANCE_S, b + TOLERANCE_S)
+        for a, b in t.truth[f"{n} paused"]
+    ),
     rf"{N} could not hand over to \w+: WORDS": lambda t, n: t.shortly_after(t.truth.leads(n)),
     rf"{N} lost the leadership (\d+) times, .*": lambda t, n, times: (
         sum(t.during([time]) for time in t.truth.leads(n)) >= int(times)

@@ -259,6 +259,21 @@ def test_a_connection_is_not_compared_with_an_earlier_start() -> None:
     assert clock_offsets(streams({}, recorded=STARTED_TWICE)) == {}
 
 
+def test_a_started_node_that_finds_its_leader_late_blames_no_clock() -> None:
+    """The leader was paused. The connection of another node is as early as the start."""
+    recorded = """
+    3.0 n3 1 leader.changed to=n3
+    4.0 n2 1 peer.disconnected peer=n1
+    4.0 n3 1 peer.disconnected peer=n1
+    4.8 n1 1 node.started after=crash
+    4.9 n2 1 peer.connected peer=n1
+    6.7 n1 1 role.changed was=follower now=pre_candidate
+    12.4 n3 1 peer.connected peer=n1
+    12.5 n1 1 leader.changed to=n3
+    """
+    assert told(streams({}, recorded=recorded))[1] == []
+
+
 def test_events_of_one_type_are_in_the_true_order_too(cluster: FakeCluster, cli: Cli) -> None:
     """The others prove it, and are read for that. Of a time when the clock was right, nothing is said."""
     cluster.events = [event for stream in streams({("n2", 60.0, 90.0): 90.0}) for event in stream]

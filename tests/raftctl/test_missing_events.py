@@ -908,3 +908,62 @@ def test_a_fault_that_ended_before_a_node_was_elected_does_not_explain_its_loss(
     (full,) = [incident for incident in find_incidents(events) if incident.code == "storage.full"]
     assert full.is_over
     assert not full.outages
+
+
+def test_a_leader_that_is_killed_while_it_has_no_majority_did_not_begin_the_outage() -> None:
+    """The other two disks were full. n1 was never cut off."""
+    events = story("""
+         1.0 n1 1 leader.changed    from=null to=n1
+         1.0 n1 1 leader.ready
+         1.0 n2 1 leader.changed    from=null to=n1
+         3.0 n2 1 storage.full      reason=no-room
+         3.0 n3 1 storage.full      reason=no-room
+         5.0 n1 1 quorum.lost       reason=n2-and-n3-are-full no_writes_seconds=2.0
+         7.0 n2 1 peer.disconnected peer=n1
+         7.1 n2 1 leader.changed    from=n1 to=null silent_seconds=0.1
+        10.0 n2 1 storage.recovered
+        10.0 n3 1 storage.recovered
+        10.0 n2 2 role.changed      was=candidate now=leader code=elected voters=[2,3]
+        10.0 n2 2 leader.changed    from=null to=n2
+        10.0 n2 2 leader.ready      after_seconds=3.0
+        12.0 n1 1 node.started      after=crash alive_until=3.0
+        12.0 n1 2 leader.changed    from=null to=n2
+    """)
+    found = [(i.code, outage.begun, outage.ended) for i in find_incidents(events) for outage in i.outages]
+    assert found == [("storage.full", 3.0, 7.0), ("node.crashed", 7.0, 10.0)]
+
+
+def test_the_last_commit_of_a_leader_without_followers_is_not_the_end_of_its_process() -> None:
+    """No node was left to notice when it was killed."""
+    events = story("""
+         1.0 n1 1 leader.changed  from=null to=n1
+         1.0 n1 1 leader.ready
+         5.0 n1 1 member.impaired member=n2 state=down
+         8.2 n1 1 member.impaired member=n3 state=down
+        14.0 n1 1 node.started    after=crash alive_until=8.1
+    """)
+    (killed,) = [incident for incident in find_incidents(events) if incident.code == "node.crashed"]
+    assert "no event says how long n1 was away" in killed.text
+
+
+def test_a_request_to_take_over_that_is_read_after_a_pause_is_older() -> None:
+    """n3 may have stopped leading long before."""
+    events = story("""
+         1 n2 1 leader.changed     from=null to=n3
+        16 n2 1 node.paused        seconds=8.0
+        16 n2 1 transfer.requested leader=n3
+        16 n2 2 leader.changed     from=n3 to=n2 silent_seconds=0.0
+    """)
+    assert own_texts(events)[-1].startswith("after a pause, n2 read a request of n3 to take over; ")
+
+
+def test_a_failed_transfer_is_dated_by_its_beginning() -> None:
+    """Its end may be recorded long after the node has stopped leading."""
+    events = story("""
+         1 n1 1 leader.changed from=null to=n1
+         3 n1 1 transfer.begun to=n2 by=operator
+         3 n1 2 leader.changed from=n1 to=null
+        11 n1 3 transfer.ended to=n2 by=operator outcome=failed reason=n3-leads
+    """)
+    (failed,) = [incident for incident in find_own_incidents(events) if incident.code == "transfer.failed"]
+    assert (failed.start, failed.end) == (rfc3339(3.0), rfc3339(11.0))
