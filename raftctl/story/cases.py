@@ -283,7 +283,7 @@ class Cases:
             # Ignore a former leader that does not know yet that the others have left it.
             return
         is_unheard = data.get("state") == "down" and heard_ago(event) is None
-        if is_unheard and (self._is_full(event.node) or self._is_full(str(data.get("member")))):
+        if is_unheard and any(self._runs.is_full(node, at) for node in (event.node, str(data.get("member")))):
             # A leader that cannot store its term has not asked anybody yet, and such a member cannot answer.
             return
         if event.type in _OWN:
@@ -302,10 +302,6 @@ class Cases:
             # A connection that never broke may be that of the process that is about to record its start.
             peer = str(data.get("peer"))
             self._seen.setdefault(peer, self._connected.get(peer, at))
-
-    def _is_full(self, node: str) -> bool:
-        """Whether a node's disk is full, according to the events so far."""
-        return (case := self._latest.get((node, "", "full"))) is not None and "full" in case.open
 
     def add(self, node: str, event: EventRecord, at: float, kind: str = "") -> None:
         """Add an event to the latest case of a node, or begin a new one. Each kind and fault has separate cases."""

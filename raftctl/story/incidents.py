@@ -202,7 +202,7 @@ def _sort(events: Sequence[EventRecord]) -> list[Case]:
         if not election.is_untold:
             election.followed_at = _next(elections.follows.get(election.before, []), election.won)
     joined = _join(cases.found, held, runs, lost_at)
-    return _without_signs(_with_outages(joined, without_writes, Contacts(events, missing)))
+    return _without_signs(_with_outages(joined, without_writes, Contacts(events, missing, runs)))
 
 
 def _part(cases: Cases, elections: Iterable[Election], lost_at: Mapping[int, float]) -> None:

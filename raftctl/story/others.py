@@ -10,7 +10,8 @@ from collections.abc import Collection, Iterable, Sequence
 from math import comb
 from typing import Final, NamedTuple
 
-from raftctl.story.outages import INF, LOOK_S, Outage, number_of
+from raftctl.story.outages import LOOK_S, Outage, number_of
+from raftctl.story.runs import Runs
 from raftctl.story.timeline import node_id_of, seconds_of
 from raftnode.config.text import name_list
 from raftnode.wire.client import EventRecord
@@ -67,19 +68,13 @@ def _no_contact(pairs: Collection[tuple[str, str]]) -> str:
 class Contacts:
     """The events that show which running nodes had no contact. `missing`: the nodes without events."""
 
-    def __init__(self, events: Iterable[EventRecord], missing: Sequence[str]) -> None:
+    def __init__(self, events: Iterable[EventRecord], missing: Sequence[str], runs: Runs) -> None:
+        """`runs` has taken the same events."""
         self.missing = missing
+        self._runs = runs
         self._lost: list[tuple[float, EventRecord]] = []
         self._names: dict[str, str] = {}
-        self._full: dict[str, list[tuple[float, float]]] = {}
-        """When each node's disk was full."""
         for event in events:
-            full = self._full.setdefault(event.node, [])
-            is_full = bool(full) and full[-1][1] == INF
-            if event.type == "storage.full" and not is_full:
-                full.append((seconds_of(event), INF))
-            elif event.type in ("storage.recovered", "node.started") and is_full:
-                full[-1] = full[-1][0], seconds_of(event)
             self._names.setdefault(str(node_id_of(event)), event.node)
             if event.type in ("leader.changed", "quorum.lost"):
                 self._lost.append((seconds_of(event), event))
@@ -102,13 +97,10 @@ class Contacts:
             silent = NO_VOTE.search(str(event.data.get("reason"))) if at <= outage.ended else None
             names = [name for node in silent[1].split(", ") if (name := self._name(node))] if silent else []
             # A node that cannot store a term neither asks for votes nor gives one, although it is in contact.
-            return [name for name in names if not (self._is_full(name, at) or self._is_full(event.node, at))]
+            return [name for name in names if not any(self._runs.is_full(node, at) for node in (name, event.node))]
         seconds, before = number_of(event, "silent_seconds"), event.data.get("from")
         is_since = seconds is not None and seconds >= LOOK_S and at - seconds <= outage.begun + LOOK_S
         return [str(before)] if is_since and before is not None else []
-
-    def _is_full(self, node: str, at: float) -> bool:
-        return any(begun <= at <= ended for begun, ended in self._full.get(node, ()))
 
     def _name(self, node_id: str) -> str:
         """Return the name for an id; empty: not known, because the events of several nodes are missing."""

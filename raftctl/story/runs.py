@@ -64,6 +64,8 @@ class Runs:
         """The nodes that would have recorded something else soon after their last event."""
         self._broken: dict[tuple[str, str], tuple[float, float]] = {}
         """When another node's connection to a node broke, and until when it was broken."""
+        self._full: dict[str, list[tuple[float, float]]] = {}
+        """When each node's disk was full, according to its own events."""
         self._missed: dict[str, set[str]] = {}
         """The members that are not up according to each node that leads."""
 
@@ -78,6 +80,7 @@ class Runs:
             self._unheard.pop(node, None)
         self._own[node] = at, event.type
         self._note_members(event)
+        self._note_disk(event, at)
         if event.type == "leader.changed":
             self._leaders[node] = str(data.get("to") or "")
         if event.type != "peer.disconnected":
@@ -134,6 +137,20 @@ class Runs:
             missed.discard(str(event.data.get("member")))
         elif event.type in ("leader.changed", "node.started"):
             missed.clear()
+
+    def _note_disk(self, event: EventRecord, at: float) -> None:
+        full = self._full.setdefault(event.node, [])
+        is_full = bool(full) and full[-1][1] == INF
+        if event.type == "storage.full" and not is_full:
+            full.append((at, INF))
+        elif event.type in ("storage.recovered", "node.started") and is_full:
+            full[-1] = full[-1][0], at
+
+    def is_full(self, node: str, at: float) -> bool:
+        """Return whether a node's disk was full at this time, according to its events so far."""
+        full = self._full.get(node, [])
+        index = bisect_right(full, at, key=lambda times: times[0])
+        return index > 0 and at <= full[index - 1][1]
 
     def leader_of(self, node: str) -> str:
         """Return the leader that a node followed last; empty: it had lost it."""
