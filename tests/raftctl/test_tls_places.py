@@ -206,7 +206,8 @@ def test_revoke_says_which_nodes_do_not_have_the_file(cli: Cli, running: FakeClu
     assert "warning: callers without TLS are admitted by n1, n2, n3" in cli(again).err
     running.stop(3)
     silent = cli(again).err
-    assert " on n3 " in silent
+    assert "it is not known whether it holds on n3 " in silent
+    assert "does not hold" not in silent
     assert "n3: no answer" in silent
     mode, access = "off", {}
     assert "  n1, n2: without TLS, and open to everybody; n3: no answer\n" in cli(again).err

@@ -343,6 +343,8 @@ def _look(ctx: CommandContext, authority: "Pki", file: ClusterFile | None, diges
 
     deadline = Deadline(ctx.timeout)
     places = find_places(ctx, authority, file)
+    if digest and (late := [name for name, place in places.found.items() if is_late(place)]) and ctx.timeout > 1:
+        ctx.note(f"waiting up to {ctx.timeout:g} s for the new access.toml on {', '.join(late)}")
     while digest and any(map(is_late, places.found.values())) and deadline.pause(LOOK_S):
         places = find_places(ctx, authority, file)
     return places
@@ -378,11 +380,15 @@ def _say_where_it_holds(
             else "it holds: every node has the new access.toml"
         )
         return None
-    said = f" ({', '.join(silent)} did not answer)" if silent and not places.silent else ""
+    lacking = ", ".join(name for name in admitting if name not in silent)
+    said = [f"it does not hold yet on {lacking}"] if lacking else []
+    if silent or not found:
+        why = "" if places.silent else " (no answer)"
+        said.append(f"it is not known whether it holds on {', '.join(silent) or 'the nodes'}{why}")
     again = f"then see whether it holds: {check}"
     is_error = is_repeated and ctx.names_endpoints
     ctx.note(
-        f"it does not hold yet on {', '.join(admitting) or 'the nodes'}{said}; copy the new access.toml there:",
+        f"{'; '.join(said)}; copy the new access.toml there:",
         *places.copy_access(authority, digest),
         *([] if is_error else [again]),
     )
