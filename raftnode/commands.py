@@ -145,13 +145,12 @@ def join(
     seconds = _parsed("--timeout", timeout, parse_positive_duration)
     if not endpoints:
         raise typer.BadParameter("give at least one HOST:PORT", param_hint="--cluster")
-    node_id, changed, is_member, access, is_embedded = join(
-        JoinRequest(endpoints, name, address, data_dir, observer, seconds, credentials)
-    )
+    request = JoinRequest(endpoints, name, address, data_dir, observer, seconds, credentials)
+    node_id, changed, is_member, access, is_embedded = join(request)
     say = "joined as" if changed else "is already a member, as" if is_member else "joined earlier as"
     _say(f"{name} {say} node {node_id}, in {data_dir}; changed: {str(changed).lower()}")
     if not is_member:
-        _say("no leader answered, so it may have been removed since; see the members: raftctl member list")
+        _say(f"no leader answered, so it may have been removed since; see: raftctl member list {request.options}")
     own = data_dir / data_files.TLS
     if credentials is not None and not (own / "node.crt").exists():
         _say_certificate_is_missing(name, own, credentials)
@@ -163,6 +162,8 @@ def join(
         _say(f"start the cluster's program with this name and the data directory {quote(data_dir)}")
     elif changed:
         _say(f"start it: raftnode run --data-dir {quote(data_dir)}")
+    if changed and not observer:
+        _say(f"then, to give it a vote: raftctl member add {quote(name)} --address {quote(address)} {request.options}")
 
 
 @config_app.command("check")

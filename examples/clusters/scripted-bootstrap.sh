@@ -90,8 +90,9 @@ say "waiting for the cluster"
 raftctl wait --up "$name" --timeout "${timeout}s" >/dev/null
 if [ -n "$replaced" ]; then
   if raftctl wait --up "$replaced" --timeout 0 >/dev/null 2>&1; then
+    replace="$(quoted "$python") -P -m raftctl member replace $replaced $name --address $address"
     fail "$replaced works, and was not replaced" \
-      "if it has to go all the same: raftctl member replace $replaced $name --address $address"
+      "if it has to go all the same: $replace -e $endpoints --credentials $(quoted "$data/tls")"
   fi
   raftctl member replace "$replaced" "$name" --address "$address" --timeout "${timeout}s" --yes >&2
 elif [ "$join" = yes ] && [ "$kind" = voter ]; then

@@ -4,11 +4,13 @@ Only a cluster that has never run may be formatted. A node with an empty directo
 the other nodes refuse it.
 """
 
+import os
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, join_command
 from raftnode.config.errors import RefusedError
 from raftnode.config.text import name_list, quote
@@ -61,6 +63,8 @@ class LostData:
     witnesses: Mapping[int, Witness]
     members: Sequence[ClusterNode] = ()
     """The members according to the running nodes, because the file may be older; empty: none with data answered."""
+    needs_tls: bool = False
+    """Whether a running node admits only callers with credentials."""
 
     @property
     def others(self) -> list[ClusterNode]:
@@ -94,14 +98,14 @@ class LostData:
         unknown = [node for node in silent if not self.cluster.is_on_one_machine or node.data_dir is None]
         asked = {voter.address for voter in self.cluster.voters}
         if len(running) < quorum and not self._is_disputed and any(node.address not in asked for node in silent):
-            addresses = quote(",".join(node.address for node in self.others))
-            return f"{AS_NEW_MEMBER}; the voters have changed, so first see who is up: raftctl status -e {addresses}"
+            status = f"raftctl status {self._options(self.others)}"
+            return f"{AS_NEW_MEMBER}; the voters have changed, so first see who is up: {status}"
         if self._is_disputed or len(holders) + len(unknown) < quorum:
             return f"the data of a majority is lost: save the rest, and form a new cluster from it: {self._recover}"
         if len(running) >= quorum:
-            return f"bring it back as a new member: {self._come_back(running)}"
+            return self._come_back(running)
         if len(holders) >= quorum:
-            return f"first {self._start(stopped)}; then bring it back as a new member: {self._come_back(holders)}"
+            return f"first {self._start(stopped)}; then {self._come_back(holders)}"
         return (
             f"first start {_names([*stopped, *unknown])}, and repeat this command; if their data is lost too, save the "
             f"rest: {self._recover}"
@@ -137,16 +141,25 @@ class LostData:
             chosen = " ".join(f"--node {quote(node.name)}" for node in nodes)
             return f"start {_names(nodes)}: raftctl cluster up -f {quote(str(self.cluster.path))} {chosen}"
         run = "; ".join(f"raftnode run --data-dir {quote(str(node.data_dir))}" for node in nodes)
-        return f"start {_names(nodes)}, each in a terminal of its own: {run}"
+        where = "in a terminal of its own" if self.cluster.is_on_one_machine else "on its machine"
+        return f"start {_names(nodes)}, each {where}: {run}"
 
     def _come_back(self, members: Sequence[ClusterNode]) -> str:
         node = next((member for member in self.members if member.name == self.node.name), self.node)
-        addresses = [member.address for member in members]
-        join = join_command(addresses, node.name, node.address, self.path)
-        if any(node.id not in witness.known for witness in self.witnesses.values()):
-            # It was removed before.
-            return join
-        return f"raftctl member remove {quote(node.name)} --yes -e {quote(','.join(addresses))}; then: {join}"
+        steps = [join_command([member.address for member in members], node.name, node.address, self.path)]
+        # It may have been removed before.
+        if all(node.id in witness.known for witness in self.witnesses.values()):
+            steps.insert(0, f"raftctl member remove {quote(node.name)} --yes {self._options(members)}")
+        if self.needs_tls and not os.path.exists(tls := self.path / data_files.TLS):
+            make = f"where the authority is: raftctl tls node {quote(node.name)}"
+            steps.insert(0, f"put its certificate into {quote(tls)} ({make})")
+        where = "" if self.cluster.is_on_one_machine else ", on its machine"
+        return f"bring it back as a new member{where}: {'; then: '.join(steps)}"
+
+    def _options(self, nodes: Sequence[ClusterNode]) -> str:
+        """Return the options with which raftctl reaches these nodes from the lost node's machine."""
+        endpoints = f"-e {quote(','.join(node.address for node in nodes))}"
+        return f"{endpoints} --credentials {quote(self.path / data_files.TLS)}" if self.needs_tls else endpoints
 
 
 def lost_data(
@@ -162,7 +175,8 @@ def lost_data(
     with_data = (status for status in answering if status.last_log_index > 0)
     newest = max(with_data, key=lambda status: status.configuration_index, default=None)
     members = [] if newest is None else [_as_node(cluster, member) for member in newest.members]
-    return LostData(cluster, node, path, {**directories, **running}, members)
+    needs_tls = any(status.tls is not None and status.tls.mode == "required" for status in answering)
+    return LostData(cluster, node, path, {**directories, **running}, members, needs_tls)
 
 
 def _as_node(cluster: ClusterFile, member: MemberStatus) -> ClusterNode:

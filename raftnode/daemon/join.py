@@ -39,7 +39,6 @@ if TYPE_CHECKING:
     from raftnode.client.trust import Trust
 
 RETRY_PAUSE_S: Final = 0.2
-AGAIN: Final = "repeat the command: it continues where it stopped; see who is a member: raftctl member list"
 CHANGE_S: Final = 5.0
 """How long to wait for a leader's answer before looking for the leader again, because it may be frozen."""
 LOOK_S: Final = 3.0
@@ -65,6 +64,18 @@ class JoinRequest:
     def capacity(self) -> str:
         return "observer" if self.observer else "learner"
 
+    @property
+    def tls(self) -> Path | None:
+        """The directory with the credentials in use; None: there are none."""
+        own = self.data_dir / data_files.TLS
+        return self.credentials or (own if own.exists() else None)
+
+    @property
+    def options(self) -> str:
+        """The options with which raftctl reaches the cluster from this machine, which may have no context."""
+        endpoints = f"-e {quote(','.join(self.endpoints))}"
+        return endpoints if self.tls is None else f"{endpoints} --credentials {quote(self.tls)}"
+
 
 class Joined(NamedTuple):
     """The result of `join`."""
@@ -89,7 +100,11 @@ def join(request: JoinRequest) -> Joined:
     lost = ""
 
     def left() -> tuple[str, str, str]:
-        return f"interrupted: {request.name} may be a member already", f"{request.data_dir} is not formatted", AGAIN
+        return (
+            f"interrupted: {request.name} may be a member already",
+            f"{request.data_dir} is not formatted",
+            _again(request),
+        )
 
     # The signals of a program with an embedded node belong to that program.
     signals = tell_if_interrupted(left) if request.machine is None else contextlib.nullcontext()
@@ -116,15 +131,17 @@ def join(request: JoinRequest) -> Joined:
                 )
 
 
+def _again(request: JoinRequest) -> str:
+    return f"repeat the command: it continues where it stopped; see: raftctl member list {request.options}"
+
+
 def _access_of(leader: NodeStatus | None) -> str:
     return "" if leader is None or leader.tls is None else leader.tls.access
 
 
 def _trust(request: JoinRequest) -> "Trust | None":
     """Return the node's credentials; None: there are none, so the cluster must have no TLS. Raises CommandError."""
-    own = request.data_dir / data_files.TLS
-    directory = request.credentials or (own if own.exists() else None)
-    if directory is None:
+    if (directory := request.tls) is None:
         return None
     from raftnode.wire.tls import CredentialsError
 
@@ -213,14 +230,15 @@ def _check_resumable(request: JoinRequest, member: MemberStatus) -> None:
         raise ConflictError(
             f"the cluster has another member {member.name} at {member.address}",
             f"asked for: {request.name} at {request.address}; names and addresses belong to one member each",
-            f"choose another one, or remove the member first: raftctl member remove {quote(member.name)}",
+            "choose another one, or remove the member first: "
+            f"raftctl member remove {quote(member.name)} {request.options}",
             code="E_MEMBER_EXISTS",
         )
     if member.kind != request.capacity or member.match_index:
         raise errors.RefusedError(
             f"{member.name} is a {member.kind} of the cluster, and {request.data_dir} is not formatted",
             "a member without the data directory in which it made promises cannot come back under its id",
-            f"remove it, then repeat this command: raftctl member remove {quote(member.name)}",
+            f"remove it, then repeat this command: raftctl member remove {quote(member.name)} {request.options}",
             code="E_MEMBER_WIPED",
         )
 
@@ -278,7 +296,7 @@ def _refused(request: JoinRequest, error: Refused) -> CommandError:
     return errors.RefusedError(
         f"the cluster does not take {request.name} in",
         error.reason,
-        "see the members: raftctl member list",
+        f"see the members: raftctl member list {request.options}",
         code="E_REFUSED",
     )
 
@@ -296,7 +314,7 @@ def _gave_up(request: JoinRequest, error: ClientError, lost: str) -> CommandErro
         return errors.UnknownOutcomeError(
             f"{request.name} may have been added to the cluster, or may still be; {request.data_dir} is not formatted",
             f"last known: {lost}",
-            AGAIN,
+            _again(request),
         )
     asked = f"asked {', '.join(request.endpoints)} for {request.timeout:g} s"
     if isinstance(error, NoLeader):

@@ -6,7 +6,7 @@ import pytest
 
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.lost_data import LostData, Witness, lost_data
-from raftnode.wire.client import MemberStatus, StatusResult
+from raftnode.wire.client import MemberStatus, StatusResult, TlsStatus
 from tests.support.fake_node import make_status
 
 MET = {1: "a", 2: "b", 3: "c"}
@@ -79,7 +79,21 @@ def test_members_that_joined_again_count_under_their_new_ids() -> None:
     """n2 is part of the quorum, and n3 is still a member."""
     found = lost_among({1: "n1", 5: "n2", 6: "n3"}, 1, 5)
     assert found.reason.startswith("n1 and n2 have ")
-    assert found.way_back.startswith("bring it back as a new member: raftctl member remove n3 --yes -e h1:1,h2:2; ")
+    assert found.way_back.startswith(
+        "bring it back as a new member, on its machine: raftctl member remove n3 --yes -e h1:1,h2:2; "
+    )
+
+
+def test_the_commands_have_the_credentials_of_the_node(tmp_path: Path) -> None:
+    """Its machine has no context. If the certificate is lost too, it comes first."""
+    file = lost(is_on_one_machine=False)
+    listed = [MemberStatus(n, f"n{n}", f"h{n}:{n}", "voter", instance_id="x") for n in MET]
+    tls = TlsStatus("required")
+    statuses = [make_status(n, listed, cluster_id="id", instance_id="x", last_log_index=9, tls=tls) for n in (1, 2)]
+    found = lost_data(file.cluster, file.node, tmp_path, {}, [StatusResult(0, status) for status in statuses])
+    assert "raftctl tls node n3" in found.way_back
+    (tmp_path / "tls").mkdir()
+    assert f"machine: raftctl member remove n3 --yes -e h1:1,h2:2 --credentials {tmp_path}/tls; " in found.way_back
 
 
 @pytest.mark.parametrize("witnesses", [[], [witness(1, has_data=False)], [witness(1, known={**MET, 3: ""})]])
