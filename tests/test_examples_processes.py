@@ -265,9 +265,11 @@ def test_the_scripts_keep_the_data_where_the_cluster_file_says(machines: Machine
     ]
     assert raftctl_main.run(["snapshot", "save", backup, *options]) == 0
     machines.stop(["n1"])
-    machines.document["cluster"]["id"] = str(uuid.uuid4())
+    machines.document["cluster"]["id"] = "new@20200101T000000Z"
     machines.write()
-    assert "moving the old data" in machines.start("restore.sh", backup, "n1").finish()
+    said = machines.start("restore.sh", backup, "n1").finish()
+    assert "moving the old data" in said
+    assert " 15778368000000" in said, "the log begins at the time in the id"
     assert len(list(data.parent.glob("raftnode.old-*"))) == 1
     assert not (machines.prefix("n1") / "data").exists()
 

@@ -70,3 +70,14 @@ data_directory() { # the output of read_node, the node's name, the prefix
   if [ ! -e "$planned/identity.json" ] && [ -e "$earlier/identity.json" ]; then planned=$earlier; fi
   printf '%s\n' "$planned"
 }
+
+# Makes a node's data directory from a backup. A time at the end of the cluster's id says where the new log begins.
+restore_node() { # the backup, the cluster file, the node's name, its data directory, options
+  local skip=() dated="@[0-9]{8}T[0-9]{6}Z'"
+  if ! [[ $(read_node "$2" "$3" / | sed -n 1p) =~ $dated ]]; then
+    skip=(--skip-indexes $((2 ** 40)))
+    say "warning: the id in $2 has no time, so the revisions and lock tokens of an earlier restore or recovery may be used again"
+    say "to rule that out, restore all nodes with id = \"$(date -u +restored@%Y%m%dT%H%M%SZ)\""
+  fi
+  raftctl snapshot restore "$1" -f "$2" --name "$3" --data-dir "$4" "${skip[@]}" "${@:5}"
+}

@@ -2,8 +2,8 @@
 # Forms a new cluster from a backup, after the old one is lost or its data is wrong. Before that:
 #
 #   - stop every node of the old cluster, for good
-#   - write a cluster file for the new one: with a new id under [cluster], such as /proc/sys/kernel/random/uuid prints,
-#     and the same name, so that certificates stay valid
+#   - write a cluster file for the new one: with the same name, so that certificates stay valid, and a new id under [cluster]
+#     that ends with the present time, as `date -u +prod@%Y%m%dT%H%M%SZ` prints it
 #   - copy it and the same backup to each machine; `sha256sum FILE` must print the same on all
 #
 # Then run this on each machine, in any order, with its name in the cluster file:
@@ -14,8 +14,9 @@
 # again. Nothing is moved unless the backup is whole and fits the cluster file. It can be run again: it goes on where it
 # stopped.
 #
-# Writes that came after the backup are missing. The new log begins 2^40 indexes later, so that no revision or lock token is
-# used again.
+# Writes that came after the backup are missing. The time in the id says where the new log begins, so that no revision or lock
+# token is used again: see "snapshot restore" in raftctl(1). With an id that has no time, the log begins 2^40 indexes after the
+# backup. That repeats the revisions and tokens of an earlier restore or recovery, so the script warns.
 #
 # usage: restore.sh FILE NAME [OPTION...]
 #
@@ -71,7 +72,7 @@ if [ -e "$old/identity.json" ] && ! is_restored; then
       "name a directory on that disk as data_dir in $cluster_file, such as $old/new, and move node.toml and tls there"
   say "checking $backup"
   if [ "$(sed -n 2p <<<"$facts")" = voter ]; then
-    raftctl snapshot restore "$backup" -f "$cluster_file" --name "$name" --data-dir "$data.new" --dry-run >/dev/null
+    restore_node "$backup" "$cluster_file" "$name" "$data.new" --dry-run >/dev/null
   else
     # It joins the others, and gets its data from them.
     raftctl snapshot verify "$backup" >/dev/null

@@ -3,6 +3,7 @@
 import errno
 import os
 import socket
+import time
 from collections.abc import Iterator
 from itertools import chain, count
 from typing import Annotated, Any, Final
@@ -165,8 +166,6 @@ def _script(steps: list[RescueStep], *, runs: bool) -> Iterator[str]:
 
 
 def _steps(ordered: list[Survivor], voters: Voters, records: list[dict[str, Any]]) -> list[RescueStep]:
-    from uuid import uuid4
-
     best = ordered[0]
     name = f"{best.cluster_name or 'cluster'}-recovered"
     folder = next(f for f in chain([name], (f"{name}-{n}" for n in count(2))) if not os.path.lexists(f))
@@ -179,8 +178,8 @@ def _steps(ordered: list[Survivor], voters: Voters, records: list[dict[str, Any]
             "If they find no leader because their addresses have changed, stop them, tell each directory every new "
             "address, and start them again: raftctl member update NAME --address HOST:PORT --data-dir DIR"
         )
-        return [RescueStep(start, ()), RescueStep(moved, ()), *rescue_steps(best, folder, uuid4().hex, places, ordered)]
-    return rescue_steps(best, folder, uuid4().hex, places, ordered)
+        return [RescueStep(start, ()), RescueStep(moved, ()), *rescue_steps(best, folder, time.time(), places, ordered)]
+    return rescue_steps(best, folder, time.time(), places, ordered)
 
 
 def _places(best: Survivor, records: list[dict[str, Any]], *, stop: bool) -> OldNodes:

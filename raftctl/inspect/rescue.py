@@ -7,6 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from raftctl.inspect.dated_id import INDEXES_PER_S, dated_id
 from raftctl.inspect.survivors import DAMAGED, Survivor, voters_of
 from raftctl.local.contexts import config_path, load_contexts
 from raftnode.config import data_files
@@ -123,11 +124,11 @@ class OldNodes(NamedTuple):
 
 
 def rescue_steps(
-    best: Survivor, folder: str, cluster_id: str, places: OldNodes, survivors: Sequence[Survivor]
+    best: Survivor, folder: str, now: float, places: OldNodes, survivors: Sequence[Survivor]
 ) -> list[RescueStep]:
     """Return the steps from `best` to a new cluster with the old names and addresses.
 
-    `folder` is a new directory for the snapshot, the cluster file and the data. `cluster_id` is the new cluster's.
+    `folder` is a new directory for the snapshot, the cluster file and the data. `now` dates the new cluster's id.
     `survivors` are all remaining directories, from which the new nodes get their TLS settings.
 
     Everything is made on this machine, which has the directories. Then each machine gets the files of its nodes.
@@ -143,9 +144,15 @@ def rescue_steps(
         for v in voters_of(best.members)
         if v.id in best.members.voters
     ]
-    text = render(best.cluster_name or "recovered", cluster_id, nodes)
+    text = render(best.cluster_name or "recovered", dated_id(now), nodes)
     is_here = not any(places.hosts.values())
     skip = SKIP_TOKENS if any(survivor.level > 1 for survivor in survivors) else SKIP_INDEXES
+    # A wrong clock, or indexes that an earlier restore skipped, can put the old log ahead of the clock.
+    is_ahead = max(survivor.last_index for survivor in survivors) + SKIP_INDEXES > int(now) * INDEXES_PER_S
+    gap = f"--skip-indexes {skip} " if is_ahead else ""
+    make = "Make its data directories." if is_here else "Make its data directories, all of them here."
+    if is_ahead:
+        make += " The old log is ahead of this clock. If these directories were recovered before, skip more."
     return [
         RescueStep(
             "Save the best directory. Do not restart the survivors before this has succeeded.",
@@ -158,10 +165,9 @@ def rescue_steps(
             (f"cat > {quote(cluster_file)} <<'END'\n{text}END",),
         ),
         RescueStep(
-            "Make its data directories." if is_here else "Make its data directories, all of them here.",
+            make,
             tuple(
-                f"raftctl snapshot restore {quote(snapshot)} -f {quote(cluster_file)} --skip-indexes {skip} "
-                f"--name {quote(n.name)}"
+                f"raftctl snapshot restore {quote(snapshot)} -f {quote(cluster_file)} {gap}--name {quote(n.name)}"
                 for n in nodes
             ),
         ),

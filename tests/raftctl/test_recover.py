@@ -319,7 +319,7 @@ def test_the_printed_commands_make_the_new_cluster(
     assert [(n.name, n.address) for n in file.nodes] == [(f"n{i}", f"127.0.0.1:700{i}") for i in (1, 2, 3)]
     for node in file.nodes:
         assert read_identity(node.data_path).cluster_id == file.id
-        assert rebuild(node.data_path).index == 1_000_060
+        assert rebuild(node.data_path).index > 2**50
         assert rebuild(node.data_path).machine.digest() == rebuild(str(data_dir), uncommitted=True).machine.digest()
 
 

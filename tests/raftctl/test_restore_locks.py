@@ -1,11 +1,14 @@
 """Restore and recovery of a cluster that had locks: no token repeats, no old holder overlaps, no old version starts."""
 
+import re
+import time
 from contextlib import closing
 from pathlib import Path
 
 import msgspec
 import pytest
 
+from raftctl.inspect.dated_id import index_of
 from raftnode.config.cluster_file import ClusterNode, render
 from raftnode.core.types import EntryKind, LogEntry
 from raftnode.machine.sessions.machine import encode_write
@@ -13,7 +16,7 @@ from raftnode.storage.data_dir import FORMAT_LATER, DataDir, read_identity
 from raftnode.storage.wal import Wal
 from raftnode.wire.entries import LevelEntry
 from raftnode.wire.kv import PutExpiring, Transact, encode
-from tests.raftctl.conftest import Cli
+from tests.raftctl.conftest import Cli, Outcome
 from tests.raftctl.data_dirs import make_data_dir
 
 
@@ -56,7 +59,39 @@ def test_recovery_waits_for_the_longest_lock(data_dir: Path, cli: Cli, has_ident
     assert commands.index("sleep 45") < min(at for at, command in enumerate(commands) if "cluster up" in command)
     restores = [command for command in commands if "snapshot restore" in command]
     assert restores
-    assert all(f"--skip-indexes {2**40} " in command for command in restores)
+    assert not any("--skip-indexes" in command for command in restores)
+    (cluster_id,) = re.findall(r'^id = "(.*)"', "\n".join(commands), re.MULTILINE)
+    assert (index_of(cluster_id) or 0) > 2**50
+
+
+def test_recovery_skips_indexes_if_the_log_is_ahead_of_the_clock(
+    data_dir: Path, cli: Cli, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The time in the new id would be refused."""
+    monkeypatch.setattr(time, "time", lambda: 0.0)
+    assert f"--skip-indexes {2**40} " in cli(f"recover {data_dir}").out
+
+
+def restore_as(cluster_id: str, snapshot: Path, cli: Cli, output: str = "json") -> Outcome:
+    file = snapshot.with_name("cluster.toml")
+    file.write_text(render("new", cluster_id, [ClusterNode(1, "n1", "127.0.0.1:1", Path(cluster_id))]))
+    return cli(f"snapshot restore {snapshot} -f {file} --name n1 -o {output}")
+
+
+def test_a_later_restore_begins_above_an_earlier_one(data_dir: Path, tmp_path: Path, cli: Cli) -> None:
+    """Both began 2^40 after the snapshot, and gave the same tokens. The gaps of a chain of restores do not add up."""
+    old, new = tmp_path / "old.snap", tmp_path / "new.snap"
+    assert cli(f"snapshot save {old} --data-dir {data_dir}").code == 0
+    first = restore_as("a@20200101T000000Z", old, cli)
+    assert first.json["first_log_index"] == 1_577_836_800_000_001
+    assert restore_as("a@20200101T000001Z", old, cli).json["first_log_index"] == 1_577_836_801_000_001
+    assert cli(f"snapshot save {new} --data-dir {first.json['data_dir']}").code == 0
+    assert restore_as("a@20200101T000002Z", new, cli).json["first_log_index"] == 1_577_836_802_000_001
+    for time_in_id, code in (("20191231T000000Z", 6), ("22000101T000000Z", 6), ("20201301T000000Z", 2)):
+        assert restore_as(f"a@{time_in_id}", new, cli).code == code
+        assert not (tmp_path / f"a@{time_in_id}").exists()
+    assert "warning" not in restore_as("b@20200101T000000Z", old, cli, "table").err
+    assert "may be used again" in restore_as("undated", old, cli, "table").err
 
 
 def test_the_log_and_the_snapshot_show_the_later_entries(data_dir: Path, tmp_path: Path, cli: Cli) -> None:

@@ -130,9 +130,10 @@ fi
 
 # 1. The programs. pip builds in the directory that it is given, so it gets a copy: the checkout stays clean.
 mkdir -p "$prefix" || fail "cannot make $prefix" "choose another place with --prefix, or run this as its owner"
+own_python=
 if [ -n "$python" ]; then
+  own_python=" --python $(quoted "$python")"
   raftnode="$(quoted "$python") -P -m raftnode"
-  raftctl="$(quoted "$python") -P -m raftctl"
 else
   system_python=${PYTHON:-python3}
   "$system_python" -c 'import sys; sys.exit(sys.version_info < (3, 11))' ||
@@ -145,7 +146,6 @@ else
   "$prefix/venv/bin/python" -P -m pip install --quiet --disable-pip-version-check "${source_copy}[speed]"
   python=$prefix/venv/bin/python
   raftnode=$(quoted "$prefix/venv/bin/raftnode")
-  raftctl=$(quoted "$prefix/venv/bin/raftctl")
 fi
 
 # 2. The cluster file. What it says of this node is final once the data directory is there. The other members may change:
@@ -188,9 +188,7 @@ elif [ "$kind" != voter ] || [ "$join" = yes ]; then
   "$python" -P -m raftnode join --cluster "$voters" --name "$name" --address "$address" --data-dir "$data" \
     "${options[@]}"
 elif [ -n "$backup" ]; then
-  # The new log begins so much later that no revision or lock token from after the backup is used again.
-  raftctl snapshot restore "$backup" -f "$prefix/cluster.toml" --name "$name" --data-dir "$data" \
-    --skip-indexes $((2 ** 40)) >&2
+  restore_node "$backup" "$prefix/cluster.toml" "$name" "$data" >&2
 else
   "$python" -P -m raftnode format --cluster-file "$prefix/cluster.toml" --name "$name" --data-dir "$data"
 fi
@@ -204,15 +202,15 @@ $name is ready in $prefix. Start it, here and on the other machines, in the fore
 
 or as a service:
 
-  $(quoted "$0") $name --prefix $(quoted "$prefix") --print-unit | sudo tee /etc/systemd/system/raftnode.service
+  $(quoted "$0") $name --prefix $(quoted "$prefix")$own_python --print-unit | sudo tee /etc/systemd/system/raftnode.service
   sudo systemctl daemon-reload && sudo systemctl enable --now raftnode
 
 When most of the voters run, from the machine that has pki/admin:
 
   export RAFTCTL_ENDPOINTS=$endpoints RAFTCTL_CREDENTIALS=pki/admin
-  $raftctl wait --leader
-  $raftctl status
+  raftctl wait --leader
+  raftctl status
 NEXT
 if [ "$join" = yes ]; then
-  printf '\nAnd to give it a vote:\n\n  %s\n' "$raftctl member add $name --address $address"
+  printf '\nAnd there, to give it a vote:\n\n  %s\n' "raftctl member add $name --address $address"
 fi

@@ -1,13 +1,15 @@
 """raftctl snapshot restore: a new cluster from a backup."""
 
 import os
+import time
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Final
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.commands.snapshot.files import head_record, level_of, machine_of, opened, restore_node, sha256_of
 from raftctl.inspect.data_dir import storage_errors
+from raftctl.inspect.dated_id import INDEXES_PER_S, dated_id, index_of
 from raftctl.inspect.rescue import SKIP_TOKENS
 from raftctl.local.cluster_files import find_lost_data, is_surely_here, load_cluster_file
 from raftctl.output.report import Report
@@ -16,6 +18,9 @@ from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.errors import InternalError, RefusedError, UsageError
 from raftnode.config.lost_data import check_never_ran
 from raftnode.config.text import quote
+
+AHEAD_S_MAX: Final = 300
+"""How far the time in an id may be ahead of this clock, because it may come from another machine."""
 
 
 @command("snapshot restore")
@@ -45,14 +50,18 @@ def restore(
     may exist if it has only a node.toml or the lost+found of a mount point. If the command fails, it leaves nothing in
     the directory.
 
-    Sessions are kept, so a write in the snapshot is not applied again. If clients continue with sessions or revisions
-    from after the snapshot, the new cluster must not use the same indexes and revisions again. Then give every node the
-    same --skip-indexes, larger than the number of entries that the old cluster wrote after the snapshot.
+    End the id with @ and the present time in UTC, as date -u +prod@%Y%m%dT%H%M%SZ prints it, once the old cluster has
+    stopped. The new log then begins at that time in microseconds since 1970. So no revision, session or lock token is
+    used again, even after earlier restores and recoveries. This needs a correct clock, and does not cover an earlier
+    cluster that --skip-indexes or an id without a time has put ahead of the clock.
 
-    If the old cluster had feature level 2 (locks, keys that expire, transactions), --skip-indexes is 2^40 unless it is
-    given and above 0, because the tokens of locks must never repeat. If that cluster ran for a while after an earlier
-    restore of the same snapshot, give twice as much. Start the new cluster no earlier than the longest time to live of
-    a lock after the old cluster's last node stopped: until then, a holder may still be at work.
+    If the id has no time, the log continues the snapshot's, or begins 2^40 indexes later if the snapshot has feature
+    level 2 (locks, keys that expire, transactions). A second restore then repeats the numbers of the first, so the
+    command warns. A --skip-indexes above 0 replaces both rules. Give every node the same one, larger than the distance
+    from the snapshot to the last index of any earlier cluster.
+
+    Sessions are kept, so a write in the snapshot is not applied again. Start the new cluster no earlier than the
+    longest time to live of a lock after the old cluster's last node stopped: until then, a holder may still be at work.
 
     Example: raftctl snapshot restore backup.snap -f new/cluster.toml --name n1
     """
@@ -65,8 +74,8 @@ def restore(
         _check_unused(path)
         check_never_ran(find_lost_data(cluster, node, Path(path)), "restoring")
         sha256 = sha256_of(file)
-        if level_of(stored) > 1:
-            skip_indexes = skip_indexes or SKIP_TOKENS
+        level = level_of(stored)
+        skip_indexes = skip_indexes or _default_skip(ctx, cluster, stored.index, level)
         if dry_run:
             for _ in chunks:
                 pass
@@ -102,18 +111,57 @@ def restore(
         ctx.note(f"when every node is restored from the same file, {start}")
 
 
+def _default_skip(ctx: CommandContext, cluster: ClusterFile, index: int, level: int) -> int:
+    """Return how many indexes to skip after a snapshot's `index`. It is the same on every machine."""
+    now = time.time()
+    advice = f"write {_new_id()} into {cluster.path}, the same on every machine"
+    try:
+        start = index_of(cluster.id)
+    except ValueError:
+        raise UsageError(
+            f"the time in the id {cluster.id} does not exist", "its form is YYYYMMDDTHHMMSSZ", advice
+        ) from None
+    if start is None:
+        ctx.note(
+            "warning: revisions and lock tokens from after the snapshot may be used again, because the new id has no "
+            f"time; to rule that out, restore all nodes with {_new_id()}"
+        )
+        return SKIP_TOKENS if level > 1 else 0
+    if start > (now + AHEAD_S_MAX) * INDEXES_PER_S:
+        raise RefusedError(
+            f"the time in the id {cluster.id} is in the future",
+            "a later restore could repeat this cluster's revisions and lock tokens",
+            f"check this machine's clock: date -u; if it is right, {advice}",
+        )
+    if start <= index:
+        if index >= now * INDEXES_PER_S:
+            advice = (
+                f"check this machine's clock: date -u; if it is right, give every node --skip-indexes {SKIP_TOKENS}"
+            )
+        raise RefusedError(
+            f"the time in the id {cluster.id} is too early for this snapshot",
+            f"the log would begin after index {start}, and the snapshot ends at {index}",
+            advice,
+        )
+    return start - index
+
+
+def _new_id() -> str:
+    return f'id = "{dated_id(time.time())}"'
+
+
 def _check_cluster(ctx: CommandContext, cluster: ClusterFile, old: str) -> None:
     if not cluster.given_id:
         raise UsageError(
             f"{cluster.path}: cluster.id is missing",
             "the new cluster needs an id that all its nodes share and no other cluster has",
-            "add one under [cluster], such as a new UUID",
+            f"add one under [cluster], such as {_new_id()}",
         )
     if cluster.id == old:
         raise RefusedError(
             "the new cluster would have the old one's id",
             f"both are {old}: members of the old cluster could join and mix two histories",
-            f"put a new id, such as a new UUID, into {cluster.path}",
+            f"put a new id into {cluster.path}, such as {_new_id()}",
             code="E_SAME_CLUSTER",
         )
     if not old:
