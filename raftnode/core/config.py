@@ -57,6 +57,8 @@ class RaftConfig:
             stands still: a hypervisor that pauses or moves a virtual machine may stop all of its clocks. Needs
             `check_quorum`.
         clock_drift_max: How far clocks may drift apart in an election timeout, as a fraction of it, in [0, 1).
+        read_hedge_delay: A read asks only the fastest voters that make a quorum, and all members if it is not confirmed
+            after this long. So a slow voter delays a read by at most this time. 0: it asks all members at once.
     """
 
     node_id: NodeId
@@ -87,6 +89,7 @@ class RaftConfig:
     learners_grant_votes: bool = True
     lease_reads: bool = False
     clock_drift_max: float = 0.1
+    read_hedge_delay: float = 0.0
 
     def __post_init__(self) -> None:
         self.validate()
@@ -116,6 +119,7 @@ class RaftConfig:
             "commit_broadcast_delay",
             "catch_up_timeout",
             "clock_drift_max",
+            "read_hedge_delay",
         ):
             _require(math.isfinite(check_seconds(name, getattr(self, name))), f"{name} is infinite")
         everyone = [self.node_id, *self.peers, *self.learners, *self.observers]
@@ -154,10 +158,8 @@ class RaftConfig:
             "log_cache_bytes_max",
         ):
             _require(check_index(name, getattr(self, name)) > 0, f"{name} is {getattr(self, name)}; it must be above 0")
-        _require(
-            self.commit_broadcast_delay >= 0,
-            f"commit_broadcast_delay is {self.commit_broadcast_delay}; it may not be negative",
-        )
+        for name in ("commit_broadcast_delay", "read_hedge_delay"):
+            _require(getattr(self, name) >= 0, f"{name} is {getattr(self, name)}; it may not be negative")
         check_priority(self.priority)
         _require(
             self.catch_up_timeout > self.heartbeat_interval,

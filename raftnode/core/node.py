@@ -454,8 +454,11 @@ class RaftNode:
         """Return when `tick()` must be called at the latest, as a time on the node's clock."""
         state = self._state
         if state.role is _LEADER:
-            news = state.commit_broadcast_deadline
-            return state.heartbeat_deadline if news is None else min(state.heartbeat_deadline, news)
+            due = state.heartbeat_deadline
+            for deadline in (state.commit_broadcast_deadline, state.hedge_deadline):
+                if deadline is not None and deadline < due:
+                    due = deadline
+            return due
         if state.role in (NodeRole.CANDIDATE, NodeRole.PRE_CANDIDATE):
             return min(state.election_deadline, state.heartbeat_deadline)
         return state.election_deadline

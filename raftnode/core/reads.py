@@ -1,6 +1,7 @@
 """Linearizable reads: a barrier that a quorum confirms after the read arrived (thesis 6.4)."""
 
 from raftnode.core.errors import NotLeader
+from raftnode.core.progress import Progress
 from raftnode.core.quorum import quorum_value
 from raftnode.core.state import RaftState
 from raftnode.core.types import NodeId, NodeRole
@@ -18,9 +19,18 @@ def request(state: RaftState) -> int:
         state.reads_ready.append((state.read_count, state.commit_index))
     else:
         state.reads.append((state.read_count, state.round + 1))
-        state.round_wanted = True
+        if not state.config.read_hedge_delay or state.configuration.joint:
+            state.round_wanted = True
         confirm(state)
     return state.read_count
+
+
+def fastest_quorum(state: RaftState) -> list[Progress]:
+    """Return as many voters as this leader needs for a quorum: those that were first to answer the latest round."""
+    voters = state.configuration.voters
+    others = [progress for peer, progress in state.progress.items() if peer in voters]
+    others.sort(key=lambda progress: (-progress.acked_round, progress.last_contact or 0.0))
+    return others[: len(voters) // 2 + (state.node_id not in voters)]
 
 
 def probe(state: RaftState) -> int:
@@ -43,14 +53,19 @@ def confirm(state: RaftState) -> None:
         confirmed = state.round + 1
     else:
         confirmed = _confirmed_round(state)
+    if state.reads[0][1] > confirmed:
+        return
     while state.reads and state.reads[0][1] <= confirmed:
         state.reads_ready.append((state.reads.popleft()[0], state.commit_index))
+    if state.hedge_deadline is not None:
+        state.hedge_deadline = state.clock() + state.config.read_hedge_delay if state.reads else None
 
 
 def abort(state: RaftState) -> None:
     """Abort the waiting reads: no quorum will confirm them, or not soon."""
     state.reads_aborted.extend(read_id for read_id, _ in state.reads)
     state.reads.clear()
+    state.hedge_deadline = None
 
 
 def _confirmed_round(state: RaftState) -> int:

@@ -1,5 +1,6 @@
 """Log replication: what a leader sends, what a follower accepts, and when an entry is committed (§5.3, §5.4.2)."""
 
+from collections.abc import Iterable
 from operator import attrgetter
 
 from raftnode.core import commit, promotion, reads, transfer
@@ -55,8 +56,13 @@ def excuse_silence(state: RaftState, seconds: float) -> None:
 def collect(state: RaftState, ready: Ready) -> None:
     """Put into `ready` what may be sent to each member now."""
     now = state.clock()
-    if state.round_wanted:
-        _begin_round(state, now)
+    if state.round_wanted or (state.hedge_deadline is not None and now >= state.hedge_deadline):
+        state.round_wanted, state.hedge_deadline = False, None
+        _begin_round(state, now, state.progress.values())
+    elif state.reads and state.reads[-1][1] > state.round:
+        _begin_round(state, now, reads.fastest_quorum(state))
+        if state.hedge_deadline is None:
+            state.hedge_deadline = now + state.config.read_hedge_delay
     if state.commit_broadcast_deadline is not None and now >= state.commit_broadcast_deadline:
         state.commit_broadcast_deadline = None
         for progress in state.progress.values():
@@ -374,14 +380,13 @@ def _next_hint(state: RaftState, response: AppendEntriesResponse) -> int:
     return index + 1
 
 
-def _begin_round(state: RaftState, now: float) -> None:
-    state.round_wanted = False
+def _begin_round(state: RaftState, now: float, members: Iterable[Progress]) -> None:
     state.round += 1
     if state.config.lease_reads:
         state.round_times.append((state.round, now))
         if len(state.round_times) > ROUND_TIMES_MAX:
             state.round_times.popleft()
-    for progress in state.progress.values():
+    for progress in members:
         progress.must_send = True
 
 

@@ -38,6 +38,7 @@ class RaftState:
         "election_deadline",
         "excused_until",
         "heartbeat_deadline",
+        "hedge_deadline",
         "incoming_snapshot",
         "last_hard_state",
         "leader_commit",
@@ -162,6 +163,8 @@ class RaftState:
         self.reads: deque[tuple[int, int]] = deque()
         """(read id, round that confirms it), oldest first."""
         self.read_count = 0
+        self.hedge_deadline: float | None = None
+        """When to ask all members, because the voters that were asked have not confirmed the oldest read."""
 
         # Volatile, on a node that led and handed over: the voter that it expects to lead.
         self.transfer_awaited: NodeId | None = None

@@ -62,6 +62,9 @@ READY_BYTES_MAX: Final = 256 * 1024
 COMMIT_BROADCAST_DELAY: Final = 0.005
 """Seconds: followers learn of a commit with the next entry, or after this long."""
 
+READ_HEDGE_DELAY: Final = 0.002
+"""Seconds: a read asks only the fastest quorum, and all members after this long."""
+
 
 class Replica:
     """A node: its parts, which do not refer to it, and the turn in which they work together.
@@ -484,5 +487,6 @@ def core_config(identity: NodeIdentity, settings: NodeSettings) -> RaftConfig:
         contexts=first.contexts,
         ready_bytes_max=READY_BYTES_MAX,
         commit_broadcast_delay=COMMIT_BROADCAST_DELAY,
+        read_hedge_delay=READ_HEDGE_DELAY,
         log_cache_bytes_max=settings.log_cache_bytes,
     )

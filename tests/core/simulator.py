@@ -182,6 +182,7 @@ class Simulator:
             log_cache_bytes_max=100,
             commit_broadcast_delay=rng.choice([0.0, 0.005]),
             priority=rng.choice([1.0, 1.0, 1.0, 0.6]),
+            read_hedge_delay=0.01 if self.seed % 5 < 3 else 0.0,
         )
         # A lease trusts clocks to drift by less than a tenth; without one they may jump as well.
         return Host(self, config, rate=rng.uniform(0.96, 1.04))

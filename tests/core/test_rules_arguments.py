@@ -135,6 +135,8 @@ def test_a_wrong_argument_is_one_on_a_follower_too(call: Callable[[RaftNode], ob
         {"heartbeat_interval": None},
         {"commit_broadcast_delay": math.nan},
         {"commit_broadcast_delay": math.inf},
+        {"read_hedge_delay": -1.0},
+        {"read_hedge_delay": math.inf},
         {"catch_up_timeout": math.nan},
         {"priority": math.nan},
         {"clock_drift_max": math.nan},

@@ -313,3 +313,71 @@ def test_a_restarted_node_honours_a_lease_that_it_may_have_promised() -> None:
     assert not bench.ask_vote(3, (9, 9), term=2).vote_granted
     bench.clock.advance(bench.config.election_timeout_min)
     assert bench.ask_vote(3, (9, 9), term=2).vote_granted
+
+
+HEDGE = 0.002
+
+
+def hedging(peers: tuple[int, ...] = (2, 3), **options) -> tuple[Bench, int]:
+    """Return a leader that asks only a quorum, and its last index. The peers have answered in reverse order."""
+    bench = Bench(term=1, peers=peers, read_hedge_delay=HEDGE, **options)
+    index = bench.lead()
+    number = round_of_heartbeat(bench)
+    for peer in reversed((*peers, *options.get("learners", ()))):
+        bench.clock.advance(HEDGE / 10)
+        bench.ack(peer, index, round_=number)
+    bench.ready()
+    return bench, index
+
+
+def asked(bench: Bench) -> dict[int, int]:
+    """Take a Ready and return the round that each member is sent."""
+    return {peer: message.round for peer, message in bench.ready().messages}
+
+
+@pytest.mark.parametrize(
+    ("peers", "fastest"), [((2,), {2}), ((2, 3), {3}), ((2, 3, 4), {3, 4}), ((2, 3, 4, 5), {4, 5})]
+)
+def test_a_hedged_read_asks_the_fastest_voters_that_make_a_quorum(peers: tuple[int, ...], fastest: set[int]) -> None:
+    """A learner's answer is of no use, however fast it is. Nobody else is asked afterwards."""
+    bench, index = hedging(peers, learners=(9,))
+    read = bench.node.read_index()
+    rounds = asked(bench)
+    assert set(rounds) == fastest
+    for peer, number in rounds.items():
+        assert bench.ready().reads == []
+        bench.ack(peer, index, round_=number)
+    assert bench.ready().reads == [(read, index)]
+    assert bench.node.next_deadline() > bench.clock() + HEDGE
+    bench.clock.advance(2 * HEDGE)
+    assert asked(bench) == {}
+
+
+def test_a_silent_voter_delays_a_hedged_read_once() -> None:
+    """Further reads do not postpone the question to all, and the next read goes to the voter that has answered."""
+    bench, index = hedging()
+    first = bench.node.read_index()
+    assert set(asked(bench)) == {3}
+    due = bench.clock() + HEDGE
+    bench.clock.advance(HEDGE / 2)
+    second = bench.node.read_index()
+    assert set(asked(bench)) == {3}
+    assert bench.node.next_deadline() == due
+    bench.clock.advance(HEDGE)
+    bench.ack(2, index, round_=asked(bench)[2])
+    assert bench.ready().reads == [(first, index), (second, index)]
+    bench.node.read_index()
+    assert set(asked(bench)) == {2}
+
+
+def test_a_voter_that_falls_silent_between_two_hedged_reads_delays_the_second_no_longer() -> None:
+    """The answer for the first read must not cancel the question to all."""
+    bench, index = hedging()
+    bench.node.read_index()
+    number = asked(bench)[3]
+    bench.node.read_index()
+    asked(bench)
+    bench.ack(3, index, round_=number)
+    assert len(bench.ready().reads) == 1
+    bench.clock.advance(HEDGE)
+    assert set(asked(bench)) == {2, 3}
