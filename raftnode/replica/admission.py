@@ -122,9 +122,9 @@ class Admission:
 
     def _check_machine(self, node: NodeId, machine: MachineTuple | None) -> Rejected | None:
         me = self._identity
-        reason = machine_conflict(me.machine, machine, f"node {node}")
         # Both sides show the reason.
-        return None if reason is None else Rejected(REJECT_MACHINE, reason.replace("this program", me.node_name))
+        reason = machine_conflict(me.machine, machine, f"node {node}", me.node_name)
+        return None if reason is None else Rejected(REJECT_MACHINE, reason)
 
     def _too_old(self, node: NodeId) -> Rejected:
         return Rejected(
@@ -190,9 +190,11 @@ class Admission:
         )
 
 
-def machine_conflict(own: MachineTuple | None, other: MachineTuple | None, whose: str) -> str | None:
+def machine_conflict(
+    own: MachineTuple | None, other: MachineTuple | None, whose: str, owner: str = "this program"
+) -> str | None:
     """Return why this program's machine and that of `whose` cannot work together, with both names; None: they can."""
-    return conflict(own and MachineId(*own), other and MachineId(*other), whose)
+    return conflict(own and MachineId(*own), other and MachineId(*other), whose, owner)
 
 
 def _describe(origin: str) -> str:

@@ -39,13 +39,13 @@ class MachineId(msgspec.Struct, frozen=True, array_like=True):
         return f"{_word(self.name)} version {self.version}{older}" if self.version else _word(self.name)
 
 
-def conflict(own: MachineId | None, other: MachineId | None, whose: str) -> str | None:
+def conflict(own: MachineId | None, other: MachineId | None, whose: str, owner: str = "this program") -> str | None:
     """Return why two machines cannot work together, with both names; None: they can.
 
     A machine of None is the key-value store. `whose` has the other machine: "node b", "the directory /var/lib/app".
     A directory must record the machine that opened it last, so that the next version need not know all earlier ones.
     """
-    both = f"{whose} has {_named(other)}, and this program has {_named(own)}"
+    both = f"{whose} has {_named(other)}, and {owner} has {_named(own)}"
     if own is None or other is None:
         return None if own is other else both
     if own.name != other.name:
