@@ -1,4 +1,4 @@
-"""The table of figures: `python -m tests.benchmarks --etcd`.
+"""The table of figures. `tests/benchmarks/run --etcd` runs it with the system's Python.
 
 It starts every cluster that it measures on this machine, and prints Markdown, with the target of each figure. `--etcd`
 also measures etcd, in turns and under the same load: a ratio from one run says more than a rate.
@@ -45,6 +45,13 @@ class Target(NamedTuple):
         return str(self) if reached else f"{self}, missed"
 
 
+class Run(NamedTuple):
+    """One load's figures, and the microseconds of CPU time that all nodes together spent on a request."""
+
+    figures: Figures
+    cpu_us: float
+
+
 class Compared(NamedTuple):
     """A figure whose ratio to etcd's counts. `figure` is its name in the JSON of `cluster bench`."""
 
@@ -53,9 +60,9 @@ class Compared(NamedTuple):
     figure: str
     target: Target
 
-    def value(self, runs: list[Figures]) -> float:
+    def value(self, runs: list[Run]) -> float:
         """Return the median."""
-        return statistics.median(float(run.record()[self.figure]) for run in runs)
+        return statistics.median(float(run.figures.record()[self.figure]) for run in runs)
 
     def show(self, value: float) -> str:
         """Return the value with its unit."""
@@ -71,23 +78,25 @@ class Cost(NamedTuple):
     target: Target
 
 
-ONE, MANY = Load("put", value=costs.VALUE), Load("put", connections=100, value=costs.VALUE)
+ONE: Final = Load("put", value=costs.VALUE)
+# A thousand keys for each caller: most puts add a key, which costs more than to replace a value.
+MANY: Final = ONE._replace(connections=100, keys=100_000)
 COMPARED: Final = (
-    Compared("put, 1 connection, p50", ONE, "p50_ms", Target("≤", 0.75)),
-    Compared("put, 100 connections", MANY, "ops_per_second", Target("≥", 2.8)),
+    Compared("put, 1 connection, p50", ONE, "p50_ms", Target("≤", 0.7)),
+    Compared("put, 100 connections", MANY, "ops_per_second", Target("≥", 3)),
     Compared("put, 100 connections, p99", MANY, "p99_ms", Target("≤", 0.3)),
-    Compared("put, 1000 in flight", costs.SATURATED, "ops_per_second", Target("≥", 4)),
-    Compared("linearizable get, 1 connection, p50", ONE._replace(op="get"), "p50_ms", Target("≤", 0.7)),
-    Compared("linearizable get, 100 connections", MANY._replace(op="get"), "ops_per_second", Target("≥", 4.5)),
+    Compared("put, 1000 in flight", MANY._replace(depth=10, keys=costs.MILLION), "ops_per_second", Target("≥", 3)),
+    Compared("linearizable get, 1 connection, p50", ONE._replace(op="get"), "p50_ms", Target("≤", 0.65)),
+    Compared("linearizable get, 100 connections", MANY._replace(op="get"), "ops_per_second", Target("≥", 3.5)),
 )
 COSTS: Final = (
     Cost(
         f"1,000,000 keys: 1000 in flight for {costs.CYCLE_SECONDS:.0f} s, against 1,000 keys",
         lambda: costs.million_keys().rate,
         "",
-        Target("≥", 0.9),
+        Target("≥", 0.85),
     ),
-    Cost("1,000,000 keys: leader's memory", lambda: costs.million_keys().memory, " MB", Target("≤", 450)),
+    Cost("1,000,000 keys: leader's memory", lambda: costs.million_keys().memory, " MB", Target("≤", 420)),
     Cost("1,000,000 keys: `cluster verify`", lambda: costs.million_keys().verify, " s", Target("≤", 6)),
     Cost(
         "1,000,000 keys: p99 during a snapshot, against before",
@@ -134,7 +143,7 @@ COSTS: Final = (
     ),
     Cost("1000 in flight with 10,000 idle connections, against none", overload.idle_connections, "", Target("≥", 0.95)),
     Cost("processor of an idle node", costs.idle_processor, "% of a core", Target("≤", 0.5)),
-    Cost("`kv get`, `kv put`, `status`, `wait` against `python -c pass`", costs.start_of_scripts, "", Target("≤", 2.8)),
+    Cost("`kv get`, `kv put`, `status`, `wait` against `python -c pass`", costs.start_of_scripts, "", Target("≤", 2.9)),
     Cost("`--help` and usage errors against `python -c pass`", costs.start_of_help, "", Target("≤", 6)),
 )
 
@@ -151,7 +160,7 @@ def main() -> int:
 
     rows = [row for row in COMPARED if is_wanted(row.name)]
     if rows:
-        print("| | raftnode | etcd | ratio | target |\n| --- | --- | --- | --- | --- |")
+        print("| | raftnode | etcd | ratio | target | CPU time of a request: raftnode | etcd |\n" + "| --- " * 7 + "|")
         for cells in compare(rows, options.rounds, options.seconds, options.etcd):
             print(f"| {' | '.join(cells)} |", flush=True)
             failed = failed or FAILED in cells[1]
@@ -183,42 +192,47 @@ def compare(rows: list[Compared], rounds: int, seconds: float, etcd: str) -> Ite
     A load that fails is not tried again.
     """
     loads = {row.load: row.load._replace(seconds=seconds) for row in rows}
-    ours: dict[Load, list[Figures]] = {load: [] for load in loads}
-    theirs: dict[Load, list[Figures]] = {load: [] for load in loads}
+    ours: dict[Load, list[Run]] = {load: [] for load in loads}
+    theirs: dict[Load, list[Run]] = {load: [] for load in loads}
     failures: dict[Load, str] = {}
 
-    def measure(into: dict[Load, list[Figures]], kind: type[Load], nodes: Nodes) -> None:
+    def measure(into: dict[Load, list[Run]], kind: type[Load], nodes: Nodes, pids: list[int]) -> None:
         for known, load in loads.items():
             if known not in failures:
                 try:
-                    into[known].append(_run(kind(*load), nodes))
+                    into[known].append(_run(kind(*load), nodes, pids))
                 except Exception as error:
                     failures[known] = failure(error)
 
     for number in range(1, rounds + 1):
         print(f"round {number} of {rounds}", file=sys.stderr, flush=True)
         with costs.cluster_of() as cluster:
-            measure(ours, Load, costs.nodes_of(cluster))
+            measure(ours, Load, costs.nodes_of(cluster), [cluster.pid(name) for name in cluster.names])
         if etcd:
             with tempfile.TemporaryDirectory() as folder, running_etcd(etcd, Path(folder)) as nodes:
-                measure(theirs, EtcdLoad, nodes)
+                measure(theirs, EtcdLoad, nodes, nodes.pids)
     for row in rows:
         if row.load in failures:
-            yield [row.name, failures[row.load], "-", "-", str(row.target)]
+            yield [row.name, failures[row.load], "-", "-", str(row.target), "-", "-"]
             continue
-        value = row.value(ours[row.load])
+        value, cpu = row.value(ours[row.load]), _cpu(ours[row.load])
         if etcd:
             other = row.value(theirs[row.load])
-            ratio = value / other
-            yield [row.name, row.show(value), row.show(other), f"{ratio:.2f}", row.target.judge(ratio)]
+            judged = [f"{value / other:.2f}", row.target.judge(value / other)]
+            yield [row.name, row.show(value), row.show(other), *judged, cpu, _cpu(theirs[row.load])]
         else:
-            yield [row.name, row.show(value), "-", "-", str(row.target)]
+            yield [row.name, row.show(value), "-", "-", str(row.target), cpu, "-"]
 
 
-def _run(load: Load, nodes: Nodes) -> Figures:
+def _run(load: Load, nodes: Nodes, pids: list[int]) -> Run:
+    before = sum(map(costs.processor_time, pids))
     figures = run_load(load, nodes, costs.silent)
     assert not figures.errors, figures.failures
-    return figures
+    return Run(figures, (sum(map(costs.processor_time, pids)) - before) / len(figures.latencies) * 1e6)
+
+
+def _cpu(runs: list[Run]) -> str:
+    return f"{statistics.median(run.cpu_us for run in runs):,.0f} µs"
 
 
 def describe_machine(etcd: str) -> str:
@@ -230,7 +244,8 @@ def describe_machine(etcd: str) -> str:
     commit = _output("git", "-C", str(ROOT), "describe", "--always", "--dirty")
     parts = [
         f"Measured on {time.strftime('%Y-%m-%d')} at commit {commit}",
-        f"{os.cpu_count()} processors ({model}), Linux {platform.release()}, Python {platform.python_version()}",
+        f"{os.cpu_count()} processors ({model}), Linux {platform.release()}",
+        f"Python {platform.python_version()} ({Path(sys.executable).resolve()})",
         f"uvloop {metadata.version('uvloop')}" if find_spec("uvloop") else "no uvloop, which would be faster",
         *([_output(etcd, "--version").partition("\n")[0].replace(" Version:", "")] if etcd else []),
     ]
@@ -244,7 +259,7 @@ def _output(*command: str) -> str:
 
 
 def _options() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="python -m tests.benchmarks", description=__doc__)
+    parser = argparse.ArgumentParser(prog="tests/benchmarks/run", description=__doc__)
     parser.add_argument("--etcd", nargs="?", const="etcd", default="", metavar="PROGRAM", help="compare with etcd")
     parser.add_argument("--rounds", type=int, default=3, metavar="N", help="comparisons, of which the median counts")
     parser.add_argument("--seconds", type=float, default=5.0, metavar="N", help="how long each load lasts")

@@ -223,12 +223,13 @@ def _next_write(client: Client) -> float:
 def idle_processor(seconds: float = 20.0) -> float:
     """Percent of a core that the busiest node of an idle cluster uses."""
     with cluster_of() as cluster:
-        before = {name: _processor_time(cluster.pid(name)) for name in cluster.names}
+        before = {name: processor_time(cluster.pid(name)) for name in cluster.names}
         time.sleep(seconds)
-        return max(_processor_time(cluster.pid(name)) - before[name] for name in cluster.names) / seconds * 100
+        return max(processor_time(cluster.pid(name)) - before[name] for name in cluster.names) / seconds * 100
 
 
-def _processor_time(pid: int) -> float:
+def processor_time(pid: int) -> float:
+    """Return the seconds of CPU time that a process has used."""
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 

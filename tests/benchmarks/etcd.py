@@ -182,11 +182,12 @@ class EtcdConnection:
 
 
 class EtcdNodes(Nodes):
-    """The leader of an etcd cluster."""
+    """The leader of an etcd cluster, and the processes of all members."""
 
-    def __init__(self, address: str) -> None:
+    def __init__(self, address: str, pids: list[int]) -> None:
         super().__init__([address], ClusterGuard())
         self._address = address
+        self.pids = pids
 
     def choose(self, turn: int) -> Connection:
         return cast(Connection, EtcdConnection(self._address))
@@ -213,7 +214,7 @@ def running_etcd(program: str, path: Path, size: int = 3) -> Iterator[EtcdNodes]
             with (path / f"etcd{number}.log").open("wb") as log:
                 words = [word for name, value in options.items() for word in (f"--{name}", value)]
                 processes.append(subprocess.Popen([program, *words], stdout=log, stderr=log))
-        yield EtcdNodes(_leader(clients).removeprefix("http://"))
+        yield EtcdNodes(_leader(clients).removeprefix("http://"), [process.pid for process in processes])
     finally:
         for process in processes:
             process.kill()

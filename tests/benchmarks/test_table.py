@@ -2,6 +2,7 @@
 
 import sys
 from contextlib import nullcontext
+from types import SimpleNamespace
 
 import pytest
 
@@ -53,18 +54,18 @@ def test_a_load_with_errors_spoils_only_its_own_rows(monkeypatch: pytest.MonkeyP
     """It is not measured again, in whatever round it failed."""
     seen = []
 
-    def run(load: Load, nodes: Nodes) -> Figures:
+    def run(load: Load, nodes: Nodes, pids: list[int]) -> table.Run:
         seen.append(load.op)
         if load.op == "put":
             raise AssertionError("3 timed_out")
-        return Figures([0.002])
+        return table.Run(Figures([0.002]), 40.0)
 
-    monkeypatch.setattr(costs, "cluster_of", lambda: nullcontext())
+    monkeypatch.setattr(costs, "cluster_of", lambda: nullcontext(SimpleNamespace(names=[])))
     monkeypatch.setattr(costs, "nodes_of", lambda cluster: None)
     monkeypatch.setattr(table, "_run", run)
     rows = [table.Compared(op, Load(op), "p50_ms", table.Target("≤", 1)) for op in ("put", "get")]
     assert list(table.compare(rows, 2, 1.0, "")) == [
-        ["put", "failed: AssertionError 3 timed_out", "-", "-", "≤ 1"],
-        ["get", "2.00 ms", "-", "-", "≤ 1"],
+        ["put", "failed: AssertionError 3 timed_out", "-", "-", "≤ 1", "-", "-"],
+        ["get", "2.00 ms", "-", "-", "≤ 1", "40 µs", "-"],
     ]
     assert seen == ["put", "get", "get"]
