@@ -12,9 +12,13 @@ from typing import Final
 _private: Final[dict[int, tuple[int, int]]] = {}
 """The device and inode of each descriptor, because the program may get its number after it is closed."""
 
+_is_guarded = False
+
 
 def keep_from_children(descriptor: int) -> None:
-    """Let this descriptor lead to /dev/null in each child that is forked after `guard_forks()`."""
+    """Let this descriptor lead to /dev/null in each forked child. This does nothing before `guard_forks()`."""
+    if not _is_guarded:
+        return
     with suppress(OSError):  # It is closed already, or its disk has failed, which its next use reports.
         _private[descriptor] = _identity(descriptor)
 
@@ -45,4 +49,6 @@ def _drop_in_child() -> None:
 @functools.cache
 def guard_forks() -> None:
     """Switch this on for the whole process. Only an embedded node does: other programs may fork to become a daemon."""
+    global _is_guarded
     os.register_at_fork(after_in_child=_drop_in_child)
+    _is_guarded = True
