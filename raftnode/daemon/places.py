@@ -3,7 +3,8 @@
 members     always have a place
 clients     as many as limits.connections; an idle client gives way to an active one. A TLS handshake counts as a client
 the rest    connections without a Hello, nodes that are not members, and clients beyond the limit, which may only make
-            operators' requests. A new connection takes the place of the oldest idle one.
+            operators' requests. They have the reserved places and the clients' free places, because a burst of clients
+            is accepted before any Hello is read. If all are taken, a new connection replaces the oldest idle one.
 """
 
 import os
@@ -78,15 +79,13 @@ class Places:
         If all others are busy, it gets none, unless it `is_expected`: it comes from a member's machine.
         """
         self._reserved[guest] = None
-        if len(self._reserved) > self.reserved_max:
+        room = self.reserved_max + max(0, self.clients_max - len(self._clients))
+        if len(self._reserved) > room:
             others = (other for other in self._reserved if other is not guest or not is_expected)
             idle = (other for other in others if other.idle_since is not None)
             oldest = next(idle, next(iter(self._reserved)))
             del self._reserved[oldest]
-            oldest.fail(
-                "connections_refused",
-                f"too many connections are open: a newer one of {self.reserved_max} took its place",
-            )
+            oldest.fail("connections_refused", f"too many connections are open: a newer one of {room} took its place")
 
     def closed(self, guest: Guest) -> None:
         """Forget a connection."""
@@ -162,7 +161,7 @@ class Callers:
 
     def begins_handshake(self, connection: Accepted) -> None:
         """Note that a connection has begun a TLS handshake."""
-        # More handshakes may wait at once than there are reserved places.
+        # With a client's place, a flood of newer connections cannot replace it between two steps.
         self.places.welcome_client(connection)
 
     def welcome_client(self, connection: Accepted) -> None:

@@ -92,3 +92,24 @@ def test_a_member_gets_a_place_where_all_others_are_busy() -> None:
         "connections_refused",
         "",
     ]
+
+
+def test_connections_without_a_hello_may_use_the_free_places_of_clients() -> None:
+    """Of 1,000 clients that connected at once, 700 were closed before the node had read their first bytes."""
+    places = Places(Clock(), clients_max=20, reserved_max=3)
+    burst = [Guest() for _ in range(23)]
+    for guest in burst:
+        places.opened(guest)
+    assert not any(guest.closed for guest in burst)
+    for guest in burst[:5]:
+        places.welcome_client(guest)
+    places.opened(Guest())
+    assert [guest for guest in burst if guest.closed] == [burst[5]]
+
+
+def test_the_reserved_places_remain_if_the_limit_falls_below_the_number_of_clients() -> None:
+    places = Places(Clock(), clients_max=10, reserved_max=3)
+    guests = [client(places) for _ in range(10)]
+    places.clients_max = 2
+    guests += [client(places) for _ in range(3)]
+    assert not any(guest.closed for guest in guests)
