@@ -200,6 +200,36 @@ def test_a_refused_rolling_restart_does_not_blame_the_node_whose_turn_it_was(tmp
     assert command.endswith(" --restart false --timeout 900")
 
 
+def test_a_restart_command_that_failed_is_not_offered_again(tmp_path: Path) -> None:
+    """The command that continues also names the cluster as the first one did."""
+    member = '{"name": "n2", "kind": "voter", "address": "m2:7001", "uptime_ms": null, "drained": false}'
+    program = tmp_path / "raftctl"
+    program.write_text(f"""#!/bin/sh\necho '{{"leader": null, "members": [{member}]}}'\n""")
+    program.chmod(0o755)
+    path = f"{tmp_path}:{os.environ['PATH']}"
+    failed = Running(tmp_path / "log", "rolling-restart.sh", "--restart", "exit 5", PATH=path, RAFTCTL_CONTEXT="a b")
+    command = failed.finish(5).splitlines()[-1]
+    assert command.startswith("  RAFTCTL_CONTEXT='a b' ")
+    assert " --restart COMMAND " in command
+
+
+def test_a_backup_is_saved_without_a_leader(tmp_path: Path) -> None:
+    """The script gave up, although a member would have given its copy."""
+    program = tmp_path / "raftctl"
+    program.write_text('#!/bin/sh\ncase $* in wait*|*" --compare") exit 5;; "snapshot save"*) echo a.snap;; esac\n')
+    program.chmod(0o755)
+    said = Running(tmp_path / "log", "backup-cron.sh", str(tmp_path), PATH=f"{tmp_path}:{os.environ['PATH']}").finish()
+    assert "warning" in said
+    assert said.endswith("a.snap\n")
+
+
+def test_the_certificate_of_another_node_formats_nothing(machines: Machines) -> None:
+    """The retry with the right name found the directory taken."""
+    shutil.copytree(machines.path / "pki" / "n1", machines.path / "pki" / "n2", dirs_exist_ok=True)
+    assert "that of n1, not of n2" in machines.start("scripted-bootstrap.sh", "n2").finish(2)
+    assert not (machines.prefix("n2") / "data").exists()
+
+
 @pytest.mark.usefixtures("tours")
 def test_the_operators_scripts_run_a_cluster_from_its_first_day_to_its_restoration(machines: Machines) -> None:
     """Five machines, restarted one by one, backed up, one of them replaced, and all restored: each script twice."""

@@ -13,7 +13,8 @@
 #
 #   raftctl tls client backup --role backup --role reader -f cluster.toml
 #
-# If the leader hangs or ends during the backup, another member gives it, and a line on standard error says so.
+# If the leader hangs or ends during the backup, another member gives it, and a line on standard error says so. If the
+# cluster has no leader for 20 s, a member's copy is saved with a warning: it may lack the last writes, and is not compared.
 #
 # The exit code is 0 only if there is a new backup that has passed.
 #
@@ -49,7 +50,10 @@ exec 9>"$directory/.lock"
 flock --nonblock 9 || fail "another backup to $directory is under way" "if it hangs, find it: fuser $(quoted "$directory/.lock")"
 
 # An election may be under way.
-raftctl wait --leader --timeout 1m >/dev/null
+if ! raftctl wait --leader --timeout 20s >/dev/null; then
+  say "warning: found no leader; trying to save a member's copy, which may lack the last writes"
+  compare=--no-compare
+fi
 file=$(raftctl snapshot save --to "$directory" --keep "$keep" -o name)
 status=0
 said=$(raftctl snapshot rehearse "$file" "$compare" 2>&1) || status=$?

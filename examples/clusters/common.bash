@@ -8,7 +8,9 @@ fail() { # what happened, what to do next
   printf '%s: %s\n  %s\n' "$script" "$1" "$2" >&2
   exit 2
 }
-quoted() { printf '%q' "$1"; } # as one may paste it into a shell
+quoted() { # as one may paste it into a shell
+  if [[ $1 == *' '* && $1 != *[\'[:cntrl:]]* ]]; then printf "'%s'" "$1"; else printf '%q' "$1"; fi
+}
 
 # Scripts that install the programs set $python to the one that has them.
 raftctl() {

@@ -67,13 +67,20 @@ for name in "${names[@]}"; do
 done
 
 unfinished=
+when="When the members work,"
 stopped() {
-  local status=$?
+  local status=$? line= word
   if [ "$status" -ne 0 ] && [ -n "$unfinished" ]; then
-    say "$unfinished. When the members work, go on with:"
-    printf '  %q' "$0" >&2
-    printf ' %q' --since "@${begun%???}.${begun: -3}" --restart "$restart" --timeout "$timeout" "${names[@]}" >&2
-    echo >&2
+    # They may have been set for this run only.
+    for word in RAFTCTL_{CONFIG,CONTEXT,ENDPOINTS,CREDENTIALS,TOKEN_FILE}; do
+      if [ -n "${!word:-}" ]; then line+=" $word=$(quoted "${!word}")"; fi
+    done
+    since=$(date -u -d "@${begun%???}.${begun: -3}" +%FT%T.%3NZ)
+    for word in "$0" --since "$since" --restart "$restart" --timeout "$timeout" "${names[@]}"; do
+      line+=" $(quoted "$word")"
+    done
+    say "$unfinished. $when go on with:"
+    printf ' %s\n' "$line" >&2
   fi
   exit "$status"
 }
@@ -101,7 +108,13 @@ for line in "${lines[@]}"; do
   asked=$(date +%s%3N)
   unfinished="stopped at $name, which may still be drained"
   say "restarting $name"
-  NAME=$name HOST=${host%]} ADDRESS=$address bash -c "$restart" </dev/null
+  NAME=$name HOST=${host%]} ADDRESS=$address bash -c "$restart" </dev/null || {
+    status=$?
+    say "this failed for $name with exit code $status: $restart"
+    if [ "$kind" = voter ]; then say "to give up, once $name runs: raftctl member undrain $name"; fi
+    when="Put a line that restarts a node in place of COMMAND (see --help). Then" restart=COMMAND
+    exit "$status"
+  }
   raftctl wait --up "$name" --timeout "${timeout}s" >/dev/null
   started=$(members | awk -v name="$name" '$1 == name { print $4 }')
   [ "$started" -gt "$asked" ] ||

@@ -157,7 +157,8 @@ check_path "data directory" "$data" "choose another data_dir in $cluster_file"
 if [ -e "$data/identity.json" ]; then
   owner=$("$python" -P -c 'import json, sys; print(json.load(open(sys.argv[1]))["content"]["node_name"])' "$data/identity.json")
   [ "$owner" = "$name" ] ||
-    fail "$data belongs to $owner, not to $name" "is this the machine of $name? If it is, choose another data_dir for it"
+    fail "$data belongs to $owner, not to $name" \
+      "is this the machine of $name? If it is, and $owner never ran here, empty that directory; else choose another data_dir"
 fi
 if [ -e "$data/identity.json" ] && [ -e "$prefix/cluster.toml" ] && [ "$identity" != "$(read_node "$prefix/cluster.toml" "$name" "$prefix" | sed -n 1p)" ]; then
   fail "$name is formatted already, and $cluster_file says something else of it than $prefix/cluster.toml" \
@@ -167,10 +168,28 @@ fi
 
 # 3. Its certificate. One that is there already stays: a renewed one is copied over it, and taken up without a restart.
 credentials=${credentials:-$(dirname "$cluster_file")/pki/$name}
+check_certificate() { # its directory, what to do if it is another node's
+  local owner
+  owner=$("$python" -P -c '
+import sys
+from raftnode.wire.tls import Credentials, CredentialsError
+try:
+    print(Credentials(sys.argv[1]).owner.name)
+except CredentialsError as error:
+    sys.exit(str(error))
+' "$1") || fail "the certificate in $1 cannot be used" "copy pki/$name from the machine of the authority there again"
+  [ "$owner" = "$name" ] ||
+    fail "the certificate in $1 is that of $owner, not of $name; nothing was formatted" \
+      "if this is the machine of $owner, run this again with that name; otherwise $2"
+}
+if [ -e "$data/tls/node.key" ] && [ ! -e "$data/identity.json" ]; then
+  check_certificate "$data/tls" "move that directory away"
+fi
 if [ ! -e "$data/tls/node.key" ]; then
   [ -f "$credentials/node.key" ] ||
     fail "there is no certificate for $name in $credentials, and without one the node does not start" \
       "on the machine of the authority, run: raftctl tls node $name; copy its pki/$name to that path, and run this again"
+  check_certificate "$credentials" "give --credentials with the directory of $name"
   install -d -m 700 "$data" "$data/tls"
   # node.key comes last, so that what was interrupted is done again.
   install -m 600 "$credentials"/* "$data/tls/"
