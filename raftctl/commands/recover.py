@@ -27,7 +27,7 @@ from raftctl.local.cluster_files import is_surely_here
 from raftctl.local.processes import locked_by
 from raftctl.output.report import Column, Report, table_rows
 from raftctl.output.text import escape_text
-from raftnode.config.errors import NotFound
+from raftnode.config.errors import NotFound, RefusedError
 from raftnode.config.settings import SettingsError
 from raftnode.wire.address import normal_address, parse_address, same_address
 
@@ -76,6 +76,7 @@ def recover(
 
     - 2: The directories belong to different clusters.
     - 3: No directory has anything to save, or a later version wrote one of them.
+    - 6: A directory is that of an embedded node: see A LOST DIRECTORY in raftnode-embedded(7).
     - 9: You may not read one of them, and it may be the best one.
 
     Example: raftctl recover demo/data/n1 demo/data/n2
@@ -86,6 +87,13 @@ def recover(
         # It may be the best directory, but only its own version can read it.
         if survivor.is_whole:
             raise of_later_version(survivor.data_dir, "; ".join(survivor.reasons))
+        if survivor.is_embedded:
+            raise RefusedError(
+                f"cannot recover from {survivor.data_dir}",
+                "it belongs to an embedded machine, and only its own program can run the commands in the log",
+                "keep a copy of the directory, and see A LOST DIRECTORY in raftnode-embedded(7)",
+                code="E_MACHINE",
+            )
     ranked = rank(survivors)
     ordered = [*ranked, *(s for s in survivors if s not in ranked)]
     records = [_record(s, ranked) for s in ordered]

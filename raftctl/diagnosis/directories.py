@@ -54,6 +54,8 @@ def diagnose_directories(
     """
     now = time.time() if now is None else now
     found = [*_copies(directories)]
+    if any(directory.content.is_embedded for directory in directories):
+        found = [*map(for_program, found)]
     for directory in directories:
         node = running.get(directory.content.data_dir)
         occupant = occupants.get(directory.content.data_dir)

@@ -198,13 +198,17 @@ class Finding(NamedTuple):
 
 def for_program(finding: Finding) -> Finding:
     """Return a finding about embedded nodes without the commands that work only for the daemon."""
+    lost = "A LOST DIRECTORY in raftnode-embedded(7)"
 
     def reworded(text: str) -> str:
         text = re.sub(r"raftnode\srun --data-dir ", "run the program that embeds the node, on ", text)
+        text = re.sub(rf"(THE MAJORITY IS LOST|RECOVER FROM A DEAD DISK) in {re.escape(MANUAL_PAGE)}", lost, text)
         return re.sub(r"systemctl (\w+) raftnode", r"\1 the program that embeds the node", text)
 
     evidence, command = tuple(map(reworded, finding.evidence)), finding.next
-    if (words := reworded(command)) != command:
+    if command.split()[:2] == ["raftctl", "recover"]:
+        evidence, command = (*evidence, f"keep the directories, and see {lost}"), "man raftnode-embedded"
+    elif (words := reworded(command)) != command:
         evidence, command = (*evidence, words.replace(" && ", "; then ")), ""
     return finding._replace(next=command, evidence=evidence)
 

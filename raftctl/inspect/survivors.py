@@ -53,6 +53,7 @@ class Survivor:
     """The highest feature level that it shows."""
     longest_ttl_ms: int = 0
     """The longest time to live in its snapshot or log that a lock can have; 0: there is none."""
+    is_embedded: bool = False
 
     @property
     def usable(self) -> bool:
@@ -97,6 +98,7 @@ def _read(data_dir: str) -> Survivor:
                 formatted_at=identity.created_at,
                 known_instances=_known_instances(data_dir),
                 level=identity.level,
+                is_embedded=identity.machine is not None,
             )
         extent = find_extent(reader, found)
         if extent is None or not extent.last.index:

@@ -2,6 +2,7 @@
 
 import os
 import shlex
+import shutil
 import subprocess
 import sys
 from collections.abc import Sequence
@@ -437,3 +438,16 @@ def test_a_survivor_that_listens_elsewhere_may_have_moved(
     done = cli("recover", str(data_dir))
     warning = f"n1 listens at {listen}, but the commands use 127.0.0.1:7001"
     assert (warning in done.err, done.out.startswith(f"# {warning}")) == (has_moved, has_moved)
+
+
+def test_the_directories_of_embedded_nodes_get_no_plan(data_dir: Path, tmp_path: Path, cli: Cli) -> None:
+    """Its commands work only for the daemon. The doctor does not recommend it either."""
+    opened = DataDir.open(data_dir)
+    opened.keep_machine(("Counter", 1, (7,)))
+    opened.close()
+    got = cli("recover", str(data_dir))
+    assert (got.code, got.error, got.out) == (6, "E_MACHINE", "")
+    assert "A LOST DIRECTORY" in got.err
+    copy = shutil.copytree(data_dir, tmp_path / "copy")
+    said = cli("doctor", "--data-dir", str(data_dir), "--data-dir", str(copy)).out
+    assert ("raftctl recover" in said, "man raftnode-embedded" in said) == (False, True)
