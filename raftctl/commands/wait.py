@@ -182,7 +182,7 @@ def _not_up(view: View, which: str) -> str:
     found = find_member(view.members, which)
     if any(m.up for m in found):
         return ""
-    return f"{found[0].name} is {found[0].state}" if found else f"there is no member {which!r}"
+    return f"{found[0].name} is {found[0].condition}" if found else f"there is no member {which!r}"
 
 
 def _count_up(view: View, noun: str, wanted: int) -> str:

@@ -119,7 +119,7 @@ def cluster_findings(facts: Facts) -> Iterator[Finding]:
         evidence = [p.text for p in view.problems if p.code in ("election.state", "election.longest-log")]
         missing = [m for m in view.members if m.kind == "voter" and not m.up]
         if missing and cut_off is None:
-            evidence.insert(0, "; ".join(f"{m.name} is {m.state}" for m in missing))
+            evidence.insert(0, "; ".join(f"{m.name} is {m.condition}" for m in missing))
         evidence += [p.text for p in view.problems if p.code == "majority.lost"]
         if cut_off is not None:
             command, on = _check_network(facts, cut_off)

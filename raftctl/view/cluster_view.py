@@ -89,6 +89,13 @@ class Member(NamedTuple):
     """False: it was added, and no node that answers has met it. It may not have joined yet, or be cut off."""
     foreign_id: str = ""
     """The id of the other cluster that answers at its address; "": there is none, or its id is not known."""
+    is_unreached: bool = False
+    """Whether not even its machine answered."""
+
+    @property
+    def condition(self) -> str:
+        """Its state for a sentence. If its machine does not answer, the node may still run."""
+        return "down or cut off" if self.state == DOWN and self.is_unreached else self.state
 
     @property
     def state_text(self) -> str:
@@ -387,6 +394,7 @@ def _member(
         snapshot_bytes=listed.snapshot_bytes,
         has_run=own is not None or not _is_awaited(listed, leader, met),
         foreign_id=silent.foreign_ids.get(listed.address, ""),
+        is_unreached=listed.address in silent.unreached,
     )
 
 
@@ -538,10 +546,8 @@ def _member_problem(member: Member, silent: Silent, *, has_quorum: bool) -> Prob
         text = member.reason
     elif not member.has_run:
         text = f"{member.name} was added, and has never answered"
-    elif member.state == DOWN and member.address in silent.unreached:
-        text = f"{member.name} is down or cut off"
     else:
-        text = f"{member.name} is {member.state}" + (f": {explained}" if explained else "")
+        text = f"{member.name} is {member.condition}" + (f": {explained}" if explained else "")
     if member.state == REJECTED and has_quorum:
         text += "; remove it, then: raftnode join --help"
     return Problem(f"{member.kind}.{member.state}", member.name, text)

@@ -578,6 +578,8 @@ def test_a_node_that_is_cut_off_does_not_call_the_others_down() -> None:
     refused = others | {"10.0.0.1:1": "connection refused"}
     view = build_view([alone], {"10.0.0.1:1"}, failures=refused, unreached=["10.0.0.3:1"])
     assert view.reasons[1:3] == ("n1 is down: connection refused", "n3 is down or cut off: no route to host")
+    lost = next(f for f in diagnose(replace(healthy(), view=view, failures=refused), HEALTH) if f.code == "quorum.lost")
+    assert lost.evidence[0] == "n1 is down; n3 is down or cut off"
 
 
 def test_slow_disks_come_before_what_follows_from_them() -> None:

@@ -156,7 +156,10 @@ def up(
     if not credentials and os.environ.get("RAFTCTL_CREDENTIALS"):
         # These credentials are for another cluster, because these nodes do not use TLS.
         used = " RAFTCTL_CREDENTIALS="
-    ctx.note(f"export RAFTCTL_ENDPOINTS={quote(endpoints)}{used}")
+    # The cluster file may still have members that were removed.
+    members = {member["name"] for member in report.data["members"]}
+    current = [address for node, address in zip(file.nodes, addresses, strict=True) if node.name in members]
+    ctx.note(f"export RAFTCTL_ENDPOINTS={quote(','.join(current or addresses))}{used}")
 
 
 def _on_this_machine(

@@ -158,7 +158,7 @@ def _sides(view: View, target: int) -> tuple[list[Side], list[Difference]]:
         side = Side(member.id, member.name, member.address)
         sides.append(side)
         if member.status is None:
-            side.unchecked = f"it is {member.state}"
+            side.unchecked = f"it is {member.condition}"
             if member.state == FOREIGN:
                 text = f"another cluster answers at {member.address}, the address of {member.name}"
                 differences.append(Difference("cluster_id", (member.name,), text))

@@ -263,7 +263,7 @@ def evaluate_stop(view: View, member: Member) -> Stop:
 def _missing(view: View, other: Member) -> str:
     """Return why a voter does not count; empty if it does."""
     if not other.up or not _proved(view, other):
-        return f"{other.name} is {'down' if other.up else other.state}"
+        return f"{other.name} is {'down' if other.up else other.condition}"
     if other.drained:
         return f"{other.name} is drained"
     has = other.match_index or 0

@@ -175,6 +175,8 @@ def replace(
         who = "" if leaver is None else f"{leaver.name} (id {leaver.id}, {leaver.role})"
         question = f"replace {who} of cluster {view.name} by {new}"
         if not asked.is_wanted(question, yes=yes, dry_run=dry_run):
+            if dry_run and leaver is not None:
+                ctx.note(f"it would {question} at {address}")
             return
         added = False
         if member is None:

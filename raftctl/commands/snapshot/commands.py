@@ -192,7 +192,7 @@ def _would_trigger(ctx: CommandContext, chosen: list[Member]) -> None:
         status = member.status
         if status is None:
             raise Unreachable(
-                f"{member.name} does not answer", f"it is {member.state}", "see who is up: raftctl status"
+                f"{member.name} does not answer", f"it is {member.condition}", "see who is up: raftctl status"
             )
         found.append((member.name, status.applied_index, status.applied_index > status.snapshot_index))
     names = [name for name, _, changes in found if changes]

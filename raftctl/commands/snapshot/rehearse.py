@@ -286,8 +286,8 @@ def _live_cluster(
             raise
         if cluster_id and view.cluster_id != cluster_id:
             raise ConflictError(
-                f"the backup is of another cluster than {view.name}",
-                f"it is of cluster {cluster_id}, and {view.cluster_id} answers",
+                f"the backup is of another cluster than the {view.name} that runs now",
+                f"it is of cluster {cluster_id}, and {view.cluster_id} answers; a restore or a recovery changes the id",
                 f"name the right cluster, or rehearse without it: {ctx.again(compare=False)}",
             )
         yield cluster, view
