@@ -113,6 +113,12 @@ class _Sight(NamedTuple):
             return INF if self.run.events[0].type == "node.started" else 0.0
         return self.seconds - seconds_of(lost) if lost.data.get("to") is None else 0.0
 
+    @property
+    def follows_pause(self) -> bool:
+        """Whether the node's process had only just resumed."""
+        pauses = (event for event in reversed(self.run.events[: self.position]) if event.type == "node.paused")
+        return (pause := next(pauses, None)) is not None and self.seconds - seconds_of(pause) < CLOCKS_BEAR_S
+
 
 class ClockComparison(NamedTuple):
     """What the events show about the clocks, by the cursor of an event at which a clock was off.
@@ -268,10 +274,14 @@ def _time_of_most(sights: Sequence[_Sight]) -> float | None:
 def _witnesses(sights: Sequence[_Sight]) -> list[_Sight]:
     """Return the sights of nodes that took part, or lost the leader before at the same time.
 
-    Any other node may have followed the winner at any later time.
+    Any other node may have followed the winner at any later time, and so may a node that was paused.
     """
     is_first = all(sight.without_leader == INF for sight in sights)
-    return [sight for sight in sights if sight.late < INF or is_first or 0.0 < sight.without_leader < SAME_S]
+    return [
+        sight
+        for sight in sights
+        if sight.late < INF or ((is_first or 0.0 < sight.without_leader < SAME_S) and not sight.follows_pause)
+    ]
 
 
 def _known_time(sights: Sequence[_Sight]) -> float | None:

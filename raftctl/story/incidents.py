@@ -456,10 +456,12 @@ def _may_explain(case: Case, outage: Outage) -> bool:
     cause = "" if outage.event is None else outage.event.data.get("cause")
     is_first_start = all(event.data.get("after") == "first" for event in case.events)
     is_good_news = all(event.type == "member.recovered" for event in case.events)
+    # A full disk may be reported late. Other faults seem to begin late only by a wrong clock.
+    is_dated = case.fault != "full"
     return (
         not (case.kind or is_first_start or is_good_news)
         and (not cause or (case.node == outage.node) == (cause == "node"))
-        and case.begun <= outage.ended + CLOCKS_BEAR_S
+        and case.begun <= max(outage.ended, (outage.begun if is_dated else outage.ended) + CLOCKS_BEAR_S)
         and (bool(case.open) or case.last >= outage.begun - CLOCKS_BEAR_S)
     )
 

@@ -208,8 +208,8 @@ class Runs:
             # The process may have been paused before it was killed.
             found.append(since)
         elif found:
-            # The connections to a machine without power break only after a timeout.
-            gone = (self._unheard.get(node, INF), *alive)
+            # The connections to a machine without power break only after a timeout. Followers miss a leader sooner.
+            gone = [self._unheard.get(node, INF), *([] if self._leaders.get(node) == node else alive)]
             if earlier := [time for time in gone if own_at - SILENT_S <= time < min(found) - CLOCKS_BEAR_S]:
                 found, late = [], earlier
         for known in (found, alive, late):

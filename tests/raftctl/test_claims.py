@@ -142,6 +142,11 @@ class Told:
     def led(self, node: str) -> bool:
         return self.during(self.truth.leads(node))
 
+    def asked(self, node: str) -> Times:
+        """When an operator asked a node to hand over. A request that has to wait outlasts a pause of the node."""
+        asked, paused = self.truth[f"{node} asked"], self.truth[f"{node} paused"]
+        return asked + [(a, b) for a, b in paused if any(a - LATE_S <= at <= a for at, _ in asked)]
+
     def stops_writes(self, times: Times) -> bool:
         """Whether this was so while writes were impossible."""
         return self.during(common(times, [(outage.begun, outage.ended) for outage in self.incident.outages]))
@@ -207,7 +212,7 @@ CLAIMS: dict[str, Callable[..., object]] = {
     ),
     rf"{N}, which led, was held up": lambda t, n: t.led(n) and t.during(union(t.down(n), t.truth[f"{n} full"])),
     rf"{N} (?:stopped leading|handed over)(?:: WORDS)?": lambda t, n: t.during([(b, b) for _, b in t.truth.leads(n)]),
-    rf"{N} handed over, because an operator .*": lambda t, n: t.shortly_after(t.truth[f"{n} asked"]),
+    rf"{N} handed over, because an operator .*": lambda t, n: t.shortly_after(t.asked(n)),
     rf"{N} handed over and closed its connections, as a stopping node does": lambda t, n: t.during(t.down(n)),
     rf"{N} began to hand over": Told.led,
     rf"{N} asked n\d to take over": Told.led,

@@ -274,6 +274,23 @@ def test_a_started_node_that_finds_its_leader_late_blames_no_clock() -> None:
     assert told(streams({}, recorded=recorded))[1] == []
 
 
+def test_a_node_that_was_paused_during_an_election_has_no_wrong_clock() -> None:
+    """It connects to the winner late, and follows it late by the same time."""
+    recorded = """
+    1.0 n3 1 leader.changed to=n3
+    8.0 n3 1 peer.disconnected peer=n2
+    8.8 n2 2 node.started after=crash
+    10.6 n2 2 role.changed was=candidate now=leader code=elected voters=1,2
+    10.6 n2 2 leader.changed to=n2
+    10.6 n1 2 leader.changed to=n2
+    13.0 n3 1 node.paused seconds=8.4
+    13.0 n3 2 leader.changed from=n3
+    13.1 n3 2 peer.connected peer=n2
+    13.1 n3 2 leader.changed to=n2
+    """
+    assert clock_offsets(streams({}, recorded=recorded)) == {}
+
+
 def test_events_of_one_type_are_in_the_true_order_too(cluster: FakeCluster, cli: Cli) -> None:
     """The others prove it, and are read for that. Of a time when the clock was right, nothing is said."""
     cluster.events = [event for stream in streams({("n2", 60.0, 90.0): 90.0}) for event in stream]

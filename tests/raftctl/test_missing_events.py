@@ -967,3 +967,28 @@ def test_a_failed_transfer_is_dated_by_its_beginning() -> None:
     """)
     (failed,) = [incident for incident in find_own_incidents(events) if incident.code == "transfer.failed"]
     assert (failed.start, failed.end) == (rfc3339(3.0), rfc3339(11.0))
+
+
+def test_a_leader_that_no_follower_missed_ran_until_its_connections_broke() -> None:
+    """It could not commit while its followers were paused."""
+    events = story("""
+         1.0 n2 1 leader.changed    from=null to=n2
+         1.0 n2 1 leader.ready
+         1.0 n4 1 leader.changed    from=null to=n2
+        11.5 n4 1 peer.disconnected peer=n2
+        12.3 n2 1 node.started      after=crash alive_until=10.2
+    """)
+    (killed,) = [incident for incident in find_incidents(events) if incident.code == "node.crashed"]
+    assert (killed.start, killed.away_seconds) == (rfc3339(11.5), pytest.approx(0.8))
+
+
+def test_a_stop_does_not_explain_an_outage_that_had_ended() -> None:
+    """A short cut came first, and no event shows it."""
+    events = story("""
+         1.0 n2 1 leader.changed from=null to=n2
+         1.0 n2 1 leader.ready
+        10.0 n2 1 writes.resumed after_seconds=0.9 cause=voters
+        10.9 n1 1 node.stopped
+        10.95 n2 1 member.impaired member=n1 state=down
+    """)
+    assert [incident.code for incident in find_incidents(events) if incident.outages] == ["writes.stopped"]
