@@ -363,8 +363,10 @@ class Outages:
             until = ended if until is None or now is None else at - max(0.0, now - until)
             self._lose_contact(event.node, until)
             reign = self._open.get(event.node)
-            if reign is not None and reign.powerless_since + LOOK_S < ended < min(at, reign.replaced_at):
-                reign.killed_at = ended
+            if reign is not None and ended < min(at, reign.replaced_at):
+                was_heard = until + 2 * LOOK_S < ended <= reign.heard_until + LOOK_S
+                if was_heard or reign.powerless_since + LOOK_S < ended:
+                    reign.killed_at = ended
             if reign is not None and reign.is_measured and 0 <= reign.bound - until < LOOK_S:
                 # The node stored that time just before it was killed, and the next leader has heard from it later.
                 until = reign.bound

@@ -67,7 +67,7 @@ class Runs:
         self._full: dict[str, list[tuple[float, float]]] = {}
         """When each node's disk was full, according to its own events."""
         self._missed: dict[str, set[str]] = {}
-        """The members that are not up according to each node that leads."""
+        """The members that each leader has reported, or has lost its connection to."""
 
     def take(self, event: EventRecord, at: float) -> None:
         """Take an event."""
@@ -85,8 +85,10 @@ class Runs:
             self._leaders[node] = str(data.get("to") or "")
         if event.type != "peer.disconnected":
             self._unfinished.discard(node)
-        elif self._leaders.get(node) in (node, str(data.get("peer"))):
-            # A follower soon misses its leader, and a leader its follower.
+        elif (leader := self.leader_of(node)) == data.get("peer") or (
+            leader == node and at - self._elected >= _CONFIRMED_S - SILENT_S
+        ):
+            # A follower soon misses its leader, and a leader its follower, unless it was only just elected.
             self._unfinished.add(node)
         match event.type:
             case "quorum.lost":
@@ -131,10 +133,11 @@ class Runs:
 
     def _note_members(self, event: EventRecord) -> None:
         missed = self._missed.setdefault(event.node, set())
-        if event.type == "member.impaired":
-            missed.add(str(event.data.get("member")))
-        elif event.type in ("member.recovered", "member.removed"):
-            missed.discard(str(event.data.get("member")))
+        member = str(event.data.get("member", event.data.get("peer")))
+        if event.type in ("member.impaired", "peer.disconnected") and self.leader_of(event.node) == event.node:
+            missed.add(member)
+        elif event.type in ("member.recovered", "member.removed", "peer.connected"):
+            missed.discard(member)
         elif event.type in ("leader.changed", "node.started"):
             missed.clear()
 

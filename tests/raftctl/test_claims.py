@@ -54,6 +54,12 @@ FOUND = {
     20241: "a leader without events is elected again",
     20284: "a member is missed by two leaders, and answers in between",
     30189: "a node is killed just after the outage has ended",
+    10165: "a former leader asks for votes",
+    30078: "a node returns to a leader that is paused a second later",
+    30130: "a leader with a full disk does not hand over",
+    30206: "a learner is missed while a leader has no majority",
+    42068: "a request to hand over waits through a pause",
+    43028: "a leader is killed after its followers' disks have filled up",
 }
 """The seeds of histories that once had an untrue claim."""
 

@@ -910,15 +910,16 @@ def test_a_fault_that_ended_before_a_node_was_elected_does_not_explain_its_loss(
     assert not full.outages
 
 
-def test_a_leader_that_is_killed_while_it_has_no_majority_did_not_begin_the_outage() -> None:
+@pytest.mark.parametrize("report", ["quorum.lost no_writes_seconds=2.0", "member.impaired member=n2 state=full"])
+def test_a_leader_that_is_killed_while_it_has_no_majority_did_not_begin_the_outage(report: str) -> None:
     """The other two disks were full. n1 was never cut off."""
-    events = story("""
+    events = story(f"""
          1.0 n1 1 leader.changed    from=null to=n1
          1.0 n1 1 leader.ready
          1.0 n2 1 leader.changed    from=null to=n1
          3.0 n2 1 storage.full      reason=no-room
          3.0 n3 1 storage.full      reason=no-room
-         5.0 n1 1 quorum.lost       reason=n2-and-n3-are-full no_writes_seconds=2.0
+         5.0 n1 1 {report}
          7.0 n2 1 peer.disconnected peer=n1
          7.1 n2 1 leader.changed    from=n1 to=null silent_seconds=0.1
         10.0 n2 1 storage.recovered
@@ -933,13 +934,14 @@ def test_a_leader_that_is_killed_while_it_has_no_majority_did_not_begin_the_outa
     assert found == [("storage.full", 3.0, 7.0), ("node.crashed", 7.0, 10.0)]
 
 
-def test_the_last_commit_of_a_leader_without_followers_is_not_the_end_of_its_process() -> None:
-    """No node was left to notice when it was killed."""
-    events = story("""
-         1.0 n1 1 leader.changed  from=null to=n1
-         1.0 n1 1 leader.ready
-         5.0 n1 1 member.impaired member=n2 state=down
-         8.2 n1 1 member.impaired member=n3 state=down
+@pytest.mark.parametrize("missed", ["member.impaired state=down member", "peer.disconnected peer"])
+def test_the_last_commit_of_a_leader_without_followers_is_not_the_end_of_its_process(missed: str) -> None:
+    """No node was left to notice when it was killed. A new leader does not report its members at once."""
+    events = story(f"""
+         7.0 n1 1 leader.changed  from=null to=n1
+         7.0 n1 1 leader.ready
+         8.0 n1 1 {missed}=n2
+         8.2 n1 1 {missed}=n3
         14.0 n1 1 node.started    after=crash alive_until=8.1
     """)
     (killed,) = [incident for incident in find_incidents(events) if incident.code == "node.crashed"]
