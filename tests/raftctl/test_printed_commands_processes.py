@@ -56,8 +56,8 @@ def test_a_revoked_client_is_out_after_the_printed_commands(cluster: Path, cli: 
     assert "n1, n2, n3" in lines[0]
     shell("\n".join(lines[1:4]))
     again = cli(lines[-1].partition("raftctl ")[2])
-    said = [line for line in again.err.splitlines() if not line.startswith("waiting up to ")]
-    assert (again.code, said) == (0, ["it holds: every node has the new access.toml"])
+    verdict = [line for line in again.err.splitlines() if not line.startswith("waiting up to ")]
+    assert (again.code, verdict) == (0, ["it holds: every node has the new access.toml"])
     for endpoint in endpoints(cli):
         with pytest.raises(NotAllowed), Client(endpoint, credentials=cluster / "pki" / "eve") as client:
             client.get("greeting")
