@@ -306,7 +306,7 @@ def way_back(name: str) -> str:
     return (
         f"it can come back as a new member: remove it if it is still listed (raftctl member remove {quote(name)}), "
         "start it on an empty directory with join= and address= in place of members=, and call add_member(); "
-        "for raftctl member replace, or if a majority is lost, see A LOST DIRECTORY in raftnode-embedded(7)"
+        "to replace it under a new name, or if a majority is lost, see A LOST DIRECTORY in raftnode-embedded(7)"
     )
 
 
