@@ -113,7 +113,7 @@ class Accepted(FramedConnection):
         """The peer's data directory according to its Hello; empty: unknown."""
         self.run = ""
         """The random id of the peer's process according to its Hello; empty: unknown."""
-        self._is_filtered = True
+        self._is_opening = True
         self._handshake_data = b""
         """The data of a handshake that waits for its turn."""
         self._has_turn = False
@@ -161,18 +161,18 @@ class Accepted(FramedConnection):
 
     # TLS.
 
-    def _unprotect(self, data: bytes) -> bytes:
+    def _open(self, data: bytes) -> bytes:
         if self.tls is None:
             if data[0] != HANDSHAKE_BYTE:
-                self._is_filtered = False
+                self._is_opening = False
                 return data
             credentials = self.handler.security.credentials
             if credentials is None:
                 self._refuse(_NO_TLS)
                 return b""
             self.tls, self._trust = TlsStream(credentials.accepting), self.handler.security.trust
-        if self._has_turn or self.peer is not None:
-            return super()._unprotect(data)
+        if self._has_turn:
+            return self._unprotect(self.tls, data)
         if not self.tls.has_begun:
             # A caller without a complete TLS greeting gets neither a client's place nor a turn.
             data = self.tls.recognize(data)
@@ -271,6 +271,7 @@ class Accepted(FramedConnection):
         self._node_name = answer.node_name
         self.send(replace(answer, version=__version__))
         self._deadline.cancel()
+        self._is_opening = False
         self.peer = hello.node_id
         if self.peer:
             self.watch_closely()

@@ -10,7 +10,6 @@ import asyncio
 import os
 import socket
 from abc import abstractmethod
-from collections.abc import Iterable
 from typing import Final, Protocol, cast
 
 import msgspec
@@ -58,8 +57,8 @@ class FramedConnection(asyncio.Protocol):
         self.is_open = False
         self.tls: TlsStream | None = None
         """None: the connection has no TLS, or none yet."""
-        self._is_filtered = False
-        """Whether incoming data goes through `_unprotect()`."""
+        self._is_opening = False
+        """Whether incoming data goes through `_open()`, which decides whether and when a handshake takes place."""
         self._bytes_given = 0
         """How many bytes were given to the transport, which buffers them until the other side takes them."""
         self._decoder = FrameDecoder(first_bytes_max=HELLO_BYTES_MAX)
@@ -96,8 +95,10 @@ class FramedConnection(asyncio.Protocol):
         if not self.is_open:
             return
         try:
-            if self._is_filtered:
-                data = self._unprotect(data)
+            if self._is_opening:
+                data = self._open(data)
+            elif self.tls is not None:
+                data = self._unprotect(self.tls, data)
             bodies = self._decoder.feed(data)
             if bodies:
                 self.on_frames(bodies)
@@ -127,10 +128,12 @@ class FramedConnection(asyncio.Protocol):
     def on_partial(self, size: int, *, begun: bool) -> None:
         """Note that `size` bytes of a frame have arrived; 0: it is complete. `begun`: it is a new frame."""
 
-    def _unprotect(self, data: bytes) -> bytes:
+    def _open(self, data: bytes) -> bytes:
+        """Return the plain bytes in what arrived while `_is_opening`. Raises TlsError."""
+        return data
+
+    def _unprotect(self, tls: TlsStream, data: bytes) -> bytes:
         """Return the decrypted data, and go on with the handshake. Raises TlsError."""
-        tls = self.tls
-        assert tls is not None
         was_open = tls.is_open
         plain = tls.receive(data)
         if tls.is_open and not was_open:
@@ -224,10 +227,9 @@ class FramedConnection(asyncio.Protocol):
             return
         try:
             # Do not join large frames, because that copies them.
-            pieces: Iterable[bytes] = frames if size > PAUSE_BYTES else (b"".join(frames),)
-            if self.tls is not None:
-                pieces = map(self._protect, pieces)
-            for data in pieces:
+            for data in frames if size > PAUSE_BYTES else (b"".join(frames),):
+                if self.tls is not None:
+                    data = self._protect(data)
                 self._bytes_given += len(data)
                 self._transport.write(data)
         except MemoryError:

@@ -88,7 +88,6 @@ class Dialed(FramedConnection):
         self._hello = hello
         if credentials is not None:
             self.tls = TlsStream(credentials.dialing)
-            self._is_filtered = True
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)

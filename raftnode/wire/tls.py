@@ -13,6 +13,7 @@ import math
 import os
 import re
 import ssl
+import struct
 import sys
 import time
 from collections.abc import Mapping
@@ -65,6 +66,8 @@ _PIECE_BYTES: Final = 16 * 1024
 
 _HEADER_BYTES: Final = 5
 """A record begins with its kind, the version 0x03.., and the length of what follows in two bytes."""
+
+_record_length: Final = struct.Struct(">3xH").unpack_from
 
 _RECORD_BYTES_MAX: Final = _HEADER_BYTES + _PIECE_BYTES + 256
 
@@ -218,6 +221,14 @@ class TlsStream:
 
     def receive(self, data: bytes) -> bytes:
         """Return the plain bytes in what arrived from the network. Raises TlsError."""
+        if (
+            _HEADER_BYTES < len(data) <= _RECORD_BYTES_MAX
+            and _record_length(data)[0] == len(data) - _HEADER_BYTES
+            and self.is_open
+            and not (self._rest or self.has_ended)
+        ):
+            # Exactly one record: the usual case for a request or an answer.
+            return self._read(data)
         if not self.has_begun:
             data = self.recognize(data)
             if not data:
@@ -233,15 +244,15 @@ class TlsStream:
             if end > len(data):
                 break
             # One record at a time: the library's buffers never shrink, and an idle connection keeps them.
-            self._incoming.write(data[start:end])
             if self.is_open:
-                self._read(plain)
+                plain.append(self._read(data[start:end]))
             else:
+                self._incoming.write(data[start:end])
                 self._handshake_bytes += end - start
                 self._shake_hands()
             start = end
         self._rest = data[start:]
-        return plain[0] if len(plain) == 1 else b"".join(plain)
+        return b"".join(plain)
 
     def _wrap(self, name: bytes | None = None) -> None:
         self._tls = self._context.wrap_bio(self._incoming, self._outgoing, self._server_side, name)
@@ -265,14 +276,14 @@ class TlsStream:
         self._greeting = None
         return greeting
 
-    def _read(self, plain: list[bytes]) -> None:
-        """Add a record's data to `plain`."""
+    def _read(self, record: bytes) -> bytes:
+        """Return the data in one record."""
+        self._incoming.write(record)
         try:
-            piece = self._tls.read(_PIECE_BYTES)
-            if piece:
-                plain.append(piece)
-            else:
-                self.has_ended = True
+            # The library allocates as many bytes as it is asked for, and the data is shorter than its record.
+            if piece := self._tls.read(len(record)):
+                return piece
+            self.has_ended = True
         except ssl.SSLWantReadError:
             self._empty += 1
             if self._empty > RECORDS_EMPTY_MAX:
@@ -283,6 +294,7 @@ class TlsStream:
             self.has_ended = True
         except ssl.SSLError as error:
             raise self._failure(error) from error
+        return b""
 
     def protect(self, data: bytes) -> bytes:
         """Return the bytes to write for `data`. During the handshake the data is kept, and returned later."""

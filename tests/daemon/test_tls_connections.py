@@ -15,7 +15,7 @@ from raftnode.daemon.handshakes import STEPS_A_TURN, PendingHandshake
 from raftnode.daemon.security import OFF, OPTIONAL, REQUIRED, Security
 from raftnode.wire import hello
 from raftnode.wire.client import GetStatus, ReadResult, decode_answer
-from raftnode.wire.frame import FRAME_BYTES_MAX, encode_frame
+from raftnode.wire.frame import FRAME_BYTES_MAX, FrameDecoder, encode_frame
 from raftnode.wire.hello import Hello, Rejected, Welcome, decode_hello_answer
 from raftnode.wire.tls import Credentials, TlsError, TlsStream
 from tests.daemon.test_loop import Run, client, echo, run
@@ -665,5 +665,20 @@ def test_a_long_handshake_waits_for_its_turn_like_any_other(
                 assert steps == [False, True][: 1 + is_served]
                 await wire.close()
             assert node.replica.counters["connections_refused"] == 1
+
+    run(main())
+
+
+def test_the_answers_of_one_turn_share_a_record(run: Run, files: Files) -> None:
+    async def main() -> None:
+        async with running(security=files.security(1)) as node:
+            wire = await TlsWire.dial(node, files.of("raft://demo/client/alice"))
+            assert isinstance(await wire.answer(), Welcome)
+            echo(node)
+            wire.send(b"".join(encode_frame(GetStatus(number)) for number in range(10)))
+            header = await wire.reader.readexactly(5)
+            record = header + await wire.reader.readexactly(int.from_bytes(header[3:]))
+            assert len(FrameDecoder().feed(wire.tls.receive(record))) == 10
+            await wire.close()
 
     run(main())
