@@ -113,13 +113,21 @@ class Trust:
 
 
 class NodeStream:
-    """One connection's TLS. Data to send is held back until the node has been accepted."""
+    """One connection's TLS. Data to send is held back until the node has been accepted.
+
+    Most clients connect to a node only once, and a ticket would slow their handshake down. So the second connection to
+    an address asks for a ticket, and later connections resume with it.
+    """
 
     def __init__(self, trust: Trust, address: str) -> None:
         trust.refresh()
         self._trust = trust
         self._address = address
-        self._stream = TlsStream(trust.credentials.dialing)
+        credentials = trust.credentials
+        self._tickets = credentials.tickets
+        ticket = self._tickets.get(address)
+        self._stream = TlsStream(credentials.dialing, ticket, wants_ticket=ticket is None and address in self._tickets)
+        self._has_data = False
         self._is_accepted = False
         self._held = b""
 
@@ -139,6 +147,10 @@ class NodeStream:
                 reason = "; ".join(filter(None, (reason, self._issuers(by_node=error.by_other))))
             owner = self._trust.owner if error.by_other else ""
             raise ConnectionDenied(self._address, reason, error.code, by_node=error.by_other, owner=owner) from error
+        if plain and not self._has_data:
+            self._has_data = True
+            if not self._stream.is_resumed:
+                self._tickets[self._address] = self._stream.ticket
         return plain
 
     def protect(self, data: bytes) -> bytes:

@@ -7,6 +7,10 @@
 
 It does no I/O. OpenSSL proves that a certificate comes from the cluster's authority. The owner and the dates are
 checked here, so that a refusal can name them.
+
+A session ticket lets a client connect again at half the cost. The ticket contains the client's certificate, so a
+resumed connection has the same `certificate` and gets the same checks. Only the `Credentials` that issued a ticket can
+decrypt it, so all tickets end when a node loads its files again.
 """
 
 import math
@@ -36,13 +40,19 @@ SOON_S: Final = 14 * 86400.0
 """How long before its end to renew a client's certificate; at most a third of its lifetime."""
 
 HANDSHAKE_BYTE: Final = 0x16
-"""What a TLS connection begins with; a frame begins with 0x00."""
+"""The first byte of a TLS connection; a frame begins with 0x00."""
 
 GREETING_BYTES_MAX: Final = 8 * 1024
 """The most bytes of a ClientHello, with which a handshake begins."""
 
 MARKS_MAX: Final = 7
 """How many authorities a greeting can name: a server name has at most 255 characters."""
+
+TICKET_LABEL: Final = ".ticket"
+"""The end of the server name if the caller wants a ticket. Issuing one makes a handshake a quarter more expensive."""
+
+_RESUMABLE_BYTES_MAX: Final = 4 * 1024
+"""A side with more bytes of certificates keeps no ticket, because its next handshake could exceed the size limits."""
 
 _NO_CHECK_TIME: Final = 0x200000
 _NO_COMPRESSED_CERTIFICATES: Final = 1 << 33 if ssl.OPENSSL_VERSION_INFO >= (3, 2) and sys.maxsize > 1 << 32 else 0
@@ -112,7 +122,7 @@ class Certificate(NamedTuple):
 
     @property
     def identity(self) -> Identity:
-        """Its owner. Raises TlsError if it does not say that in exactly one URI."""
+        """Its owner. Raises TlsError unless exactly one URI names the owner."""
         found = [uri for uri in self.uris if uri.startswith(SCHEME)]
         if len(found) != 1:
             raise TlsError(REJECT_TLS_NAME, f"certificate {self.serial} has {len(found)} {SCHEME} URIs instead of one")
@@ -158,7 +168,7 @@ class Context(ssl.SSLContext):
     """Shared by all connections of one side: its certificate, the authorities that it trusts, and their marks."""
 
     marks: tuple[str, ...] = ()
-    """The last 16 bytes of each trusted authority's certificate, known only to those that have the certificate.
+    """The last 16 bytes of each trusted authority's certificate, which only its holders know.
 
     The dialing side sends them in its greeting, as the server name. The other side answers only if it trusts one of
     them too, because its own certificate names the cluster and the node, which strangers should not learn. Without
@@ -185,18 +195,23 @@ class TlsStream:
         "_handshake_bytes",
         "_held",
         "_incoming",
+        "_is_resumable",
         "_outgoing",
         "_rest",
         "_server_side",
         "_tls",
+        "_wants_ticket",
         "certificate",
         "has_begun",
         "has_ended",
         "is_open",
     )
 
-    def __init__(self, context: Context) -> None:
-        """`context` is one of a `Credentials`: `accepting` for the side that was dialed, or `dialing`."""
+    def __init__(self, context: Context, ticket: ssl.SSLSession | None = None, *, wants_ticket: bool = False) -> None:
+        """`context` is one of a `Credentials`: `accepting` for the side that was dialed, or `dialing`.
+
+        The dialing side may offer the `ticket` of an earlier stream with the same context, or ask for a new ticket.
+        """
         self.certificate: Certificate | None = None
         """The other side's certificate, once the connection is open; None for a client without one."""
         self.has_begun = False
@@ -204,7 +219,7 @@ class TlsStream:
         self.is_open = False
         """Whether the handshake is over. After that, a dialed node may still refuse this side's certificate."""
         self.has_ended = False
-        """Whether the other side has said that it sends no more."""
+        """Whether the other side has ended TLS in order (close_notify)."""
         self._server_side = context.protocol is ssl.PROTOCOL_TLS_SERVER
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._context = context
@@ -214,10 +229,23 @@ class TlsStream:
         self._rest = b""
         """The beginning of a record whose end has not come yet."""
         self._handshake_bytes = self._empty = 0
+        self._wants_ticket, self._is_resumable = wants_ticket, False
         if not self._server_side:
+            name = ".".join(context.marks[:MARKS_MAX]) + (TICKET_LABEL if wants_ticket else "")
             # As bytes: for text, the library loads its tables of other alphabets.
-            self._wrap(".".join(context.marks[:MARKS_MAX]).encode() or None)
+            self._wrap(name.encode() or None, ticket)
             self._shake_hands()
+
+    @property
+    def is_resumed(self) -> bool:
+        """Whether the handshake used a ticket instead of certificates."""
+        return self.is_open and bool(self._tls.session_reused)
+
+    @property
+    def ticket(self) -> ssl.SSLSession | None:
+        """The ticket that the dialing side asked for, which arrives before the first data; None: it has none."""
+        session = self._tls.session if self._wants_ticket and self._is_resumable else None
+        return session if session is not None and session.has_ticket else None
 
     def receive(self, data: bytes) -> bytes:
         """Return the plain bytes in what arrived from the network. Raises TlsError."""
@@ -233,6 +261,8 @@ class TlsStream:
             data = self.recognize(data)
             if not data:
                 return b""
+            # Python sets this only on a context. The library copies it into the new connection.
+            self._context.num_tickets = int(self._wants_ticket)
             self._wrap()
         data = self._rest + data
         if not self._server_side and not self.is_open and data[:1] == b"\0":
@@ -254,8 +284,8 @@ class TlsStream:
         self._rest = data[start:]
         return b"".join(plain)
 
-    def _wrap(self, name: bytes | None = None) -> None:
-        self._tls = self._context.wrap_bio(self._incoming, self._outgoing, self._server_side, name)
+    def _wrap(self, name: bytes | None = None, ticket: ssl.SSLSession | None = None) -> None:
+        self._tls = self._context.wrap_bio(self._incoming, self._outgoing, self._server_side, name, ticket)
         self.has_begun = True
 
     def recognize(self, data: bytes) -> bytes:
@@ -273,7 +303,7 @@ class TlsStream:
         if marks and not any(mark.encode() in greeting[:size] for mark in marks):
             self._outgoing.write(_UNRECOGNIZED_NAME)
             raise TlsError(REJECT_TLS_CA, "it does not know this cluster's authority")
-        self._greeting = None
+        self._greeting, self._wants_ticket = None, TICKET_LABEL.encode() in greeting[:size]
         return greeting
 
     def _read(self, record: bytes) -> bytes:
@@ -287,7 +317,7 @@ class TlsStream:
         except ssl.SSLWantReadError:
             self._empty += 1
             if self._empty > RECORDS_EMPTY_MAX:
-                reason = "TLS failed: the other side sends no data, but changes its keys all the time"
+                reason = f"TLS failed: the other side sent more than {RECORDS_EMPTY_MAX} records without data"
                 raise TlsError("", reason) from None
         except ssl.SSLZeroReturnError:
             # The library raises this in place of an empty read if this side has ended the connection too.
@@ -319,7 +349,7 @@ class TlsStream:
         return self._outgoing.read()
 
     def end(self) -> bytes:
-        """Return the bytes that tell the other side that nothing more follows."""
+        """Return the bytes that end TLS in order (close_notify)."""
         if self.is_open:
             try:
                 self._tls.unwrap()
@@ -331,7 +361,7 @@ class TlsStream:
         """Continue the handshake."""
         if self._handshake_bytes > HANDSHAKE_BYTES_MAX:
             limit = f"{HANDSHAKE_BYTES_MAX} bytes of certificates"
-            raise TlsError("", f"TLS failed: the other side shows more than {limit}")
+            raise TlsError("", f"TLS failed: the other side sent more than {limit}")
         try:
             self._tls.do_handshake()
         except ssl.SSLWantReadError:
@@ -346,18 +376,18 @@ class TlsStream:
             self.certificate = certificate
         except (ValueError, ssl.SSLError):
             self.certificate = _UNREADABLE
-        self.is_open = True
+        self.is_open, self._is_resumable = True, self._outgoing.pending <= _RESUMABLE_BYTES_MAX
         held, self._held = b"".join(self._held), []
         if held:
             self._tls.write(held)
 
     def _failure(self, error: ssl.SSLError) -> TlsError:
-        """Return what an error of the library means."""
+        """Translate an error of the library."""
         reason = error.reason or str(error)
         if isinstance(error, ssl.SSLCertVerificationError):
             return TlsError(REJECT_TLS_CA, f"its certificate is not trusted here: {error.verify_message}")
         if reason == "TLSV1_UNRECOGNIZED_NAME":
-            return TlsError(REJECT_TLS_CA, "it is of another authority")
+            return TlsError(REJECT_TLS_CA, "it belongs to another authority")
         if reason in ("TLSV1_ALERT_UNKNOWN_CA", "SSLV3_ALERT_BAD_CERTIFICATE", "SSLV3_ALERT_CERTIFICATE_UNKNOWN"):
             return TlsError(REJECT_TLS_CA, "it does not trust this side's certificate", by_other=True)
         if reason == "SSLV3_ALERT_UNSUPPORTED_CERTIFICATE":
@@ -391,6 +421,8 @@ class Credentials:
         self.dialing = self._context(ssl.PROTOCOL_TLS_CLIENT)
         """For connections that this side opens."""
         self._recognize(self.dialing)
+        self.tickets: dict[str, ssl.SSLSession | None] = {}
+        """The addresses that a client has connected to with these files, each with its ticket if it has one."""
 
     @cached_property
     def trusted(self) -> tuple[Certificate, ...]:
@@ -413,7 +445,6 @@ class Credentials:
     def _accepting(self, trusted: str = "") -> Context:
         context = self._context(ssl.PROTOCOL_TLS_SERVER, trusted)
         context.verify_mode = ssl.CERT_OPTIONAL
-        context.num_tickets = 0
         return context
 
     @cached_property
@@ -425,12 +456,12 @@ class Credentials:
         try:
             # A client's certificate need not serve for accepting, so the dialing side cannot insist on that here.
             found = self._shown_to(self.accepting, verifies=self.kind == NODE)
-            assert found.identity is not None, "it raises where the certificate names nobody"
+            assert found.identity is not None, "`identity` raises if the certificate has no owner"
         except TlsError as error:
             if error.code == REJECT_TLS_CA:
                 why = error.reason.rpartition(": ")[2]
                 raise CredentialsError(
-                    f"{self._certificate} is of {self.issuer}, for which {self._authorities} does not vouch: {why}"
+                    f"{self._certificate} was issued by {self.issuer}, which {self._authorities} does not trust: {why}"
                     f"{self.missing_link}"
                 ) from error
             raise CredentialsError(f"{self._certificate} cannot be used: {error.reason}") from error
@@ -479,12 +510,12 @@ class Credentials:
             return None
         uris = _uris(self._der)
         if len(uris) != 1:
-            raise CredentialsError(f"{self._certificate} names its owner in {len(uris)} {SCHEME} URIs instead of one")
+            raise CredentialsError(f"{self._certificate} has {len(uris)} {SCHEME} URIs instead of one")
         uri = uris[0].decode("ascii", "replace")
         try:
             return parse_identity(uri)
         except ValueError as error:
-            raise CredentialsError(f"{self._certificate} names nobody: its URI {uri[:200]!r} {error}") from error
+            raise CredentialsError(f"{self._certificate} has no valid owner: its URI {uri[:200]!r} {error}") from error
 
     @cached_property
     def dates(self) -> Certificate | None:
@@ -549,7 +580,7 @@ def _read(path: str) -> str:
     except ValueError as error:
         raise CredentialsError(f"{path} {error}") from error
     if b"-----BEGIN" not in data and (form := _OTHER_FORMS.get(data[:2])):
-        raise CredentialsError(f"{path} has the form {form}, and must be PEM text")
+        raise CredentialsError(f"{path} must be PEM text, not {form}")
     return data.decode("ascii", "replace")
 
 
@@ -586,7 +617,7 @@ def _load_pair(context: ssl.SSLContext, certificate: str, key: str) -> None:
 
 
 def _certificate(found: "ssl._PeerCertRetDictType | None") -> Certificate | None:
-    """Return what `SSLObject.getpeercert()` says."""
+    """Convert the result of `SSLObject.getpeercert()`."""
     if not found:
         return None
     names = cast("tuple[tuple[str, str], ...]", found.get("subjectAltName", ()))
@@ -612,7 +643,7 @@ def _seconds(text: str) -> float:
         hour, minute, second = map(int, clock.split(":"))
         date = datetime(int(year), _MONTHS.index(month) // 3 + 1, int(day), hour, minute, second, tzinfo=UTC)
     except ValueError:
-        raise ValueError(f"it has the date {text!r}") from None
+        raise ValueError(f"{text!r} is not a valid date") from None
     return date.timestamp()
 
 

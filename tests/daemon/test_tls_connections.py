@@ -8,13 +8,16 @@ from typing import Any
 
 import pytest
 
+from raftnode.client.guard import ClusterGuard
+from raftnode.client.protocol import ClientProtocol
+from raftnode.client.trust import Trust
 from raftnode.core.errors import StorageError
 from raftnode.core.messages import AppendEntriesRequest, AppendEntriesResponse
 from raftnode.daemon import accepted, links
 from raftnode.daemon.handshakes import STEPS_A_TURN, PendingHandshake
 from raftnode.daemon.security import OFF, OPTIONAL, REQUIRED, Security
 from raftnode.wire import hello
-from raftnode.wire.client import GetStatus, ReadResult, decode_answer
+from raftnode.wire.client import GetStatus, Read, ReadResult, decode_answer
 from raftnode.wire.frame import FRAME_BYTES_MAX, FrameDecoder, encode_frame
 from raftnode.wire.hello import Hello, Rejected, Welcome, decode_hello_answer
 from raftnode.wire.tls import Credentials, TlsError, TlsStream
@@ -665,6 +668,29 @@ def test_a_long_handshake_waits_for_its_turn_like_any_other(
                 assert steps == [False, True][: 1 + is_served]
                 await wire.close()
             assert node.replica.counters["connections_refused"] == 1
+
+    run(main())
+
+
+def test_the_library_resumes_its_sessions_at_a_node(run: Run, files: Files) -> None:
+    """Blocking and asynchronous clients share this protocol. tests/daemon/test_tls_tickets.py has the rules."""
+
+    async def main() -> None:
+        async with running(security=files.security(1)) as node:
+            echo(node)
+            guard = ClusterGuard(trust=Trust(files.of("raft://demo/client/alice").directory))
+            for is_resumed in (False, False, True, True):
+                protocol, wire = ClientProtocol(guard, node.address), await Wire.open(node.address)
+                protocol.send(Read(0, b""))
+                wire.writer.write(protocol.data_to_send())
+                while not protocol.receive_data(await wire.reader.read(65536)):
+                    wire.writer.write(protocol.data_to_send())
+                (connection,) = node.runtime._callers
+                assert connection.tls is not None
+                assert connection.caller is not None
+                assert (connection.tls.is_resumed, connection.caller.identity.name) == (is_resumed, "alice")
+                await wire.close()
+                await until(lambda: not node.runtime._callers)
 
     run(main())
 

@@ -110,7 +110,7 @@ def test_files_that_cannot_be_used_are_named(files: TlsFiles, tmp_path: Path) ->
     for name in ("ca.crt", "node.crt", "node.key"):
         assert name in problem(name, source=empty)
     trust(tmp_path / "strange", [Authority.create("other CA")])
-    assert "is of demo CA, for which" in problem("ca.crt", source=tmp_path / "strange" / "ca.crt")
+    assert "was issued by demo CA, which" in problem("ca.crt", source=tmp_path / "strange" / "ca.crt")
     assert "node.crt holds no complete certificate" in problem("node.crt", source=good / "node.key")
     assert "node.key holds no complete private key" in problem("node.key", source=good / "node.crt", mode=0o600)
     (tmp_path / "access").write_text("[[tokn]]")

@@ -100,7 +100,7 @@ def test_another_form_is_named(node: Path) -> None:
     der = ssl.PEM_cert_to_DER_cert(text[: text.index("-----BEGIN", 1)])
     for data, form in ((der, "DER"), (text.encode("utf-16"), "UTF-16")):
         (node / "ca.crt").write_bytes(data)
-        with pytest.raises(CredentialsError, match=rf"ca.crt has the form {form}, and must be PEM text"):
+        with pytest.raises(CredentialsError, match=rf"ca.crt must be PEM text, not {form}"):
             Credentials(node)
 
 

@@ -84,7 +84,7 @@ def test_a_side_that_only_asks_for_new_keys_is_cut_off_soon(tmp_path: Path, node
     shake_hands(client, accepting)
     updates = key_updates(tmp_path / "keys", RECORDS_EMPTY_MAX + 1)
     assert accepting.receive(updates[:-1]) == b""
-    with pytest.raises(TlsError, match="changes its keys all the time"):
+    with pytest.raises(TlsError, match="more than 32 records without data"):
         accepting.receive(updates[-1:])
 
 
@@ -227,7 +227,9 @@ def test_an_authority_without_a_date_is_refused(tmp_path: Path) -> None:
     date = re.search(rb"\d{12}Z.\r(\d{12})Z", der, re.DOTALL)
     assert date is not None
     (directory / "ca.crt").write_text(ssl.DER_cert_to_PEM_cert(der.replace(date[1], b"369939021901")))
-    with pytest.raises(CredentialsError, match=r"ca\.crt has a certificate that cannot be read: it has the date"):
+    with pytest.raises(
+        CredentialsError, match=r"ca\.crt has a certificate that cannot be read: .* is not a valid date"
+    ):
         Credentials(directory)
 
 
