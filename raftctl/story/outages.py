@@ -468,6 +468,9 @@ class Outages:
                 since, event = ended, stall
         if since < end or (is_powerless and since == end):
             yield _Piece(since, end, reign, event, ends_reign=not is_powerless)
+        elif event is not None and event.type == "writes.resumed" and since < end + LOOK_S:
+            # It had its majority for a moment, so what follows has another cause.
+            yield _Piece(since, since, reign, event, ends_reign=not is_powerless)
 
 
 class _Piece(NamedTuple):

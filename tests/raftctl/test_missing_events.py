@@ -994,3 +994,18 @@ def test_a_stop_does_not_explain_an_outage_that_had_ended() -> None:
         10.95 n2 1 member.impaired member=n1 state=down
     """)
     assert [incident.code for incident in find_incidents(events) if incident.outages] == ["writes.stopped"]
+
+
+def test_a_cut_right_after_a_short_pause_is_another_outage() -> None:
+    """The leader had its majority for a moment in between."""
+    events = story("""
+         1.0 n1 1 leader.changed from=null to=n1
+         1.0 n1 1 leader.ready
+        10.0 n1 1 writes.resumed after_seconds=0.75 cause=node
+        12.0 n1 1 role.changed   was=leader now=follower code=check-quorum no_writes_seconds=2.0
+        12.0 n1 1 leader.changed from=n1 to=null
+    """)
+    assert [(outage.begun, outage.ended) for outage in outages_of(find_incidents(events))] == [
+        (9.25, 10.0),
+        (10.0, INF),
+    ]
