@@ -115,7 +115,8 @@ def find_activities(events: Iterable[EventRecord], now: float = INF) -> list[Nod
         contacts.take(event, at, runs)
         if event.type == "node.paused":
             paused[event.node] = at
-        if event.type == "member.impaired" and at - paused.get(event.node, -INF) < CLOCKS_BEAR_S:
+        has_paused = at - paused.get(event.node, -INF) < CLOCKS_BEAR_S
+        if event.type == "member.impaired" and has_paused:
             continue
         if event.type == "node.removed":
             left.add(event.node)
@@ -134,6 +135,9 @@ def find_activities(events: Iterable[EventRecord], now: float = INF) -> list[Nod
             # Only a change of the leader shows that a leader no longer leads, and it shows nothing about other nodes.
             is_news = (activity(node).latest is Doing.LEADS) == (event.type == "leader.changed")
             if node in told or (doing is Doing.FOLLOWS and not is_news):
+                continue
+            if has_paused and doing is Doing.ABSENT and since < at and activity(node).latest is not Doing.LEADS:
+                # Other nodes have seen more since this one last heard from its leader.
                 continue
             is_unheard = event.type == "member.impaired" and heard_ago(event) is None
             if is_unheard and own.spans:

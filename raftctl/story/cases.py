@@ -144,7 +144,7 @@ class Case:
         election = self.elections[0] if self.elections else None
         if election is None or election.handed_over or election.asked or election.absent or self.having(*_HELD_UP):
             return 0.0
-        if election.winner == election.before:
+        if election.winner == election.before or len(self.others.down) + len(self.others.full) > 1:
             return 0.0
         begun = self._lost_at
         if election.is_untold and election.outage is None:

@@ -1009,3 +1009,36 @@ def test_a_cut_right_after_a_short_pause_is_another_outage() -> None:
         (9.25, 10.0),
         (10.0, INF),
     ]
+
+
+def test_a_leader_was_not_cut_off_if_the_other_voters_could_not_help() -> None:
+    """Their disks were full when it was stopped."""
+    events = story("""
+         1.0 n1 1 leader.changed from=null to=n1
+         1.0 n1 1 leader.ready
+         1.0 n2 1 leader.changed from=null to=n1
+         3.0 n2 1 storage.full   reason=no-room
+         3.0 n3 1 storage.full   reason=no-room
+         5.0 n1 1 quorum.lost    reason=n2-and-n3-are-full no_writes_seconds=2.0
+         7.0 n1 1 node.stopped
+         7.1 n2 1 leader.changed from=n1 to=null silent_seconds=0.1
+        10.0 n2 2 leader.changed from=null to=n2
+        10.0 n2 2 leader.ready   after_seconds=3.0
+        12.0 n1 1 node.started   after=stop
+        12.0 n1 2 leader.changed from=null to=n2
+    """)
+    assert not [incident.text for incident in find_incidents(events) if "cut off" in incident.text]
+
+
+def test_a_node_that_was_paused_does_not_show_that_its_leader_was_absent() -> None:
+    """n2 had stepped down, and went on running. Its events are missing."""
+    events = story("""
+         1 n1 1 leader.changed from=null to=n2
+         1 n3 1 leader.changed from=null to=n2
+         6 n3 2 leader.changed from=n2 to=n3 silent_seconds=1.0
+         6 n3 2 leader.ready
+        11 n1 1 node.paused    seconds=5.5
+        11 n1 1 leader.changed from=n2 to=null silent_seconds=6.0
+    """)
+    _, former, _ = find_activities(events)
+    assert Doing.ABSENT not in {span.doing for span in former.spans}
