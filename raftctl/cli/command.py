@@ -10,11 +10,13 @@
 
 Both parser.py and typer, which explains mistakes (typer_app.py), read a command line by these parameters. Both pass the
 texts to `Command.bind()`, so a value has the same meaning for both.
+
+Every command loads this module, so its classes are plain ones: a NamedTuple takes eight times as long to define.
 """
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
-from typing import Any, Final, NamedTuple, get_args, get_origin, get_type_hints
+from typing import Any, Final, get_args, get_origin
 
 from raftctl.output.text import duration
 from raftnode.config.errors import UsageError
@@ -37,32 +39,52 @@ Bounds = tuple[int, int]
 """The least and the greatest value of a whole number."""
 
 
-class Arg(NamedTuple):
+class Arg:
     """A positional argument. `is_program`: it is the second and last one, a program to run that follows `--`."""
 
-    metavar: str
-    help: str
-    choices: tuple[str, ...] = ()
-    bounds: Bounds = (0, WHOLE_MAX)
-    is_program: bool = False
+    def __init__(
+        self,
+        metavar: str,
+        help: str,
+        choices: tuple[str, ...] = (),
+        bounds: Bounds = (0, WHOLE_MAX),
+        is_program: bool = False,
+    ) -> None:
+        self.metavar = metavar
+        self.help = help
+        self.choices = choices
+        self.bounds = bounds
+        self.is_program = is_program
 
 
-class Opt(NamedTuple):
+class Opt:
     """An option. `flags` is like "-e/--endpoint"; `negative` turns off a flag that is on by default.
 
     `bare` is the value of the option if it is given without one (`--watch` means `--watch=2s`). `once`: a second value
     is an error. Otherwise the last value counts.
     """
 
-    flags: str
-    help: str
-    metavar: str = "TEXT"
-    choices: tuple[str, ...] = ()
-    negative: str = ""
-    bare: str = ""
-    convert: Callable[[str], Any] | None = None
-    bounds: Bounds = (0, WHOLE_MAX)
-    once: bool = False
+    def __init__(
+        self,
+        flags: str,
+        help: str,
+        metavar: str = "TEXT",
+        choices: tuple[str, ...] = (),
+        negative: str = "",
+        bare: str = "",
+        convert: Callable[[str], Any] | None = None,
+        bounds: Bounds = (0, WHOLE_MAX),
+        once: bool = False,
+    ) -> None:
+        self.flags = flags
+        self.help = help
+        self.metavar = metavar
+        self.choices = choices
+        self.negative = negative
+        self.bare = bare
+        self.convert = convert
+        self.bounds = bounds
+        self.once = once
 
     @property
     def names(self) -> list[str]:
@@ -70,15 +92,24 @@ class Opt(NamedTuple):
         return self.flags.split("/")
 
 
-class Param(NamedTuple):
+class Param:
     """One parameter of a command: its declaration, and what its annotation says."""
 
-    name: str
-    declaration: Arg | Opt
-    kind: type
-    required: bool = False
-    many: bool = False
-    default: Any = None
+    def __init__(
+        self,
+        name: str,
+        declaration: Arg | Opt,
+        kind: type,
+        required: bool = False,
+        many: bool = False,
+        default: Any = None,
+    ) -> None:
+        self.name = name
+        self.declaration = declaration
+        self.kind = kind
+        self.required = required
+        self.many = many
+        self.default = default
 
     @property
     def help(self) -> str:
@@ -202,10 +233,9 @@ def _read_params(function: Callable[..., None]) -> list[Param]:
     positional = code.co_varnames[: code.co_argcount]
     defaults = dict(zip(reversed(positional), reversed(function.__defaults__ or ()), strict=False))
     defaults |= function.__kwdefaults__ or {}
-    hints = get_type_hints(function, include_extras=True)
     params = []
     for name in names:
-        annotated, declaration = get_args(hints[name])
+        annotated, declaration = get_args(function.__annotations__[name])
         many = get_origin(annotated) is tuple
         parts = [part for part in get_args(annotated) if part not in (type(None), Ellipsis)]
         kind = parts[0] if parts else annotated
