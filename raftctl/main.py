@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from raftctl.cli import registry
 from raftctl.cli.command import Command, RawValue, explain_bundle_option
 from raftctl.cli.context import run_command
-from raftctl.cli.light_imports import light_imports
+from raftctl.cli.light_imports import light_imports, load_msgspec
 from raftctl.cli.parser import (
     check_program_words,
     check_replaced,
@@ -45,6 +45,9 @@ def main() -> None:
     """Run raftctl with the process's arguments and exit."""
     use_utf8()
     open_standard_streams()
+    found = registry.find(leading_options(sys.argv[1:])[1])
+    if found is not None and found[0] in registry.IN_LOOPS:
+        load_msgspec()
     code = run(sys.argv[1:])
     sys.stderr.flush()
     # Everything is written and closed. Shutting the interpreter down would take another 9 ms.

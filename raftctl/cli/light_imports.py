@@ -1,12 +1,14 @@
-"""Loads a command without those modules of its libraries that a short command never uses.
+"""Makes imports cheaper, because they take most of a short command's time.
 
-Together, msgspec, uuid and socket.py load 15 modules that `kv get` does not need, which would take a third of its time.
+Together, msgspec, uuid and socket.py load 20 modules that `kv get` does not need, which would take a third of its time.
 """
 
 import os
 import sys
 import typing
-from collections.abc import Iterator
+from _frozen_importlib import ModuleSpec
+from _frozen_importlib_external import SourceFileLoader
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from types import ModuleType
 from typing import Any, Final, cast
@@ -49,17 +51,60 @@ def light_imports() -> Iterator[None]:
     instead["typing_extensions"] = None
     # This has the same classes. Until Python 3.12, datetime.py first defines its own classes and then drops them.
     instead["datetime"] = __import__("_datetime")
-    loaded = cast(dict[str, ModuleType | None], sys.modules)
-    instead = {name: module for name, module in instead.items() if name not in loaded}
-    loaded.update(instead)
     if sys.version_info < (3, 14):
         # typing compiles each quoted type, and the first compile() of a process builds all classes of the module ast.
         # typing only passes the result to eval(), which also takes the text.
         vars(typing)["compile"] = lambda text, *_: text
     try:
-        yield
+        with _replaced(instead):
+            yield
     finally:
         vars(typing).pop("compile", None)
+
+
+@contextmanager
+def _replaced(instead: Mapping[str, ModuleType | None]) -> Iterator[None]:
+    """Give these replacements to imports in the block, unless the real modules are already loaded."""
+    loaded = cast(dict[str, ModuleType | None], sys.modules)
+    instead = {name: module for name, module in instead.items() if name not in loaded}
+    loaded.update(instead)
+    try:
+        yield
+    finally:
         for name, module in instead.items():
             if loaded.get(name) is module:
                 del loaded[name]
+
+
+def load_msgspec() -> None:
+    """Load msgspec without uuid and decimal, which would take a twentieth of a short command's time.
+
+    msgspec then refuses UUID and Decimal like any unknown type, in the whole process. raftctl encodes neither.
+    """
+    unused = type("Unused", (), {"unknown": None})
+    decimal, uuid = _OnFirstUse("decimal"), _OnFirstUse("uuid")
+    vars(decimal).update(Decimal=unused)
+    vars(uuid).update(UUID=unused, SafeUUID=unused)
+    with _replaced({"decimal": decimal, "uuid": uuid}), light_imports():
+        import msgspec  # noqa: F401
+
+
+class OwnModules:
+    """Finds the modules of raftctl and raftnode for `sys.meta_path`, without listing their directories.
+
+    Python would first ask its other finders. They still get whatever is not a source file, as in a zip archive.
+    """
+
+    @staticmethod
+    def find_spec(name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
+        if not path or not name.startswith(("raftctl.", "raftnode.")):
+            return None
+        stem = f"{path[0]}/{name.rpartition('.')[2]}"
+        is_package = os.access(f"{stem}/__init__.py", os.R_OK)
+        file = f"{stem}/__init__.py" if is_package else f"{stem}.py"
+        if not os.access(file, os.R_OK):
+            return None
+        spec = ModuleSpec(name, SourceFileLoader(name, file), origin=file)
+        spec.submodule_search_locations = [stem] if is_package else None
+        spec.has_location = True
+        return spec

@@ -124,6 +124,9 @@ def docstring(path: str) -> str:
     return str(function.co_consts[0])
 
 
+IN_LOOPS: Final = ("kv get", "kv put", "kv delete", "kv cas", "kv incr", "kv list", "kv txn", "status", "wait")
+"""The commands that ask a cluster, and that scripts run in loops."""
+
 MONITORS: Final = ("doctor", "cluster health")
 """The commands that monitors run, with --check."""
 

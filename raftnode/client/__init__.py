@@ -188,11 +188,11 @@ if not TYPE_CHECKING:
     # With this function, type checkers would accept any name.
 
     def __getattr__(name: str) -> Any:
-        from importlib import import_module
-
         home, attribute = ("raftnode.wire.kv", "PutResult") if name == "Written" else (_HOME_OF.get(name), name)
         if home is None:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        from importlib import import_module
+
         value = getattr(import_module(home), attribute)
         globals()[name] = value
         return value
