@@ -106,6 +106,7 @@ READERS = {
     "raftnode.wire.kv:decode_command": "entries",
     "raftnode.wire.kv:decode_query": "entries",
     "raftnode.wire.kv:decode_result": "entries",
+    "raftnode.wire.one_key:decode_expected": "entries",
     "raftnode.wire.peer:decode_member_context": "member contexts",
     "raftnode.wire.peer:decode_message": "peer messages",
     "raftnode.wire.snapshot:decode_kv_part": "a snapshot's state",

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+from functools import partial
 from types import SimpleNamespace
 from typing import Any
 from unittest.mock import Mock
@@ -19,6 +20,7 @@ from raftnode.wire.entries import decode_entry, decode_level
 from raftnode.wire.frame import FRAME_BYTES_MAX, HEADER_BYTES, HELLO_BYTES_MAX, FrameDecoder, FrameError
 from raftnode.wire.hello import decode_hello, decode_hello_answer
 from raftnode.wire.kv import decode_command, decode_query, decode_result
+from raftnode.wire.one_key import GetResult, decode_expected
 from raftnode.wire.peer import decode_member_context, decode_message, encode_member_context
 from tests.fuzz.corpus import corpus
 from tests.fuzz.live import LiveReplica
@@ -56,7 +58,15 @@ def wire_targets(live: LiveReplica) -> list[Target]:
     ]
 
 
-_decode_entry = decoding(decode_entry, decode_level, decode_command, decode_query, decode_result, decode_configuration)
+_decode_entry = decoding(
+    decode_entry,
+    decode_level,
+    decode_command,
+    decode_query,
+    decode_result,
+    partial(decode_expected, expected=GetResult),
+    decode_configuration,
+)
 
 
 def _entry(data: bytes) -> None:

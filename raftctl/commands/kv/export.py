@@ -8,7 +8,8 @@ from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
 from raftctl.commands.kv.export_file import ExportWriter, Item, seekable
-from raftctl.commands.kv.store import read_with_ttls, resolve_prefix
+from raftctl.commands.kv.parts import read_with_ttls
+from raftctl.commands.kv.store import resolve_prefix
 from raftctl.commands.kv.values import decode_key
 from raftctl.inspect.snapshot_contents import keys_needed, read_ttls, store_parts
 from raftctl.output.text import escape_key

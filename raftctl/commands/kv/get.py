@@ -9,7 +9,7 @@ from raftctl.commands.kv.store import CONSISTENCY, check_complete, no_such_key, 
 from raftctl.commands.kv.values import HEX, decode_key, get_command, pair_record
 from raftctl.output.text import escape_bytes, escape_key
 from raftnode.config.errors import NotFound, UsageError
-from raftnode.wire import kv
+from raftnode.wire import one_key
 
 
 @command("kv get", connects=True)
@@ -52,12 +52,12 @@ def get(
         ctx.note("the value is printed with escapes, on one line; to write its own bytes, add --raw")
 
 
-def _present(ctx: CommandContext, key: str, consistency: str, *, hex_: bool) -> kv.KeyValue:
+def _present(ctx: CommandContext, key: str, consistency: str, *, hex_: bool) -> one_key.KeyValue:
     """Return the key as it is now. Raises CommandError."""
     wanted = decode_key(key, hex_=hex_)
     with ctx.cluster() as cluster:
         wanted = resolve_key(cluster, wanted, consistency, hex_=hex_)
-        result, unapplied = read(cluster, kv.Get(wanted), kv.GetResult, consistency)
+        result, unapplied = read(cluster, one_key.Get(wanted), one_key.GetResult, consistency)
     item = result.item
     check_complete(ctx, unapplied, found=item is not None)
     if item is None and consistency == "local":
@@ -71,7 +71,7 @@ def _present(ctx: CommandContext, key: str, consistency: str, *, hex_: bool) -> 
     return item
 
 
-def _emit_report(ctx: CommandContext, item: kv.KeyValue, shown: str) -> None:
+def _emit_report(ctx: CommandContext, item: one_key.KeyValue, shown: str) -> None:
     # Loaded here because it takes time, and most calls print only the value.
     from raftctl.output.report import Column, Report
 

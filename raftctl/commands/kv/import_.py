@@ -11,8 +11,9 @@ from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
 from raftctl.commands.kv.export_file import ExportReader, Item, seekable
+from raftctl.commands.kv.parts import read_with_ttls
 from raftctl.commands.kv.pipeline import Pipeline
-from raftctl.commands.kv.store import DRY_RUN, evaluate, read_with_ttls, stopped_halfway
+from raftctl.commands.kv.store import DRY_RUN, evaluate, stopped_halfway
 from raftctl.commands.kv.values import decode_text, kv_result
 from raftctl.output.report import Report
 from raftctl.output.text import escape_key

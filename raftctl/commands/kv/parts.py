@@ -1,15 +1,20 @@
 """Reads the keys of a prefix part by part, all at one revision if the nodes still know it."""
 
 from collections.abc import Iterator
-from typing import Final
+from typing import Final, TypeVar, cast
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
 from raftctl.commands.kv.store import check_complete, read
 from raftctl.output.output import note
+from raftnode.client.errors import Refused
 from raftnode.client.transport import Deadline
+from raftnode.config.errors import UsageError
 from raftnode.wire import kv
+from raftnode.wire.common import ErrorCode
 from raftnode.wire.counted import counted
+
+L = TypeVar("L", kv.ListResult, kv.ChangesResult)
 
 PAGE: Final = 1000
 """How many keys are read at once."""
@@ -80,3 +85,18 @@ class _States:
             self._cluster, kv.Changes(self._prefix, self.latest, limit=1), kv.ChangesResult, self._consistency
         )
         return revision < self.latest or bool(changes.changes or changes.lost_before) or changes.through < revision
+
+
+def read_with_ttls(cluster: Cluster, query: kv.List | kv.Changes, expected: type[L]) -> tuple[L, list[int], int]:
+    """Return a result, each key's time to live in ms or 0, and a revision for these times. Raises CommandError."""
+    try:
+        found, _ = read(cluster, kv.WithTtls(query), kv.TtlsResult, "linearizable")
+    except UsageError as error:
+        if not isinstance(error.__cause__, Refused) or error.__cause__.code is not ErrorCode.BAD_REQUEST:
+            raise
+        # The leader runs an earlier version, so no key has a time to live.
+        plain, _ = read(cluster, query, expected, "linearizable")
+        if isinstance(plain, kv.ListResult):
+            return plain, [0] * len(plain.items), plain.revision
+        return plain, [0] * len(plain.changes), plain.through
+    return cast(L, found.result), found.ttls_ms, found.revision

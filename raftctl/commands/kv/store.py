@@ -1,15 +1,19 @@
-"""How the kv commands read and write the store, and show what a write did."""
+"""How the kv commands read and write the store, and show what a write did.
+
+Scripts run `kv get` and `kv put` in loops, so functions that these do not call load their own modules.
+"""
+
+from __future__ import annotations
 
 import sys
 from contextlib import suppress
-from typing import Final, TypeVar, cast
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
 from raftctl.commands.kv.values import get_command, kv_result
 from raftctl.output.text import escape_key, key_shown_as
-from raftnode.client.errors import Refused
 from raftnode.config.errors import (
     CommandError,
     ConditionFalse,
@@ -18,13 +22,14 @@ from raftnode.config.errors import (
     UnknownOutcomeError,
     UsageError,
 )
-from raftnode.config.interrupts import Interrupted
 from raftnode.config.text import did_you_mean
-from raftnode.wire import kv
-from raftnode.wire.common import Consistency, ErrorCode, Read
+from raftnode.wire import one_key
+from raftnode.wire.common import Consistency, Read
+
+if TYPE_CHECKING:
+    from raftnode.wire import kv
 
 R = TypeVar("R")
-L = TypeVar("L", kv.ListResult, kv.ChangesResult)
 
 SEARCH_S: Final = 0.5
 """How long to look for a key that is similar to a missing one."""
@@ -41,23 +46,8 @@ DRY_RUN = Opt("--dry-run", "Show what it would do, by a linearizable read, and w
 
 def read(cluster: Cluster, query: kv.KvQuery, expected: type[R], consistency: str) -> tuple[R, int]:
     """Return the store's answer, and how many log entries it may lack. Raises CommandError."""
-    answer = cluster.call(Read(0, kv.encode(query), Consistency(consistency)))
+    answer = cluster.call(Read(0, one_key.encode(query), Consistency(consistency)))
     return kv_result(answer.result, expected), answer.unapplied
-
-
-def read_with_ttls(cluster: Cluster, query: kv.List | kv.Changes, expected: type[L]) -> tuple[L, list[int], int]:
-    """Return a result, each key's time to live in ms or 0, and a revision for these times. Raises CommandError."""
-    try:
-        found, _ = read(cluster, kv.WithTtls(query), kv.TtlsResult, "linearizable")
-    except UsageError as error:
-        if not isinstance(error.__cause__, Refused) or error.__cause__.code is not ErrorCode.BAD_REQUEST:
-            raise
-        # The leader runs an earlier version, so no key has a time to live.
-        plain, _ = read(cluster, query, expected, "linearizable")
-        if isinstance(plain, kv.ListResult):
-            return plain, [0] * len(plain.items), plain.revision
-        return plain, [0] * len(plain.changes), plain.through
-    return cast(L, found.result), found.ttls_ms, found.revision
 
 
 def check_complete(ctx: CommandContext, unapplied: int, *, found: bool) -> None:
@@ -103,6 +93,8 @@ def resolve_prefix(cluster: Cluster, prefix: bytes, consistency: str, *, hex_: b
 
 
 def _exists(cluster: Cluster, key: bytes, consistency: str, *, prefix: bool = False) -> bool:
+    from raftnode.wire import kv
+
     try:
         result, _ = read(cluster, kv.List(key, limit=1, keys_only=True), kv.ListResult, consistency)
     except NotAllowedError:
@@ -155,8 +147,10 @@ def write(ctx: CommandContext, key: bytes, change: kv.KvCommand, expected: type[
         if dry_run:
             return kv_result(evaluate(cluster, key, change), expected, key)
         try:
-            result = cluster.write(kv.encode(change)).result
+            result = cluster.write(one_key.encode(change)).result
         except KeyboardInterrupt:
+            from raftnode.config.interrupts import Interrupted
+
             look = f"see: {get_command(key)}"
             raise Interrupted("interrupted", "the write may have been done, or may still be", look) from None
     return kv_result(result, expected, key)
@@ -164,20 +158,20 @@ def write(ctx: CommandContext, key: bytes, change: kv.KvCommand, expected: type[
 
 def evaluate(cluster: Cluster, key: bytes, change: kv.KvCommand) -> bytes:
     """Return the encoded result that `change` of a key would have now, and write nothing. Raises CommandError."""
-    # Loaded here because it takes time, and only a dry run needs it.
+    from raftnode.wire import kv
     from raftnode.wire.client import EvaluateWrite
 
-    command = kv.encode(change)
+    command = one_key.encode(change)
     # Only 0.1.0 reports no TLS status. It would hang up if asked to evaluate a write, so this program does that.
     # It knows only basic commands.
     is_basic = isinstance(change, kv.BasicCommand)
     if not is_basic or cluster.leader_status(cluster.deadline.seconds).tls is not None:
         return cluster.call(EvaluateWrite(0, command)).result
-    found = kv_result(cluster.call(Read(0, kv.encode(kv.Get(key)))).result, kv.GetResult, key)
+    found = kv_result(cluster.call(Read(0, one_key.encode(one_key.Get(key)))).result, one_key.GetResult, key)
     return _apply(command, found)
 
 
-def _apply(command: bytes, found: kv.GetResult) -> bytes:
+def _apply(command: bytes, found: one_key.GetResult) -> bytes:
     """Apply a command to a store that has only the key that was found, at the same revision."""
     from raftnode.machine.kv.machine import KvMachine
     from raftnode.machine.kv.pages import Pages

@@ -11,7 +11,7 @@ from raftctl.output.report import Report
 from raftctl.output.text import duration, escape_key
 from raftnode.config.errors import UsageError
 from raftnode.config.values import WHOLE_MAX
-from raftnode.wire import kv
+from raftnode.wire import one_key
 
 HEX_IN = Opt("--hex", "The key and the value are given in hexadecimal.")
 HEX_KEY = Opt("--hex", "The key is given in hexadecimal.")
@@ -46,15 +46,15 @@ def put(
     """
     name = decode_key(key, hex_=hex_)
     content = take_value(value, file, hex_=hex_)
-    change: kv.Put | kv.PutExpiring = kv.Put(name, content, expected_revision)
+    change: one_key.Put | one_key.PutExpiring = one_key.Put(name, content, expected_revision)
     if ttl is not None:
-        change = kv.PutExpiring(name, content, kv.whole_ms(ttl), expected_revision)
+        change = one_key.PutExpiring(name, content, one_key.whole_ms(ttl), expected_revision)
     if locked:
         from raftctl.commands.lock.environment import write_locked
 
         result = write_locked(ctx, change, dry_run=dry_run)
     else:
-        result = write(ctx, name, change, kv.PutResult, dry_run=dry_run)
+        result = write(ctx, name, change, one_key.PutResult, dry_run=dry_run)
     _emit(ctx, "kv.put", name, result.revision, dry_run=dry_run, previous_revision=result.previous_revision)
 
 
@@ -96,7 +96,7 @@ def delete(
         raise UsageError("--all needs --prefix", "it allows an empty prefix", "add --prefix, or leave out --all")
     with ctx.cluster() as cluster:
         name = resolve_key(cluster, decode_key(key, hex_=hex_), hex_=hex_)
-    result = write(ctx, name, kv.Delete(name, expected_revision), kv.DeleteResult, dry_run=dry_run)
+    result = write(ctx, name, one_key.Delete(name, expected_revision), one_key.DeleteResult, dry_run=dry_run)
     if not result.deleted and not if_exists:
         raise no_such_key(ctx, name, result.revision, "give --if-exists where a missing key is fine")
     _emit(ctx, "kv.delete", name, result.revision, changes=result.deleted, dry_run=dry_run)
@@ -134,7 +134,7 @@ def cas(
         )
     content = take_value(value, file, hex_=hex_)
     wanted = None if expected is None else decode_text(expected, hex_=hex_, what="expected value")
-    result = write(ctx, name, kv.CompareAndSet(name, wanted, content), kv.PutResult, dry_run=dry_run)
+    result = write(ctx, name, one_key.CompareAndSet(name, wanted, content), one_key.PutResult, dry_run=dry_run)
     _emit(ctx, "kv.cas", name, result.revision, dry_run=dry_run, previous_revision=result.previous_revision)
 
 
@@ -152,7 +152,7 @@ def incr(
     Example: raftctl kv incr visits --by 5
     """
     name = decode_key(key, hex_=hex_)
-    result = write(ctx, name, kv.Increment(name, by), kv.IncrementResult, dry_run=dry_run)
+    result = write(ctx, name, one_key.Increment(name, by), one_key.IncrementResult, dry_run=dry_run)
     _emit(ctx, "kv.incr", name, result.revision, dry_run=dry_run, value=result.value)
 
 

@@ -4,7 +4,7 @@ from contextlib import suppress
 from typing import Final
 
 from raftctl.cluster import Cluster
-from raftctl.commands.kv.store import read_with_ttls
+from raftctl.commands.kv.parts import read_with_ttls
 from raftctl.output.text import escape_key
 from raftnode.client.locking import slot_keys
 from raftnode.client.transport import Deadline
