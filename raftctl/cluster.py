@@ -1,5 +1,7 @@
 """The cluster as commands use it: blocking, under one deadline, with errors for the user."""
 
+from __future__ import annotations
+
 import time
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeVar
@@ -38,8 +40,8 @@ class Cluster:
         endpoints: Sequence[str],
         deadline: Deadline,
         cluster_id: str = "",
-        trust: "Trust | None" = None,
-        recording: "Recording | None" = None,
+        trust: Trust | None = None,
+        recording: Recording | None = None,
         warn: Callable[[str], object] = note,
     ) -> None:
         self.deadline = deadline
@@ -66,7 +68,7 @@ class Cluster:
         """Whether the answers come from a recording, for which the nodes were asked one after the other."""
         return self._recording is not None
 
-    def __enter__(self) -> "Cluster":
+    def __enter__(self) -> Cluster:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -164,7 +166,7 @@ class Cluster:
         """The address of the node that answered the last `call_any()`, or the one of `start_at()`."""
         return self._dispatcher.node
 
-    def call_any(self, request: Request[T], address: str = "", *, poll: "LongPoll | None" = None) -> T:
+    def call_any(self, request: Request[T], address: str = "", *, poll: LongPoll | None = None) -> T:
         """Send a request that any node can answer to a node that is up, or to the one at `address`."""
         if address:
             return _run(self._dispatcher.call_node(address, request, self.deadline), address)

@@ -15,8 +15,8 @@ MEMBER_ADDRESS_RULE: Final = (
 
 NAME_RULE: Final = "must be 1 to 63 letters, digits, '.', '_' or '-', begin with a letter or digit, and not be a number"
 
-# Compiled on first use: every command loads this module, and few parse a name.
-_ADDRESS: Final = r"(\[[0-9A-Fa-f:.]+(?:%[0-9A-Za-z._-]+)?\]|[^\s:\[\]]+):([0-9]{1,5})"
+# Compiled on first use: every command loads this module, and few need them.
+_IPV6: Final = r"\[[0-9A-Fa-f:.]+(?:%[0-9A-Za-z._-]+)?\]"
 _NUMBERS: Final = r"(0x[0-9a-f]+|0[0-7]*|[1-9][0-9]*)(\.(0x[0-9a-f]+|0[0-7]*|[1-9][0-9]*)){0,3}"
 _NAME: Final = r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}"
 
@@ -30,8 +30,12 @@ def parse_address(value: object) -> tuple[str, int]:
 
 
 def _read_address(value: object) -> tuple[str, int] | None:
-    match = re.fullmatch(_ADDRESS, value) if isinstance(value, str) and value.isprintable() else None
-    return None if match is None or not 0 < int(match[2]) < 65536 else (match[1].strip("[]"), int(match[2]))
+    if not isinstance(value, str) or not value.isprintable():
+        return None
+    host, _, port = value.rpartition(":")
+    is_host = host and (set(host).isdisjoint(" :[]") or re.fullmatch(_IPV6, host))
+    is_port = port.isascii() and port.isdigit() and len(port) <= 5 and 0 < int(port) < 65536
+    return (host.strip("[]"), int(port)) if is_host and is_port else None
 
 
 def correct_address(text: str) -> str:
