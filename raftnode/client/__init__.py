@@ -18,16 +18,14 @@ The modules, from the bottom up:
     activity        counters and log lines
     guard           keeps a client to one cluster
     trust           TLS: the client's credentials, and the nodes that it accepts
-    protocol        one connection without I/O: bytes in, answers out
+    protocol        one connection without I/O: bytes in, answers out; also with nodes of other versions
     long_poll       requests that wait at their node, and how to notice a dead node
     transport       deadlines, addresses and forks
-    names           host names, looked up in the background
-    dialer          connects to the first address of a host that accepts
+    dialer          looks up a host in the background, and connects to its first address that accepts
     connection      one node, over a socket, and open connections that wait for their next request
     fanout          many nodes at once
     sharing         limits concurrent calls, and lets one caller do work for all
     blocking        the blocking network; async_network and link are that of asyncio
-    requests        which node answers a request, and how older nodes are asked
     nodes           the nodes that a client knows
     session         numbers the writes of a session
     cluster         finds the leader and repeats requests, over any network

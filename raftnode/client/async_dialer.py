@@ -6,8 +6,7 @@ import asyncio
 import contextlib
 import socket
 
-from raftnode.client.dialer import Dialer
-from raftnode.client.names import Lookup
+from raftnode.client.dialer import Dialer, Lookup
 
 
 async def look_up(host: str, timeout: float) -> list[str]:

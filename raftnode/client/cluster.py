@@ -29,7 +29,7 @@ from raftnode.client.errors import (
     failed_error,
 )
 from raftnode.client.nodes import KnownNodes, StatusAnswers, leader_as_told, leader_itself
-from raftnode.client.requests import is_for_leader
+from raftnode.client.protocol import is_for_leader
 from raftnode.client.session import WriteSession
 from raftnode.client.transport import PAUSE_S, Deadline
 from raftnode.wire.common import (

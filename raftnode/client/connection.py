@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from raftnode.wire.client import Answer
 
 
-# Not `socket`: see names.py.
+# Not `socket`: see dialer.py.
 
 
 POLL_MS_MAX: Final = 2**31 - 1

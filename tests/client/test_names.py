@@ -11,9 +11,8 @@ from collections.abc import Iterator
 import pytest
 
 from raftnode.client import AsyncClient, Client, NotDone
-from raftnode.client.dialer import Dialer
+from raftnode.client.dialer import Dialer, Lookup
 from raftnode.client.fanout import ask_all
-from raftnode.client.names import Lookup
 from raftnode.client.transport import Deadline
 from raftnode.wire.client import GetStatus
 from tests.support.fake_node import FakeCluster
@@ -45,7 +44,7 @@ class Resolver:
 @pytest.fixture
 def resolver(monkeypatch: pytest.MonkeyPatch) -> Iterator[Resolver]:
     resolver = Resolver()
-    monkeypatch.setattr("raftnode.client.names.socket.getaddrinfo", resolver.look_up)
+    monkeypatch.setattr("raftnode.client.dialer.socket.getaddrinfo", resolver.look_up)
     yield resolver
     resolver.go.set()
 
