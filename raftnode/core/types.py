@@ -1,9 +1,12 @@
 """The basic types of Raft: entries, the hard state, roles and the snapshot point."""
 
 import enum
-from typing import Annotated, Final, TypeAlias
+from typing import Final
 
 import msgspec
+
+from raftnode.core.number import INDEX_MAX as INDEX_MAX
+from raftnode.core.number import Number as Number
 
 NodeId = int
 """A node's identity in its group: a positive integer that is never used again once its node is removed."""
@@ -11,16 +14,11 @@ NodeId = int
 Term = int
 Index = int
 
-INDEX_MAX: Final = 2**63 - 1
-
 FEATURE_LEVEL: Final = 2
 """The newest feature level that this program knows. A cluster begins at level 1, that of 0.1.0.
 
 A log entry of the kind LEVEL raises it, once all members know the new level. See `raftnode.replica.levels`.
 """
-
-Number: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=INDEX_MAX)]
-"""A term, an index or a count. Its range is checked when a message is decoded, not when one is made."""
 
 
 class EntryKind(enum.IntEnum):
