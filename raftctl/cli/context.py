@@ -25,14 +25,14 @@ from raftctl.local.contexts import (
     load_contexts,
     missing_config,
 )
-from raftctl.output.output import Output, note
-from raftctl.output.progress import ProgressReporter, progress_reporter, wipe_progress
+from raftctl.output.output import Output, note, wipe_progress
 from raftnode.config.errors import CommandError, UsageError
 from raftnode.config.text import quote
 
 if TYPE_CHECKING:
     from raftctl.bundle.recording import Recording
     from raftctl.cluster import Cluster
+    from raftctl.output.progress import ProgressReporter
     from raftnode.client.trust import Trust
 
 _ISSUING: Final = ("tls client", "tls node", "tls renew", "tls revoke", "tls token")
@@ -365,8 +365,10 @@ class CommandContext:
 
         return with_options(text, choose, at_end=True)
 
-    def progress(self) -> ProgressReporter:
+    def progress(self) -> "ProgressReporter":
         """Return the progress reporter: it updates one line on a terminal, else it prints a line every five seconds."""
+        from raftctl.output.progress import progress_reporter
+
         return progress_reporter()
 
 

@@ -10,7 +10,6 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, redirect_stdout, suppress
 from typing import TYPE_CHECKING, TypeVar
 
-from raftctl.output.progress import wipe_progress
 from raftctl.output.text import with_local_times
 from raftnode.config.streams import ReaderGone
 from raftnode.config.text import printable
@@ -21,6 +20,10 @@ if TYPE_CHECKING:
     from raftctl.output.table import TableWriter
 
 T = TypeVar("T")
+
+
+_in_place = False
+"""Whether the terminal shows a progress line. This is global because the process has only one terminal."""
 
 
 class Output:
@@ -213,6 +216,23 @@ def note(*lines: str) -> None:
     if sys.stderr.isatty():
         lines = tuple(map(with_local_times, lines))
     print(*map(printable, lines), sep="\n", file=sys.stderr, flush=True)
+
+
+def draw_progress(line: str) -> None:
+    """Show a line on the terminal in place of the last one. Any other output removes it."""
+    global _in_place
+    sys.stderr.write(f"\r\x1b[K{line}")
+    _in_place = True
+    sys.stderr.flush()
+
+
+def wipe_progress() -> None:
+    """Remove the progress line, if there is one, before other output or at the end of the work."""
+    global _in_place
+    if _in_place:
+        _in_place = False
+        sys.stderr.write("\r\x1b[K")
+        sys.stderr.flush()
 
 
 def _flushed(parts: "Iterable[T]") -> "Iterator[T]":

@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from types import TracebackType
 from typing import Final, Protocol, Self
 
+from raftctl.output.output import draw_progress, wipe_progress
 from raftctl.output.text import format_bytes, human_duration
 from raftnode.config.text import printable
 
@@ -25,10 +26,6 @@ class ProgressReporter(Protocol):
     def __call__(self, text: str, share: float | None = None) -> None: ...
 
 
-_in_place = False
-"""Whether the terminal shows a progress line. This is global because the process has only one terminal."""
-
-
 def progress_reporter(clock: Callable[[], float] = time.monotonic) -> ProgressReporter:
     """Return the function with which a command reports its progress."""
     terminal = sys.stderr.isatty() and os.environ.get("TERM") != "dumb"
@@ -36,18 +33,16 @@ def progress_reporter(clock: Callable[[], float] = time.monotonic) -> ProgressRe
     last = clock()
 
     def report(text: str, share: float | None = None) -> None:
-        global _in_place
         nonlocal last
         if clock() - last < every_s:
             return
         last = clock()
         if terminal:
             width = os.get_terminal_size(sys.stderr.fileno()).columns or 80
-            sys.stderr.write(f"\r\x1b[K{_cut(progress_line(printable(text), share, width - 1), width - 1)}")
-            _in_place = True
+            draw_progress(_cut(progress_line(printable(text), share, width - 1), width - 1))
         else:
             sys.stderr.write(f"{printable(text)}\n")
-        sys.stderr.flush()
+            sys.stderr.flush()
 
     return report
 
@@ -55,7 +50,7 @@ def progress_reporter(clock: Callable[[], float] = time.monotonic) -> ProgressRe
 @contextmanager
 def reported(text: str) -> Iterator[None]:
     """Report how long the block has been running, for a request that shows no progress itself."""
-    # Every command loads this module, and few need a thread.
+    # Few of the commands that load this module need a thread.
     import threading
 
     report, begun, over = progress_reporter(), time.monotonic(), threading.Event()
@@ -71,15 +66,6 @@ def reported(text: str) -> Iterator[None]:
     finally:
         over.set()
         thread.join()
-
-
-def wipe_progress() -> None:
-    """Remove the progress line, if there is one, before other output or at the end of the work."""
-    global _in_place
-    if _in_place:
-        _in_place = False
-        sys.stderr.write("\r\x1b[K")
-        sys.stderr.flush()
 
 
 def progress_line(text: str, share: float | None, width: int) -> str:
