@@ -104,7 +104,7 @@ class CommandContext:
     def source(self) -> EndpointSource:
         """The addresses to ask first, and the cluster that they must belong to. Raises CommandError."""
         with light_imports():
-            # A context needs tomllib, which loads datetime.
+            # A context needs tomllib, which loads datetime and compiles four regular expressions.
             place = self.place
             found, given = place.read(), self.common["cluster_id"]
         if place.name == DEFAULT_PLACE and (missing := missing_config()):

@@ -4,6 +4,7 @@ Together, msgspec, uuid and socket.py load 20 modules that `kv get` does not nee
 """
 
 import os
+import re
 import sys
 import typing
 from _frozen_importlib import ModuleSpec
@@ -38,6 +39,27 @@ class _OnFirstUse(ModuleType):
         return getattr(__import__(self.__name__, fromlist=(name,)), name)
 
 
+_RARE_PATTERNS: Final = ("json.decoder", "json.encoder", "json.scanner", "string", "tomllib._re")
+"""Modules that compile regular expressions when they are loaded. A short command uses hardly any of them."""
+
+_compile: Final = re.compile
+
+
+class _PatternOnFirstUse:
+    """Stands for a regular expression, which is compiled when one of its methods is used."""
+
+    def __init__(self, pattern: Any, flags: int) -> None:
+        self._source = (pattern, flags)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(_compile(*self._source), name)
+
+
+def _compile_if_needed(pattern: Any, flags: int = 0) -> object:
+    is_rare = sys._getframe(1).f_globals.get("__name__") in _RARE_PATTERNS
+    return (_PatternOnFirstUse if is_rare else _compile)(pattern, flags)
+
+
 @contextmanager
 def light_imports() -> Iterator[None]:
     """Replace some modules while others are loaded in the block.
@@ -55,10 +77,12 @@ def light_imports() -> Iterator[None]:
         # typing compiles each quoted type, and the first compile() of a process builds all classes of the module ast.
         # typing only passes the result to eval(), which also takes the text.
         vars(typing)["compile"] = lambda text, *_: text
+    vars(re)["compile"] = _compile_if_needed
     try:
         with _replaced(instead):
             yield
     finally:
+        vars(re)["compile"] = _compile
         vars(typing).pop("compile", None)
 
 
