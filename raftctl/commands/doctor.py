@@ -15,7 +15,7 @@ from raftctl.local.cluster_files import load_compared_file
 from raftctl.output.output import note
 from raftctl.output.pasting import terminal_width, wrap
 from raftctl.view.certificates import present_access
-from raftctl.view.cluster_view import headline
+from raftctl.view.cluster_view import View, headline
 from raftctl.view.take import UNKNOWN_DIR
 from raftnode.config.errors import ConditionFalse, NoLeaderError, Unreachable, UsageError
 from raftnode.config.text import printable, quote
@@ -102,7 +102,7 @@ def doctor(
         raise
     found, view = diagnose(facts), facts.view
     _emit(ctx, headline(view), found)
-    _end(ctx, found, headline(view), has_leader=view.leader is not None and view.voters_up >= view.quorum)
+    _end(ctx, found, headline(view), view)
 
 
 def _emit(ctx: CommandContext, title: str, findings: Sequence[Finding]) -> None:
@@ -120,9 +120,16 @@ def _emit(ctx: CommandContext, title: str, findings: Sequence[Finding]) -> None:
     ctx.output.emit(findings_report(title, ready, terminal_width(sys.stdout)))
 
 
-def _end(ctx: CommandContext, findings: Sequence[Finding], where: str, *, has_leader: bool = True) -> None:
+def _end(ctx: CommandContext, findings: Sequence[Finding], where: str, view: View | None = None) -> None:
     """Raise the error for the most severe finding, unless there are only notes."""
     if worst(findings) in (None, Severity.NOTE):
         return
-    kind = ConditionFalse if has_leader else NoLeaderError
-    raise kind(count_findings(findings), where, f"do what the first one says, then look again: {ctx.again()}")
+    what, advice = count_findings(findings), f"do what the first one says, then look again: {ctx.again()}"
+    if view is None or (view.leader is not None and view.voters_up >= view.quorum):
+        raise ConditionFalse(what, where, advice)
+    # The code is E_NO_LEADER also if a node leads.
+    if view.leader is not None:
+        what += f"; {view.leader.node_name} leads, but has no quorum"
+    elif view.unreachable_leader:
+        what += f"; {view.without_leader}"
+    raise NoLeaderError(what, where, advice)

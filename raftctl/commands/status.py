@@ -46,6 +46,7 @@ def status(
     - unreachable: It answers the other members, but not us.
 
     A healthy member that is drained is shown as drained: see raftctl member drain. In JSON it has `drained`.
+    While no leader is known, a member without another problem is shown as no-leader. In JSON it is `healthy`.
 
     The states of a member that does not count as up are:
 

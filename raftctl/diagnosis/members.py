@@ -119,7 +119,7 @@ def cluster_findings(facts: Facts) -> Iterator[Finding]:
         evidence = [p.text for p in view.problems if p.code in ("election.state", "election.longest-log")]
         missing = [m for m in view.members if m.kind == "voter" and not m.up]
         if missing and cut_off is None:
-            evidence.insert(0, "; ".join(f"{m.name} is {m.condition}" for m in missing))
+            evidence.insert(0, "; ".join(_known_state(facts, m) or f"{m.name} is {m.condition}" for m in missing))
         evidence += [p.text for p in view.problems if p.code == "majority.lost"]
         if cut_off is not None:
             command, on = _check_network(facts, cut_off)
@@ -190,10 +190,12 @@ def _finding(facts: Facts, name: str, problems: Sequence[Problem]) -> Finding:
         severity = Severity.CRITICAL
     else:
         severity = Severity.WARNING
-    text, evidence = main.text, [problem.text for problem in problems[1:]]
+    known = _known_state(facts, member)
+    text, *evidence = (known if known and p.code.endswith(f".{DOWN}") else p.text for p in problems)
     process = facts.processes.get(name)
     if word == "down" and not member.has_run and process is None:
-        evidence.append(f"then start it: raftnode run --data-dir {quote(facts.data_dir(name))}")
+        # `raftnode join` leaves no trace on the members.
+        evidence.append(f"if it has not joined yet, first run on its machine: {_join(facts, member)}")
         if facts.view.leader is not None and facts.view.leader.tls is not None and facts.view.leader.tls.until:
             evidence.insert(0, f"its certificate must be there first: raftctl tls node {quote(name)}")
         if member.address not in facts.not_listening:
@@ -249,6 +251,15 @@ def _finding(facts: Facts, name: str, problems: Sequence[Problem]) -> Finding:
     return Finding(severity, main.code, name, text, command, on, tuple(evidence))
 
 
+def _known_state(facts: Facts, member: Member) -> str:
+    """Return the state of a silent member whose process can be seen on this machine; empty for other members."""
+    process = facts.processes.get(member.name)
+    if process is None or member.state != DOWN or not member.has_run:
+        return ""
+    runs = process.process is not None and not process.is_stopped
+    return f"{member.name} runs, but does not answer" if runs else f"{member.name} is down"
+
+
 def _is_displaced(facts: Facts, member: Member) -> bool:
     """Return whether a node of another cluster has the member's address, but has left its data directory alone.
 
@@ -277,7 +288,7 @@ def _why_down(facts: Facts, member: Member) -> str:
         return f"its process {process.process} is stopped (SIGSTOP, Ctrl-Z or a debugger)"
     if process is not None and process.process is None:
         return f"it does not run, and its data is damaged: {process.damage}" if process.damage else "it does not run"
-    return facts.failures.get(member.address) or member.reason or "it does not answer"
+    return facts.failures.get(member.address) or "it does not answer"
 
 
 def _way_out(facts: Facts, member: Member, word: str) -> tuple[str, str]:
@@ -346,7 +357,7 @@ def _start(facts: Facts, member: Member) -> tuple[str, str]:
     on, directory = facts.machine_of(member.name), quote(facts.data_dir(member.name))
     process = facts.processes.get(member.name)
     if process is None and not member.has_run:
-        return _join(facts, member), on
+        return f"raftnode run --data-dir {directory}", on
     if process is not None and process.is_stopped:
         return f"kill -CONT {process.process}", on
     if process is not None and process.damage:

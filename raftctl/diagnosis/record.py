@@ -12,6 +12,7 @@ from raftctl.story.incidents import Incident, find_incidents
 from raftnode.config.text import quote
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import EventRecord
+from raftnode.wire.counted import counted
 from raftnode.wire.hello import REJECT_NODE, REJECT_REMOVED
 
 INTENDED: Final = ("cluster.started", "leader.elected", "leader.transferred", "node.restarted", "node.stopped")
@@ -42,8 +43,9 @@ def find_flapping(facts: Facts) -> Iterator[Finding]:
     lost = [incident for incident in recent if incident.elections and incident.code not in INTENDED]
     count = sum(incident.elections for incident in lost)
     if count >= FLAPPING:
-        # Only the causes: the other findings say what still lasts.
-        evidence = tuple(f"{incident.start}: {incident.text.partition('; ')[0]}" for incident in lost[-FLAPPING:])
+        evidence = tuple(map(_cause, lost[-FLAPPING:]))
+        if earlier := sum(incident.elections for incident in lost[:-FLAPPING]):
+            evidence = (f"not listed: {counted(earlier, 'earlier election')}", *evidence)
         text = f"{count} unplanned elections in the last hour"
         look = "raftctl events explain --since 1h"
         severity = Severity.NOTE
@@ -51,6 +53,12 @@ def find_flapping(facts: Facts) -> Iterator[Finding]:
             severity = Severity.WARNING
             evidence += ("this warning becomes a note when the elections have stopped for a while",)
         yield Finding(severity, "leader.flapping", "", text, look, evidence=evidence)
+
+
+def _cause(incident: Incident) -> str:
+    """Return only the cause of an incident, because the other findings say what still lasts."""
+    several = f" ({incident.elections} elections)" if incident.elections > 1 else ""
+    return f"{incident.start}: {incident.text.partition('; ')[0]}{several}"
 
 
 def _has_ended(facts: Facts, lost: Sequence[Incident]) -> bool:
@@ -78,7 +86,7 @@ def find_refused_nodes(facts: Facts) -> Iterator[Finding]:
     for peer, event in latest.items():
         if peer not in known and event.ts > replaced.get(str(peer), ""):
             place = f" at {address}" if (address := event.data.get("address")) else ""
-            text = f"{event.node} refuses {peer}{place}: {event.data.get('reason', '')}"
+            text = f"{event.node} refused {peer}{place}: {event.data.get('reason', '')}"
             look = "raftctl events list --since 10m --type node.refused"
             yield Finding(Severity.WARNING, "node.refused", str(peer or ""), text, look, evidence=(event.ts,))
 

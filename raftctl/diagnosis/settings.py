@@ -145,7 +145,8 @@ def find_plain_connections(facts: Facts) -> Iterator[Finding]:
         if not _is_loopback(s.address) and (s.tls is None or not (s.tls.mode == "required" or s.tls.inherited))
     ]
     if plain:
-        text = f"{', '.join(plain)} admit clients without TLS: anybody who reaches the port can do everything"
+        verb = "admits" if len(plain) == 1 else "admit"
+        text = f"{', '.join(plain)} {verb} clients without TLS: anybody who reaches the port can do everything"
         yield Finding(Severity.NOTE, "tls.plain", "", text, "raftctl tls status")
     if (problem := access_problem(statuses, facts.access)) is not None:
         text = problem.text.removesuffix(f"; see how to copy it there: {problem.command}")

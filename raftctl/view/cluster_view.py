@@ -91,6 +91,8 @@ class Member(NamedTuple):
     """The id of the other cluster that answers at its address; "": there is none, or its id is not known."""
     is_unreached: bool = False
     """Whether not even its machine answered."""
+    is_leaderless: bool = False
+    """Whether no leader is known, so that the member is not known to be up to date."""
 
     @property
     def condition(self) -> str:
@@ -99,8 +101,10 @@ class Member(NamedTuple):
 
     @property
     def state_text(self) -> str:
-        """Its state for people, which is "drained" for a healthy member that is drained."""
-        return "drained" if self.drained and self.state == HEALTHY else self.state
+        """Its state for people, which says if a healthy member has no leader or is drained."""
+        if self.state != HEALTHY:
+            return self.state
+        return "no-leader" if self.is_leaderless else "drained" if self.drained else HEALTHY
 
     @property
     def absence(self) -> str:
@@ -193,8 +197,9 @@ class View(NamedTuple):
     @property
     def without_leader(self) -> str:
         """The text for a cluster whose `leader` is None."""
-        name = self.unreachable_leader
-        return f"{name} leads, but cannot be reached" if name else "no node leads"
+        if name := self.unreachable_leader:
+            return f"{name} leads, but cannot be reached"
+        return "no node that answers leads" if _may_work_unseen(self.members, self.quorum) else "no node leads"
 
     def record(self) -> dict[str, Any]:
         """Return the view as JSON, without its schema."""
@@ -286,6 +291,8 @@ def build_view(
         members = tuple(
             m._replace(role="leader", state="unreachable", up=runs) if m.id == leads else m for m in members
         )
+    if leads is None:
+        members = tuple(m._replace(is_leaderless=True) for m in members)
     alone = _lone_node(members, leads, unreached)
     if alone:
         # All members may be healthy.
@@ -473,10 +480,18 @@ def _judge(
         # The nodes of a new cluster have no data to save.
         has_data = any(m.status is not None and _has_data(m.status) for m in members)
         lost = (Problem("majority.lost", "", MAJORITY_LOST),) if left < quorum and has_data else ()
-        return "no-quorum", (Problem("quorum.lost", "", f"{count_up(up)} and {quorum} are needed"), *problems, *lost)
+        text = f"{count_up(up)} and {quorum} are needed"
+        if leader is None and _may_work_unseen(members, quorum):
+            text += "; the voters that cannot be reached from here may have a quorum"
+        return "no-quorum", (Problem("quorum.lost", "", text), *problems, *lost)
     if leader is None:
         return "no-leader", (Problem("leader.none", "", "no node leads"), *problems)
     return ("degraded", problems) if problems else (HEALTHY, ())
+
+
+def _may_work_unseen(members: Sequence[Member], quorum: int) -> bool:
+    """Return whether enough voters for a quorum may run on the other side of a partition."""
+    return sum(m.kind == "voter" and m.status is None and m.is_unreached for m in members) >= quorum
 
 
 def _lone_node(members: Sequence[Member], leader: int | None, unreached: Collection[str]) -> str:
@@ -545,7 +560,7 @@ def _member_problem(member: Member, silent: Silent, *, has_quorum: bool) -> Prob
     elif member.reason and not explained and member.state != DOWN:
         text = member.reason
     elif not member.has_run:
-        text = f"{member.name} was added, and has never answered"
+        text = f"{member.name} was added, and has never answered the leader"
     else:
         text = f"{member.name} is {member.condition}" + (f": {explained}" if explained else "")
     if member.state == REJECTED and has_quorum:
@@ -573,7 +588,8 @@ def _election_problems(members: Sequence[Member], failures: Mapping[str, str]) -
     if len(logs) > 1 and len(set(logs.values())) > 1:
         longest = max(logs, key=lambda name: logs[name])
         others = ", ".join(f"{name} {end}" for name, end in logs.items() if name != longest)
-        text = f"{longest} has the longest log: it ends at entry {logs[longest]} ({others})"
+        among = "of the voters that answer, " if any(m.kind == "voter" and m.status is None for m in members) else ""
+        text = f"{among}{longest} has the longest log: it ends at entry {logs[longest]} ({others})"
         yield Problem("election.longest-log", longest, text)
 
 
@@ -642,6 +658,8 @@ def _row(member: Member) -> list[str | None]:
     status = member.status
     seen = member.seen_ms
     known = seen is not None and seen >= 0
+    # A leader forgets its contacts when it is restarted.
+    unseen = None if member.has_run else "never"
     commit = member.commit_index if status is not None else member.match_index if known else None
     return [
         escape_text(member.name),
@@ -652,7 +670,7 @@ def _row(member: Member) -> list[str | None]:
         _number(commit),
         _number(member.applied_index),
         _number(member.lag),
-        None if seen is None else "never" if seen < 0 else human_duration(seen / 1000),
+        None if seen is None else unseen if seen < 0 else human_duration(seen / 1000),
         escape_text(member.address),
         _number(member.match_index),
         _number(status.snapshot_index) if status else None,

@@ -54,31 +54,41 @@ def followed_leader(statuses: Sequence[NodeStatus]) -> int | None:
     return None
 
 
+def _has_reached(status: NodeStatus, member: int) -> bool:
+    """Return whether a member has just answered over this node's connection to it.
+
+    Only a leader has this proof. The connections of other nodes are idle, and a dead one looks open for a while.
+    """
+    listed = next((m for m in status.members if m.id == member), None)
+    if listed is None or status.role != "leader" or member in status.cannot_dial:
+        return False
+    if listed.state is not None:
+        return listed.state not in (MemberState.DOWN, MemberState.REJECTED)
+    return listed.last_contact_ms is not None and 0 <= listed.last_contact_ms <= CONTACT_MS
+
+
 def reach_table(names: Mapping[int, str], statuses: Sequence[NodeStatus]) -> list[str]:
     """Return a table that shows which member (row) can connect to which (column). `names` has all members by their ids.
 
-    It is not complete for a node that does not answer, or has just started. A dead connection looks open for a while.
-    The leader notices missing answers earlier, but cannot know which direction fails.
+    If a member that runs does not answer the leader, it is not known which direction fails.
     """
     answered = {status.node_id: status for status in statuses}
-    silent_to = {s.node_id: {m.id for m in s.members if m.state == MemberState.DOWN} for s in statuses}
 
     def cell(node: int, peer: int) -> str:
-        status = answered.get(node)
         if node == peer:
             return "-"
-        if status is not None and peer in status.cannot_dial:
-            return "no"
-        if peer in silent_to.get(node, ()):
-            return "?" if peer in answered else "no"
-        if node in silent_to.get(peer, ()):
+        if (status := answered.get(node)) is None:
             return "?"
-        return "yes" if status is not None and status.uptime_ms > SETTLED_MS else "?"
+        is_silent = peer not in answered and any(m.id == peer and m.state == MemberState.DOWN for m in status.members)
+        if peer in status.cannot_dial or is_silent:
+            return "no"
+        return "yes" if _has_reached(status, peer) else "?"
 
     header = ["FROM", *(f"to {name}" for name in names.values())]
     rows = [[name, *(cell(node, peer) for peer in names)] for node, name in names.items()]
     widths = column_widths(header, rows)
-    return [aligned(row, widths) for row in [header, *rows]]
+    legend = ["?: not known"] if any("?" in row for row in rows) else []
+    return [*(aligned(row, widths) for row in [header, *rows]), *legend]
 
 
 def connection_problems(
@@ -92,7 +102,6 @@ def connection_problems(
     `failures` has the reason for each address that did not answer us.
     """
     answered = {status.node_id for status in statuses}
-    leading = next((status for status in statuses if status.node_id == leader), None)
     for member in members:
         contact = member.last_contact_ms
         heard = contact is not None and 0 <= contact <= HEARD_MS
@@ -107,20 +116,16 @@ def connection_problems(
             # A reason may contain text from another program at that address.
             text = escape_text(cannot_connect(list(unable), whom, member.address, unable.values()))
             refused = all(_dial_refusal(status, member.id) for status in statuses if member.id in status.cannot_dial)
-            recent = contact is not None and 0 <= contact <= CONTACT_MS
-            able = [
-                s.node_name
-                for s in statuses
-                if s.node_id != member.id
-                and member.id not in s.cannot_dial
-                and (recent if s is leading else s.uptime_ms > SETTLED_MS)
-            ]
+            able = [s.node_name for s in statuses if s.node_id != member.id and _has_reached(s, member.id)]
             if refused:
                 advice = ""
             elif able:
                 advice = f" ({able[0]} can: check the network and the firewalls between the two machines)"
             else:
-                advice = f" (on {name}, check node.listen, the firewall, and what its address resolves to)"
+                advice = (
+                    f" (check routes and firewalls at both ends, and on {name} node.listen and what its address "
+                    "resolves to)"
+                )
             code = "connection.refused" if refused else "connection.failed"
             outcast = _refused_by_all(member.id, statuses) if refused else ""
             own = f"; raftctl cannot reach it: {escape_text(silence)}" if silence else ""
@@ -213,9 +218,11 @@ def replaced_problems(statuses: Sequence[NodeStatus]) -> list[Problem]:
         return []
     its, was = ("its", "was") if len(new) == 1 else ("their", "were")
     again = f"{was} formatted again, and formed a new cluster" if formed else f"and {was} formatted again"
+    # A silent voter may have the old data too.
+    only = "only" if voters <= {status.node_id for status in statuses} else "still"
     text = (
-        f"{name_list(new)} lost {its} data, {again}: the old data is only on {name_list(old)}; remove no member, stop "
-        "all writes, and save that data: see THE MAJORITY IS LOST in raft-operations(7)"
+        f"{name_list(new)} lost {its} data, {again}: the old data is {only} on {name_list(old)}; remove no member, "
+        "stop all writes, and save that data: see THE MAJORITY IS LOST in raft-operations(7)"
     )
     return [Problem(REPLACED, "", text)]
 

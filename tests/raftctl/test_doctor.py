@@ -19,6 +19,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from raftctl.diagnosis import record
 from raftctl.diagnosis.diagnose import CHECKS, HEALTH, diagnose
 from raftctl.diagnosis.findings import Facts
 from raftctl.diagnosis.gather import _find_processes
@@ -186,7 +187,7 @@ CASES: dict[str, tuple[Callable[[], Facts], str, str]] = {
     ),
     "tls.plain": (
         lambda: replace(healthy(), view=make_view(tls=wire.TlsStatus("off"))),
-        "n3 admit clients without TLS",
+        "n3 admits clients without TLS",
         "raftctl tls status",
     ),
     "tls.inherited": (
@@ -271,7 +272,7 @@ CASES: dict[str, tuple[Callable[[], Facts], str, str]] = {
             healthy(),
             events=[*healthy().events, event("node.refused", 9.0, peer="7", address="10.0.0.7", reason="gone")],
         ),
-        "n1 refuses 7 at 10.0.0.7: gone",
+        "n1 refused 7 at 10.0.0.7: gone",
         "raftctl events list",
     ),
     "node.removed": (
@@ -541,7 +542,7 @@ def test_nothing_is_left_to_do_about_a_node_whose_successor_has_its_address() ->
 def test_what_to_do_with_a_silent_node_depends_on_its_process(
     process: NodeProcess | None, text: str, command: str
 ) -> None:
-    """As far as it can be seen from here; `status` and `health` begin with the same words."""
+    """As far as it can be seen from here; `status` begins with the same words, unless the process is seen to run."""
     statuses = [m.status for m in make_view().members if m.status is not None][:2]
     view = build_view(statuses, {"10.0.0.3:1"}, failures={"10.0.0.3:1": "connection refused"})
     facts = replace(
@@ -555,7 +556,7 @@ def test_what_to_do_with_a_silent_node_depends_on_its_process(
     found = diagnose(facts)[0]
     assert (found.severity, found.code, found.next) == ("critical", "voter.down", command)
     assert text in found.text
-    assert found.text.startswith(view.reasons[0])
+    assert found.text.startswith("n3 runs, but " if "doctor" in command else view.reasons[0])
     assert found.on == ("n3" if process is None else "")
     assert diagnose(facts, HEALTH)[0] == found
 
@@ -580,6 +581,46 @@ def test_a_node_that_is_cut_off_does_not_call_the_others_down() -> None:
     assert view.reasons[1:3] == ("n1 is down: connection refused", "n3 is down or cut off: no route to host")
     lost = next(f for f in diagnose(replace(healthy(), view=view, failures=refused), HEALTH) if f.code == "quorum.lost")
     assert lost.evidence[0] == "n1 is down; n3 is down or cut off"
+
+
+@pytest.mark.parametrize(("process", "said"), [(42, "n3 runs, but does not answer"), (None, "n3 is down")])
+def test_all_findings_say_what_is_known_of_a_process(process: int | None, said: str) -> None:
+    """A node whose process runs is not down, and a node without a process is not cut off."""
+    alone = make_status(2, [wire.MemberStatus(*member, "voter") for member in MEMBERS], term=1)
+    failures = {"10.0.0.1:1": "connection refused", "10.0.0.3:1": "no route to host"}
+    view = build_view([alone], {"10.0.0.1:1"}, failures=failures, unreached=["10.0.0.3:1"])
+    processes = {"n3": NodeProcess("/d", 3, CLUSTER_ID, "10.0.0.3:1", process, False)}
+    found = {f.subject: f for f in diagnose(replace(healthy(), view=view, processes=processes), HEALTH)}
+    assert found["n3"].text.partition(": ")[0] == said
+    assert found[""].evidence[0] == f"n1 is down; {said}"
+
+
+def test_a_contact_a_moment_ago_is_not_the_reason_why_a_node_is_down() -> None:
+    leader, follower, _ = [m.status for m in make_view().members]
+    reason = "n3 does not answer: it was last heard from 0.0 s ago"
+    members = [*leader.members[:2], msgspec.structs.replace(leader.members[2], state="down", reason=reason)]
+    view = build_view([msgspec.structs.replace(leader, members=members), follower])
+    assert diagnose(replace(healthy(), view=view))[0].text == "n3 is down: it does not answer"
+
+
+def test_the_listed_elections_add_up_to_their_number(monkeypatch: pytest.MonkeyPatch) -> None:
+    facts = flapping()
+    one = next(i for i in record.find_incidents(facts.events) if i.elections and i.code not in record.INTENDED)
+    lost = [replace(one, elections=count) for count in (1, 1, 2, 1)]
+    monkeypatch.setattr(record, "find_incidents", lambda _: lost)
+    (found,) = record.find_flapping(facts)
+    assert found.text.startswith("5 ")
+    assert found.evidence[0] == "not listed: 1 earlier election"
+    assert [line.endswith(" (2 elections)") for line in found.evidence[1:4]] == [False, True, False]
+
+
+def test_the_error_names_a_leader_without_a_quorum(cli: Cli, well: FakeCluster) -> None:
+    """The code alone would deny that it leads."""
+    well.stop(2)
+    well.stop(3)
+    done = cli("doctor")
+    assert (done.code, done.error) == (5, "E_NO_LEADER")
+    assert "n1 leads, but has no quorum" in done.err.splitlines()[0]
 
 
 def test_slow_disks_come_before_what_follows_from_them() -> None:
@@ -622,8 +663,9 @@ def test_a_table_shows_who_reaches_whom() -> None:
     assert found[0].table == (
         "FROM  to n1  to n2  to n3",
         "n1    -      yes    yes",
-        "n2    yes    -      no",
-        "n3    yes    no     -",
+        "n2    ?      -      no",
+        "n3    ?      no     -",
+        "?: not known",
     )
     assert found[1].table == ()
 
@@ -634,10 +676,10 @@ def test_a_table_guesses_no_direction() -> None:
     silent = [msgspec.structs.replace(m, state="down") if m.id == 3 else m for m in leader.members]
     statuses = [msgspec.structs.replace(leader, members=silent), *others]
     found = diagnose(replace(healthy(), view=build_view(statuses)))[0]
-    assert [line.split()[1:] for line in found.table[1:]] == [["-", "yes", "?"], ["yes", "-", "yes"], ["?", "yes", "-"]]
+    assert [line.split()[1:] for line in found.table[1:4]] == [["-", "yes", "?"], ["?", "-", "?"], ["?", "?", "-"]]
     sure = msgspec.structs.replace(others[1], cannot_dial={1: "no answer"})
     found = diagnose(replace(healthy(), view=build_view([*statuses[:2], sure])))[0]
-    assert found.table[3].split()[1:] == ["no", "yes", "-"]
+    assert found.table[3].split()[1:] == ["no", "?", "-"]
 
 
 def test_a_data_directory_that_nobody_knows_is_not_guessed() -> None:
@@ -769,11 +811,8 @@ def test_a_member_that_was_added_and_never_ran_has_to_join() -> None:
     """There is no data directory to run. One that any node has met is started: the leader may be newer."""
     statuses = [m.status for m in make_view().members if m.status is not None]
     added = wire.MemberStatus(4, "n4", "10.0.0.4:1", "learner", 0, 9, "probe", -1, False)
-    for met, command in (
-        ({}, "raftnode join --cluster 10.0.0.1:1,10.0.0.2:1,10.0.0.3:1 --name n4 --address 10.0.0.4:1"),
-        ({1: "instance-4"}, "raftnode run"),
-        ({2: "instance-4"}, "raftnode run"),
-    ):
+    join = "raftnode join --cluster 10.0.0.1:1,10.0.0.2:1,10.0.0.3:1 --name n4 --address 10.0.0.4:1 --data-dir DATA_DIR"
+    for met in ({}, {1: "instance-4"}, {2: "instance-4"}):
         members = {
             s.node_id: [*s.members, msgspec.structs.replace(added, instance_id=met.get(s.node_id, ""))]
             for s in statuses
@@ -782,7 +821,9 @@ def test_a_member_that_was_added_and_never_ran_has_to_join() -> None:
         view = build_view(shown, {"10.0.0.4:1"}, failures={"10.0.0.4:1": "connection refused"})
         found = diagnose(replace(healthy(), view=view, not_listening=["10.0.0.4:1"]), HEALTH)[0]
         assert (found.subject, found.on) == ("n4", "n4")
-        assert found.next == f"{command} --data-dir DATA_DIR"
+        # The members cannot see whether it has joined.
+        assert found.next == "raftnode run --data-dir DATA_DIR"
+        assert (f"if it has not joined yet, first run on its machine: {join}" in found.evidence) == (not met)
         assert ("has never answered" in found.text) == (not met)
         assert found.text.startswith(view.reasons[0])
 
@@ -795,7 +836,7 @@ def test_a_new_member_that_is_cut_off_may_run() -> None:
     failures = {added.address: "no route to host"}
     view = build_view(shown, failures=failures, unreached=failures)
     found = diagnose(replace(healthy(), view=view, failures=failures, unreached=failures), HEALTH)[0]
-    assert found.text == "n4 was added, and has never answered: no route to host"
+    assert found.text == "n4 was added, and has never answered the leader: no route to host"
     assert any(line.endswith("raftctl doctor --data-dir DATA_DIR") for line in found.evidence)
 
 

@@ -10,7 +10,7 @@ from raftctl.cluster import command_error
 from raftctl.commands.wait import build_conditions, parse_comparison
 from raftctl.output.table import plain_lines
 from raftctl.view.cluster_view import MAJORITY_LOST, build_view, find_member, status_report
-from raftctl.view.problems import replaced_data
+from raftctl.view.problems import replaced_data, replaced_problems
 from raftnode.client.errors import NoLeader
 from raftnode.config.errors import Unreachable, UsageError
 from raftnode.config.values import rfc3339
@@ -88,7 +88,7 @@ def test_a_cluster_without_a_leader_says_why() -> None:
         "n1: no leader was heard from; it campaigns in 0.4 s",
         "n2: it asks for votes in term 12: 1 of 3 granted, 2 needed; no answer from n3, n1; n1 refused: its log ends "
         "at index 10485",
-        "n2 has the longest log: it ends at entry 10486 (n1 10485)",
+        "of the voters that answer, n2 has the longest log: it ends at entry 10486 (n1 10485)",
     )
     assert not any("n1:" in reason for reason in build_view([LEADER, FOLLOWER]).reasons)
 
@@ -622,8 +622,8 @@ def test_a_leader_that_only_its_followers_hear_is_named() -> None:
     assert (view.health, view.leader, view.voters_up) == ("leader-unreachable", None, 3)
     assert (view.members[0].role, view.members[0].state) == ("leader", "unreachable")
     assert view.reasons[0] == (
-        "n1 leads, but n2 and n3 cannot connect to it at 10.0.0.1:1: connection refused (on n1, "
-        "check node.listen, the firewall, and what its address resolves to); raftctl cannot reach it: "
+        "n1 leads, but n2 and n3 cannot connect to it at 10.0.0.1:1: connection refused (check routes and firewalls "
+        "at both ends, and on n1 node.listen and what its address resolves to); raftctl cannot reach it: "
         "connection refused"
     )
 
@@ -661,14 +661,44 @@ def test_a_member_that_the_leader_reaches_listens_where_it_should() -> None:
     )
 
 
-def test_a_member_that_another_follower_reaches_listens_where_it_should() -> None:
-    """Two voters are partitioned, and one of them leads."""
+def test_only_an_answer_proves_that_a_node_can_connect() -> None:
+    """A follower's idle connection may be dead. A vote request reaches the leader over the member's own connection."""
     leader = msgspec.structs.replace(LEADER, cannot_dial={3: "no answer"})
     third = make_status(3, MEMBERS, term=12, leader_id=None)
-    between = "(n2 can: check the network and the firewalls between the two machines)"
-    assert build_view([leader, FOLLOWER, third]).reasons[0].endswith(between)
-    just_started = msgspec.structs.replace(FOLLOWER, uptime_ms=900)
-    assert "on n3, check node.listen" in build_view([leader, just_started, third]).reasons[0]
+    assert "at both ends" in build_view([leader, FOLLOWER, third]).reasons[0]
+    follower = msgspec.structs.replace(FOLLOWER, cannot_dial={3: "no answer"})
+    assert "at both ends" in build_view([proved(MemberState.DOWN, last_contact_ms=50), follower, third]).reasons[0]
+    assert "(n1 can: " in build_view([proved(MemberState.UP, last_contact_ms=50), follower, third]).reasons[0]
+
+
+def test_a_node_without_a_leader_is_not_shown_as_healthy() -> None:
+    """It is not known to be up to date. JSON keeps its released value."""
+    report = status_report(build_view([msgspec.structs.replace(FOLLOWER, leader_id=None)]), {})
+    assert (report.rows[1][3], report.data["members"][1]["state"]) == ("no-leader", "healthy")
+    following = msgspec.structs.replace(FOLLOWER, leader_contact_ms=50)
+    assert status_report(build_view([following]), {}).rows[1][3] == "healthy"
+
+
+def test_a_leader_that_was_restarted_does_not_know_that_it_never_saw_a_member() -> None:
+    assert status_report(build_view([proved(MemberState.DOWN, last_contact_ms=-1), FOLLOWER]), {}).rows[2][8] is None
+
+
+def test_voters_behind_a_partition_may_have_a_leader() -> None:
+    members = [MemberStatus(i, f"n{i}", f"h{i}:1", "voter") for i in range(1, 6)]
+    minority = [make_status(i, members) for i in (1, 2)]
+    view = build_view(minority, unreached=["h3:1", "h4:1", "h5:1"])
+    assert view.reasons[0].endswith("; the voters that cannot be reached from here may have a quorum")
+    assert view.without_leader == "no node that answers leads"
+    view = build_view(minority, refused=["h3:1"], unreached=["h4:1", "h5:1"])
+    assert (view.reasons[0], view.without_leader) == ("2 voters are up and 3 are needed", "no node leads")
+
+
+def test_a_silent_voter_may_have_the_old_data_too() -> None:
+    members = [MemberStatus(i, f"n{i}", f"h{i}:1", "voter", instance_id=f"instance-{i}") for i in (1, 2, 3)]
+    old = make_status(1, members, last_log_index=9, tls=TlsStatus("off"))
+    new = [make_status(i, [], instance_id="other", last_log_index=9, tls=TlsStatus("off")) for i in (2, 3)]
+    assert "the old data is only on n1;" in replaced_problems([old, *new])[0].text
+    assert "the old data is still on n1;" in replaced_problems([old, new[0]])[0].text
 
 
 def test_a_node_that_refuses_another_has_no_firewall_to_check() -> None:
