@@ -4,12 +4,16 @@
 contents is in tests/simulation/bugs.py.
 """
 
+import msgspec
+
 from raftnode.machine.kv import effects
 from raftnode.machine.kv import machine as kv
 from raftnode.machine.kv.history import ChangeHistory
 from raftnode.machine.kv.pages import Pages, PagesLeft
+from raftnode.machine.sessions import machine as sessions
 from raftnode.machine.sessions.machine import Applied, SessionMachine
 from raftnode.machine.sessions.session import Session
+from raftnode.wire.entries import OpenEntry, WriteEntry, read_entry
 from raftnode.wire.kv import KvCommand
 from tests.support.planted import Patch, PlantedBugs, replace
 
@@ -44,7 +48,11 @@ def a_snapshot_shares_its_sessions_with_later_writes(patch: Patch) -> None:
 
 @noticed_by("sessions::test_an_acknowledged_result_is_forgotten_and_its_repetition_is_expired")
 def an_acknowledgement_closes_nothing(patch: Patch) -> None:
-    replace(patch, Session.acknowledge, lambda self, sequence: 0)
+    def read(data: bytes) -> OpenEntry | WriteEntry:
+        entry = read_entry(data)
+        return entry if isinstance(entry, OpenEntry) else msgspec.structs.replace(entry, acknowledged=0)
+
+    patch.setattr(sessions, "read_entry", read)
 
 
 @noticed_by("kv_snapshot::test_a_snapshot_is_of_the_moment_of_the_call_while_writes_go_on")
@@ -89,10 +97,10 @@ def a_sum_has_no_limit(patch: Patch) -> None:
 
 @noticed_by("sessions::test_large_results_make_the_least_recently_used_sessions_go")
 def results_weigh_nothing(patch: Patch) -> None:
-    real = Session.remember
+    real = SessionMachine.apply
 
-    def remember(self: Session, sequence: int, result: bytes) -> int:
-        real(self, sequence, result)
-        return 0
+    def apply(self: SessionMachine, index: int, data: bytes) -> Applied:
+        self._bytes = 0
+        return real(self, index, data)
 
-    replace(patch, real, remember)
+    replace(patch, real, apply)

@@ -35,7 +35,6 @@ from raftnode.machine.kv.pages import Pages
 from raftnode.machine.kv.record import pack
 from raftnode.machine.kv.snapshot import KvSnapshot
 from raftnode.machine.sessions.machine import Applied, Result, SessionMachine
-from raftnode.machine.sessions.session import Session
 from raftnode.machine.sessions.snapshot import SessionSnapshot, session_records
 from raftnode.replica.durability import Durability
 from raftnode.replica.events import EventLog
@@ -340,7 +339,15 @@ def a_doubled_increment(patch: Patch) -> None:
 
 @noticed_by(r"applies entry \d+ with Reply.*, not Reply|has the sessions")
 def a_result_that_is_forgotten(patch: Patch) -> None:
-    patch.setattr(Session, "remember", lambda self, sequence, result: 0)
+    real = SessionMachine.apply
+
+    def apply(self: SessionMachine, index: int, data: bytes) -> Applied:
+        applied = real(self, index, data)
+        for session in self._sessions.values():
+            session.results.clear()
+        return applied
+
+    patch.setattr(SessionMachine, "apply", apply)
 
 
 @noticed_by(r"applies entry \d+ with Reply.*, not Reply")

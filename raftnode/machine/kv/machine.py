@@ -5,13 +5,15 @@ from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import suppress
 from typing import Final
 
+import msgspec
+
 from raftnode.core.errors import SerializationError
 from raftnode.machine.kv.effects import effect_of, key_over_limit, over_limit
 from raftnode.machine.kv.history import CHANGES_BYTES_MAX, CHANGES_MAX, ChangeHistory, KvWatch, deletion
 from raftnode.machine.kv.pages import PAGE_KEYS_MAX, Pages
 from raftnode.machine.kv.past import Past
 from raftnode.machine.kv.plans import KeyChange, State, check_least_ttl, check_limits, plan, read_bytes
-from raftnode.machine.kv.record import NUMBERS_BYTES, mod_revision, numbers_at, pack_numbers, unpack
+from raftnode.machine.kv.record import NUMBERS_AT, NUMBERS_BYTES, mod_revision, numbers_at, pack_numbers, unpack
 from raftnode.machine.kv.snapshot import (
     RECORD_OVERHEAD_BYTES,
     KvLoader,
@@ -68,6 +70,12 @@ LARGE_READ_BYTES: Final = 4096
 # Sessions remember results, so they are state, and must not contain texts that depend on a library's version.
 _NOT_A_COMMAND: Final = encode(BadCommand("these bytes are not a key-value command"))
 
+# A tuple of a struct's tag and fields has the same encoding as the struct, and is made faster.
+_encode_fields: Final = msgspec.msgpack.Encoder().encode
+_PUT_RESULT_TAG: Final = PutResult.__struct_config__.tag
+_GET_RESULT_TAG: Final = GetResult.__struct_config__.tag
+_read_query: Final[Callable[[bytes], KvQuery]] = msgspec.msgpack.Decoder(KvQuery).decode
+
 
 class KvMachine:
     """A StateMachine over the commands and queries of raftnode.wire.kv.
@@ -106,7 +114,7 @@ class KvMachine:
     def revisions(self, key: bytes) -> tuple[int, int]:
         """Return a key's create_revision and mod_revision, without its value; 0 and 0: it does not exist."""
         packed = self._records.get(key)
-        return (0, 0) if packed is None else numbers_at(packed, len(packed) - NUMBERS_BYTES)[:2]
+        return (0, 0) if packed is None else numbers_at(packed, NUMBERS_AT)[:2]
 
     def record(self, key: bytes) -> KeyValue | None:
         """Return the present state of `key`; None if it does not exist."""
@@ -179,7 +187,7 @@ class KvMachine:
         if old is None:
             created, previous, version = index, 0, 0
         else:
-            created, previous, version = numbers_at(old, len(old) - NUMBERS_BYTES)
+            created, previous, version = numbers_at(old, NUMBERS_AT)
         page[key] = stored = value + pack_numbers(created, index, version + 1)
         if old is None and len(page) > PAGE_KEYS_MAX:
             self._records.split(key)
@@ -189,7 +197,9 @@ class KvMachine:
             self._past = None
         if self.times.count and old is not None and self.times.pages.get(key) is not None:
             self.times.restart(key)
-        return encode(IncrementResult(index, int(value)) if type(parsed) is Increment else PutResult(index, previous))
+        if type(parsed) is Increment:
+            return encode(IncrementResult(index, int(value)))
+        return _encode_fields((_PUT_RESULT_TAG, index, previous))
 
     def _delete(self, index: int, key: bytes, old: bytes | None) -> bytes:
         if old is None:
@@ -247,7 +257,7 @@ class KvMachine:
                 self._records.delete(key)
                 self.times.forget(key)
             else:
-                created, _, version = (index, 0, 0) if old is None else numbers_at(old, len(old) - NUMBERS_BYTES)
+                created, _, version = (index, 0, 0) if old is None else numbers_at(old, NUMBERS_AT)
                 stored = value + pack_numbers(created, index, version + 1)
                 self._records.put(key, stored)
                 if ttl_ms is not None:
@@ -294,9 +304,21 @@ class KvMachine:
 
     def query(self, query: bytes) -> bytes:
         """Answer a query at once. Raises CommandRefused."""
-        parsed = _checked_query(query)
+        # Every get comes through here: fewer steps count more than short lines.
+        try:
+            parsed = _read_query(query)
+        except UNREADABLE:
+            parsed = _checked_query(query)
         if isinstance(parsed, Get):
-            return encode(GetResult(self.record(parsed.key), self._revision))
+            key = parsed.key
+            if (packed := self._records.get(key)) is None:
+                # A key that exists is within the limits.
+                _check_query(parsed)
+                return _encode_fields((_GET_RESULT_TAG, None, self._revision))
+            created, modified, version = numbers_at(packed, NUMBERS_AT)
+            item = key, packed[:NUMBERS_AT], created, modified, version
+            return _encode_fields((_GET_RESULT_TAG, item, self._revision))
+        _check_query(parsed)
         inner = parsed.query if isinstance(parsed, WithTtls) else parsed
         result = self._list(inner) if isinstance(inner, List) else self._history.changes(inner)
         if inner is parsed:
@@ -424,9 +446,13 @@ def _checked_query(data: bytes) -> KvQuery:
         query = decode_query(data)
     except SerializationError as error:
         raise CommandRefused(str(error)) from error
+    _check_query(query)
+    return query
+
+
+def _check_query(query: KvQuery) -> None:
     if isinstance(query, Get):
         if not 0 < len(query.key) <= KEY_BYTES_MAX:
             raise CommandRefused(key_over_limit(query.key), too_large=bool(query.key))
     elif (limit := (query.query if isinstance(query, WithTtls) else query).limit) < 1:
         raise CommandRefused(f"the limit is {limit}; the least is 1")
-    return query

@@ -67,11 +67,17 @@ class Pages:
     def page_of(self, key: bytes) -> dict[bytes, bytes]:
         """Return the page in which to add or remove `key`. `split()` it if it then has over PAGE_KEYS_MAX keys."""
         at = bisect_right(self._starts, key) - 1
-        page = self._pages[at]
+        if self._protected:
+            self._unshare(at)
+        return self._pages[at]
+
+    def _unshare(self, at: int) -> None:
+        """Replace a page by a copy if a reader still needs it, and forget the readers that are done."""
         for ids in self._protected:
-            if id(page) in ids:
-                page = self._pages[at] = page.copy()
-        return page
+            if id(self._pages[at]) in ids:
+                self._pages[at] = self._pages[at].copy()
+            elif not ids:
+                self._protected = [ids for ids in self._protected if ids]
 
     def get(self, key: bytes) -> bytes | None:
         """Return the record of `key`, if there is one."""

@@ -12,6 +12,8 @@ from raftnode.wire.kv import KeyValue
 
 _NUMBERS: Final = struct.Struct("<QQQ")
 NUMBERS_BYTES: Final = _NUMBERS.size
+NUMBERS_AT: Final = -NUMBERS_BYTES
+"""Where the value ends and the numbers begin, counted from the end of a record."""
 pack_numbers: Final = _NUMBERS.pack
 numbers_at: Final = _NUMBERS.unpack_from
 
@@ -23,12 +25,11 @@ def pack(record: KeyValue) -> bytes:
 
 def unpack(key: bytes, packed: bytes) -> KeyValue:
     """Return the record of `key`."""
-    end = len(packed) - NUMBERS_BYTES
-    created, modified, version = numbers_at(packed, end)
-    return KeyValue(key, packed[:end], created, modified, version)
+    created, modified, version = numbers_at(packed, NUMBERS_AT)
+    return KeyValue(key, packed[:NUMBERS_AT], created, modified, version)
 
 
 def mod_revision(packed: bytes) -> int:
     """Return the revision of the change that led to a record."""
-    revision: int = numbers_at(packed, len(packed) - NUMBERS_BYTES)[1]
+    revision: int = numbers_at(packed, NUMBERS_AT)[1]
     return revision

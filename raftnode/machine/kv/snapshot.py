@@ -12,7 +12,7 @@ from typing import Final, NamedTuple, cast
 from raftnode.core.errors import SerializationError
 from raftnode.core.types import FEATURE_LEVEL, INDEX_MAX
 from raftnode.machine.kv.pages import Pages, PagesLeft
-from raftnode.machine.kv.record import NUMBERS_BYTES, numbers_at, pack
+from raftnode.machine.kv.record import NUMBERS_AT, numbers_at, pack
 from raftnode.machine.kv.times import Times, pack_time, unpack_time
 from raftnode.machine.stream import CHUNK_BYTES, FrameLoader, frame_chunks
 from raftnode.wire.digests import KeyFields
@@ -99,9 +99,10 @@ def read_in_batches(pages: PagesLeft) -> Iterator[list[KeyFields]]:
         given = False
         page = pages.pop()
         for key, packed in sorted(page.items()):
-            created, modified, version = numbers_at(packed, -NUMBERS_BYTES)
-            batch.append((key, packed[:-NUMBERS_BYTES], created, modified, version))
-            size += len(key) + len(packed) - NUMBERS_BYTES + RECORD_OVERHEAD_BYTES
+            created, modified, version = numbers_at(packed, NUMBERS_AT)
+            value = packed[:NUMBERS_AT]
+            batch.append((key, value, created, modified, version))
+            size += len(key) + len(value) + RECORD_OVERHEAD_BYTES
             if size >= CHUNK_BYTES:
                 yield batch
                 batch, size, given = [], 0, True

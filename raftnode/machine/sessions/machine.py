@@ -36,7 +36,7 @@ import msgspec
 from raftnode.core.errors import StorageError
 from raftnode.core.types import FEATURE_LEVEL, INDEX_MAX
 from raftnode.machine.protocol import SLOW_COMMAND, CommandRefused, LeveledMachine, MachineWatch, StateMachine, load_all
-from raftnode.machine.sessions.session import Session
+from raftnode.machine.sessions.session import RESULT_OVERHEAD_BYTES, Session
 from raftnode.machine.sessions.snapshot import SessionLoader, SessionSnapshot, session_records
 from raftnode.wire.entries import LevelEntry, OpenEntry, WriteEntry, decode_level, describe_data, read_entry
 from raftnode.wire.frame import FRAME_BYTES_MAX, UNREADABLE
@@ -187,29 +187,40 @@ class SessionMachine:
             return _NOT_AN_ENTRY
         if type(entry) is OpenEntry:
             return self._open(index, entry.by)
-        number, sequence, acknowledged = entry.session, entry.sequence, entry.acknowledged
+        number = entry.session
         if number == NO_SESSION:
             return Result(self.inner.apply(index, entry.command))
-        session = self._sessions.get(number)
-        if session is None:
+        try:
+            session = self._sessions[number]
+        except KeyError:
             return Expired(f"session {number} is unknown or has expired")
-        if not 0 <= acknowledged < sequence:
+        sequence, acknowledged = entry.sequence, entry.acknowledged
+        if acknowledged >= sequence:
             return RuleBroken(_numbers_refused(sequence, acknowledged))
         if session.generation != self._generation:
             # A snapshot may still read this session: change a copy.
             session = self._sessions[number] = session.copy(self._generation)
         self._sessions.move_to_end(number)
-        if acknowledged > session.acknowledged:
+        results = session.results
+        if acknowledged == session.acknowledged + 1:
+            # What nearly every write does.
+            session.acknowledged = acknowledged
+            if (known := results.pop(acknowledged, None)) is not None:
+                self._bytes -= len(known) + RESULT_OVERHEAD_BYTES
+        elif acknowledged > session.acknowledged:
             self._bytes -= session.acknowledge(acknowledged)
-        if sequence in session.results:
-            return Result(session.results[sequence])
+        if sequence in results:
+            return Result(results[sequence])
         ahead = sequence - session.acknowledged
         # While all sessions together hold less than the limit for one, none needs to be measured.
-        within_limits = 0 < ahead <= self._results_max and self._bytes < self._session_bytes_max
-        if not within_limits and ahead != 1 and (reason := self._refusal(session, ahead)):
+        if (
+            (ahead < 1 or ahead > self._results_max or self._bytes >= self._session_bytes_max)
+            and ahead != 1
+            and (reason := self._refusal(session, ahead))
+        ):
             return reason
-        result = self.inner.apply(index, entry.command)
-        self._bytes += session.remember(sequence, result)
+        results[sequence] = result = self.inner.apply(index, entry.command)
+        self._bytes += len(result) + RESULT_OVERHEAD_BYTES
         while self._bytes > self._results_bytes_max and len(self._sessions) > 1:
             self._forget_oldest()
         return Result(result)

@@ -32,19 +32,9 @@ class Session:
         session.results = self.results.copy()
         return session
 
-    def remember(self, sequence: int, result: bytes) -> int:
-        """Keep the result of a write, and return by how many bytes the session grew."""
-        self.results[sequence] = result
-        return len(result) + RESULT_OVERHEAD_BYTES
-
     def acknowledge(self, sequence: int) -> int:
         """Close the sequences up to `sequence`, and return by how many bytes the session shrank."""
         results = self.results
-        if sequence == self.acknowledged + 1:
-            # What nearly every write does.
-            self.acknowledged = sequence
-            known = results.pop(sequence, None)
-            return 0 if known is None else len(known) + RESULT_OVERHEAD_BYTES
         # A client may acknowledge any number at once: the cost is bounded by the remembered results.
         if sequence - self.acknowledged < len(results):
             closed = [s for s in range(self.acknowledged + 1, sequence + 1) if s in results]

@@ -176,4 +176,4 @@ class SessionLoader(FrameLoader):
         session = sessions[next(reversed(sessions))]
         if record.sequence <= session.acknowledged or record.sequence in session.results:
             raise SerializationError(f"a snapshot has an impossible result {record.sequence} in session {session.id}")
-        session.remember(record.sequence, record.result)
+        session.results[record.sequence] = record.result

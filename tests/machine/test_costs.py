@@ -1,0 +1,76 @@
+"""What a put, a get and a key cost, in Python calls and in bytes: unlike time, these do not depend on the load."""
+
+import sys
+import tracemalloc
+from collections.abc import Callable
+from types import FrameType
+
+from raftnode.machine.kv.machine import KvMachine
+from raftnode.machine.sessions.machine import Result, SessionMachine, encode_open_session, encode_write
+from raftnode.wire.kv import Get, GetResult, KeyValue, Put, PutResult, encode
+
+
+def calls_of(action: Callable[[], object]) -> list[str]:
+    """Return the names of the Python functions that `action` calls."""
+    names: list[str] = []
+
+    def note(frame: FrameType, event: str, argument: object) -> None:
+        if event == "call" and frame.f_globals["__name__"].startswith("raftnode."):
+            names.append(frame.f_code.co_qualname)
+
+    before = sys.getprofile()
+    sys.setprofile(note)
+    try:
+        action()
+    finally:
+        sys.setprofile(before)
+    return names
+
+
+def write(machine: SessionMachine, sequence: int) -> object:
+    """Apply a put of session 1 that acknowledges the one before."""
+    return machine.apply(1 + sequence, encode_write(1, sequence, sequence - 1, encode(Put(b"k", b"v"))))
+
+
+def with_session() -> SessionMachine:
+    machine = SessionMachine(KvMachine())
+    machine.apply(1, encode_open_session())
+    write(machine, 1)
+    return machine
+
+
+def test_a_put_takes_few_calls_also_after_a_snapshot() -> None:
+    machine = with_session()
+    list(machine.snapshot())
+    write(machine, 2)
+    data = encode_write(1, 3, 2, encode(Put(b"k", b"v")))
+    calls = calls_of(lambda: machine.apply(4, data))
+    assert len(calls) <= 4, calls
+
+
+def test_a_get_takes_few_calls() -> None:
+    machine, query = with_session(), encode(Get(b"k"))
+    calls = calls_of(lambda: machine.query(query))
+    assert len(calls) <= 3, calls
+
+
+def test_results_that_are_encoded_from_tuples_have_the_bytes_of_their_structs() -> None:
+    """Sessions remember results, so these bytes are part of the state."""
+    machine = with_session()
+    assert write(machine, 2) == Result(encode(PutResult(3, 2)))
+    assert machine.query(encode(Get(b"k"))) == encode(GetResult(KeyValue(b"k", b"v", 2, 3, 2), 3))
+    assert machine.query(encode(Get(b"other"))) == encode(GetResult(None, 3))
+
+
+def test_a_key_takes_few_bytes_besides_its_name_and_value() -> None:
+    """Two bytes objects, the three numbers, and a slot in a dict."""
+    count, machine = 3000, KvMachine(changes_max=16)
+    commands = [encode(Put(b"key/%06d" % number, bytes(256))) for number in range(count)]
+    tracemalloc.start()
+    try:
+        for index, command in enumerate(commands, 1):
+            machine.apply(index, command)
+        size = tracemalloc.get_traced_memory()[0]
+    finally:
+        tracemalloc.stop()
+    assert size / count - 10 - 256 < 130
