@@ -65,6 +65,9 @@ class File(Protocol):
     def sync(self) -> None:
         """Make the contents and the length durable. A failure is final: a second call proves nothing."""
 
+    def uncache(self, offset: int, size: int) -> None:
+        """Tell the system that these synced bytes need not stay in its memory. This is only advice: it never fails."""
+
     def truncate(self, size: int) -> None:
         """Cut the file to `size` bytes. Durable after `sync()`."""
 
@@ -237,6 +240,10 @@ class RealFile:
             os.fdatasync(self._descriptor)
         except OSError as error:
             raise storage_error("fsync", self._path, error) from error
+
+    def uncache(self, offset: int, size: int) -> None:
+        with suppress(OSError):
+            os.posix_fadvise(self._descriptor, offset, size, os.POSIX_FADV_DONTNEED)
 
     def truncate(self, size: int) -> None:
         try:

@@ -294,6 +294,8 @@ class SnapshotWriter:
         # Sync often, to avoid one long wait at the end.
         if self._offset - self._synced >= _SYNC_BYTES:
             file.sync()
+            # Most snapshots are never read. So the next part reuses this memory, which is faster than new memory.
+            file.uncache(self._synced, self._offset - self._synced)
             self._synced = self._offset
 
     def _open_file(self) -> File:

@@ -1,13 +1,16 @@
 """Snapshots: whole or not there, checked to the bit, kept and received."""
 
 import errno
+import os
 import random
 import zlib
+from pathlib import Path
 
 import pytest
 
 from raftnode.core.errors import SerializationError, StorageError
 from raftnode.core.membership import make_configuration
+from raftnode.storage import snapshots
 from raftnode.storage.filesystem import NoSpaceError
 from raftnode.storage.snapshot_file import BLOCK, MAGIC, SnapshotDamaged, StoredSnapshot, block_crc
 from raftnode.storage.snapshots import SnapshotRejected, SnapshotStore
@@ -42,6 +45,29 @@ def test_a_snapshot_is_found_again_with_all_it_carries() -> None:
     assert store.list() == [stored]
     assert list(store.chunks(stored)) == CHUNKS
     store.verify(stored)
+
+
+@pytest.mark.parametrize("refused", [False, True])
+def test_a_large_snapshot_leaves_the_page_cache_as_it_is_written(
+    refused: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """All but its last part. A system that refuses this advice does no harm."""
+    advised: list[tuple[int, int]] = []
+
+    def advise(descriptor: int, offset: int, size: int, advice: int) -> None:
+        assert advice == os.POSIX_FADV_DONTNEED
+        advised.append((offset, offset + size))
+        if refused:
+            raise OSError(errno.EINVAL, "")
+
+    monkeypatch.setattr(os, "posix_fadvise", advise)
+    monkeypatch.setattr(snapshots, "_SYNC_BYTES", 1000)
+    store, chunks = SnapshotStore(tmp_path), [bytes(600)] * 5
+    stored = write(store, 10, chunks=chunks)
+    (begin, first_end), (second_begin, end) = advised
+    assert (begin, second_begin) == (0, first_end)
+    assert 0 < stored.size_bytes - end < 1000
+    assert list(store.chunks(stored)) == chunks
 
 
 def test_an_unfinished_snapshot_never_counts() -> None:

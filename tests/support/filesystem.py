@@ -123,6 +123,9 @@ class SimulatedFile:
             _apply(self._inode.durable, change)
         self._inode.pending.clear()
 
+    def uncache(self, offset: int, size: int) -> None:
+        """Do nothing, because this disk has no cache."""
+
     def truncate(self, size: int) -> None:
         self._enter("truncate", "truncate")
         change = _Truncate(size)
