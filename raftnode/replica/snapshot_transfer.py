@@ -21,6 +21,9 @@ CHUNK_BYTES: Final = 512 * 1024
 STEP_SECONDS: Final = 0.002
 """How long one turn works on a snapshot that is being taken, so that requests do not wait for it."""
 
+CATCH_UP_STEPS: Final = 4
+"""How many times longer a turn may work on a snapshot that has fallen behind the writes."""
+
 RESEND_SECONDS: Final = 1.0
 """A chunk without an answer is sent again after this time."""
 
@@ -44,15 +47,25 @@ class SnapshotTaking:
         self, store: SnapshotStore, machine: SessionMachine, index: int, term: int, configuration: Configuration
     ) -> None:
         self.index = index
+        self.due_bytes = 0
+        """How much should be written by now."""
         self._writer: SnapshotWriter = store.writer(index, term, configuration)
         self._chunks = machine.snapshot()
 
+    @property
+    def is_behind(self) -> bool:
+        """Whether less than `due_bytes` is written."""
+        return self._writer.size_bytes < self.due_bytes
+
     def step(self, clock: Callable[[], float]) -> StoredSnapshot | None:
-        """Write for about STEP_SECONDS. Return the snapshot when it is complete and durable. Raises StorageError."""
-        until = clock() + STEP_SECONDS
+        """Write for about STEP_SECONDS, or up to CATCH_UP_STEPS times as long while the snapshot is behind.
+
+        Return the snapshot when it is complete and durable. Raises StorageError.
+        """
+        began = clock()
         for chunk in self._chunks:
             self._writer.write(chunk)
-            if clock() >= until:
+            if clock() >= began + STEP_SECONDS * (CATCH_UP_STEPS if self.is_behind else 1):
                 return None
         return self._writer.finish()
 

@@ -28,7 +28,14 @@ RETRY_SECONDS: Final = 10.0
 """How long to wait before the next try after a snapshot did not fit on the disk."""
 
 BUSY_SHARE: Final = 0.1
-"""How much of its time a node spends on taking a snapshot while it also has requests to answer."""
+"""How much of its time a node spends on taking a snapshot while it also has requests to answer. But see PACE."""
+
+PACE: Final = 8
+"""A snapshot does not rest until it has written this many bytes for each byte of commands applied since it began.
+
+A replaced value stays in memory until the snapshot has written it, and the process keeps that memory afterward. With
+this pace, such values take at most about an eighth of the state's size.
+"""
 
 BYTES_PER_ENTRY: Final = 512
 """Between two snapshots, there is at least one entry for this many bytes of the last one, so that they cost little."""
@@ -197,7 +204,8 @@ class Snapshots(Part):
         assert self._taking is not None
         node = self._node
         began = self._clock()
-        if began < self._rests_until:
+        self._taking.due_bytes = PACE * (self.bytes_since - self._bytes_covered)
+        if began < self._rests_until and not self._taking.is_behind:
             return False
         try:
             stored = self._taking.step(self._clock)

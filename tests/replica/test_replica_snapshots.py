@@ -13,6 +13,7 @@ from raftnode.core.types import NodeRole
 from raftnode.replica import snapshot_transfer as transfers
 from raftnode.replica import snapshots
 from raftnode.storage.snapshot_file import StoredSnapshot
+from raftnode.storage.snapshots import SnapshotWriter
 from raftnode.wire import client as wire
 from raftnode.wire.frame import encode_frame
 from tests.support.filesystem import SimulatedCrash
@@ -231,6 +232,48 @@ def test_a_busy_node_spends_a_small_share_of_its_time_on_a_snapshot(
             cluster.run_for(0.0001)
     assert steps > 10
     assert now() - began > steps / 1000 / 0.2 if busy else now() - began < steps / 1000
+
+
+@pytest.mark.parametrize(("value_bytes", "keeps_pace"), [(20_000, True), (100_000, False)])
+def test_a_snapshot_keeps_pace_with_writes_in_steps_of_limited_length(
+    value_bytes: int, keeps_pace: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each write leaves a replaced value in memory. Here a chunk takes a whole step, and a rest would take forever."""
+    cluster = Cluster(1)
+    leader = cluster.leader()
+    client = cluster.client()
+    for number in range(40):
+        client.ask(leader, put(client, b"k%d" % number, bytes(60_000)))
+    real, chunks = SnapshotWriter.write, 0
+
+    def write(writer: SnapshotWriter, chunk: bytes) -> None:
+        nonlocal chunks
+        chunks += 1
+        real(writer, chunk)
+
+    steps: list[int] = []
+    real_step = transfers.SnapshotTaking.step
+
+    def step(taking: transfers.SnapshotTaking, clock: Callable[[], float]) -> StoredSnapshot | None:
+        before = chunks
+        stored = real_step(taking, lambda: chunks)
+        steps.append(chunks - before)
+        return stored
+
+    cluster.nodes[1].sync_seconds = 0.0005
+    monkeypatch.setattr(transfers, "STEP_SECONDS", 1)
+    monkeypatch.setattr(SnapshotWriter, "write", write)
+    monkeypatch.setattr(transfers.SnapshotTaking, "step", step)
+    monkeypatch.setattr(snapshots, "BUSY_SHARE", 1e-9)
+    now = cluster.nodes[1].clock
+    monkeypatch.setattr(cluster.replica(1).snapshots, "_clock", lambda: now() + chunks / 1000)
+    at, writes = client.send(1, wire.TriggerSnapshot(client.next_id())), 0
+    while client.answer(at) is None and writes < 40:
+        client.ask(leader, put(client, b"k%d" % writes, bytes(value_bytes)))
+        writes += 1
+    assert isinstance(client.answer(at), wire.SnapshotTaken)
+    assert max(steps) <= transfers.CATCH_UP_STEPS
+    assert ((writes - 2) * value_bytes <= 40 * 60_000 / snapshots.PACE) == keeps_pace
 
 
 @pytest.mark.usefixtures("small_chunks")
