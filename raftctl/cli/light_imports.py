@@ -3,15 +3,18 @@
 Together, msgspec, uuid and socket.py load 20 modules that `kv get` does not need, which would take a third of its time.
 """
 
+import marshal
 import os
 import re
 import sys
 import typing
 from _frozen_importlib import ModuleSpec
-from _frozen_importlib_external import SourceFileLoader
+from _frozen_importlib_external import MAGIC_NUMBER, SourceFileLoader
+from _imp import _fix_co_filename  # type: ignore[attr-defined]
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from types import ModuleType
+from io import FileIO
+from types import CodeType, ModuleType
 from typing import Any, Final, cast
 
 _ON_FIRST_USE: Final = (
@@ -113,22 +116,49 @@ def load_msgspec() -> None:
         import msgspec  # noqa: F401
 
 
-class OwnModules:
-    """Finds the modules of raftctl and raftnode for `sys.meta_path`, without listing their directories.
+class OwnModules(SourceFileLoader):
+    """Finds and loads the modules of raftctl and raftnode, with less work than Python. It belongs in `sys.meta_path`.
 
-    Python would first ask its other finders. They still get whatever is not a source file, as in a zip archive.
+    It handles only a source file whose compiled code is up to date and in the usual place. Python handles the rest.
     """
 
-    @staticmethod
-    def find_spec(name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
-        if not path or not name.startswith(("raftctl.", "raftnode.")):
+    def __init__(self, name: str, file: str, code: CodeType) -> None:
+        super().__init__(name, file)
+        self._code: CodeType | None = code
+
+    def get_code(self, fullname: str) -> CodeType | None:
+        # The loader lives as long as its module, and must not keep the code in memory.
+        code, self._code = self._code, None
+        return code or super().get_code(fullname)
+
+    @classmethod
+    def find_spec(cls, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
+        if not path or not name.startswith(("raftctl.", "raftnode.")) or sys.flags.optimize or sys.pycache_prefix:
             return None
-        stem = f"{path[0]}/{name.rpartition('.')[2]}"
-        is_package = os.access(f"{stem}/__init__.py", os.R_OK)
-        file = f"{stem}/__init__.py" if is_package else f"{stem}.py"
-        if not os.access(file, os.R_OK):
+        folder, stem = path[0], name.rpartition(".")[2]
+        if is_package := os.access(f"{folder}/{stem}", os.F_OK):
+            folder, stem = f"{folder}/{stem}", "__init__"
+        file, cached = f"{folder}/{stem}.py", f"{folder}/__pycache__/{stem}.{sys.implementation.cache_tag}.pyc"
+        if (code := _compiled(file, cached)) is None:
             return None
-        spec = ModuleSpec(name, SourceFileLoader(name, file), origin=file)
-        spec.submodule_search_locations = [stem] if is_package else None
-        spec.has_location = True
+        spec = ModuleSpec(name, cls(name, file, code), origin=file)
+        spec.submodule_search_locations = [folder] if is_package else None
+        spec.has_location, spec.cached = True, cached
         return spec
+
+
+def _compiled(file: str, cached: str) -> CodeType | None:
+    """Return the code in a .pyc file (PEP 552); None: it is missing, or not that of the source file as it is now."""
+    try:
+        source = os.stat(file)
+        with FileIO(cached) as opened:
+            data = opened.read()
+    except OSError:
+        return None
+    flags_time_size = int(source.st_mtime) << 32 | source.st_size << 64
+    if data[:4] != MAGIC_NUMBER or int.from_bytes(data[4:16], "little") != flags_time_size:
+        return None
+    code: CodeType = marshal.loads(data[16:])
+    # The files may have been compiled in another directory.
+    _fix_co_filename(code, file)
+    return code
