@@ -19,8 +19,9 @@ from raftctl.view.problems import (
 from raftnode.client.fanout import Answers
 from raftnode.config.errors import NotFound, UsageError
 from raftnode.config.text import did_you_mean, nearest, quote
-from raftnode.wire.common import LAGGING_ENTRIES, MemberState, MemberStatus, NodeStatus, StatusResult
+from raftnode.wire.common import MemberStatus, NodeStatus, StatusResult
 from raftnode.wire.counted import counted
+from raftnode.wire.tolerance import LAGGING_ENTRIES, MemberState
 
 FRESH_MS: Final = 3000
 """For a leader of 0.1.0, which does not prove who is up, a member counts as up if heard from within this time."""

@@ -7,8 +7,9 @@ from raftctl.output.table import aligned, column_widths
 from raftctl.output.text import escape_text
 from raftnode.config.text import name_list
 from raftnode.wire.address import cannot_connect
-from raftnode.wire.common import MemberState, MemberStatus, NodeStatus
+from raftnode.wire.common import MemberStatus, NodeStatus
 from raftnode.wire.hello import DISTRUST
+from raftnode.wire.tolerance import MemberState
 
 
 class Problem(NamedTuple):

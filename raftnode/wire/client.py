@@ -13,7 +13,6 @@ from typing import Annotated, Any, ClassVar, Final, get_args
 import msgspec
 
 from raftnode.core.types import INDEX_MAX, LogEntry, Number
-from raftnode.wire.common import LAGGING_ENTRIES as LAGGING_ENTRIES
 from raftnode.wire.common import NOT_DONE as NOT_DONE
 from raftnode.wire.common import STATUS_PROBE_S as STATUS_PROBE_S
 from raftnode.wire.common import UNKNOWN as UNKNOWN
@@ -21,7 +20,6 @@ from raftnode.wire.common import Consistency as Consistency
 from raftnode.wire.common import ErrorCode as ErrorCode
 from raftnode.wire.common import Failed as Failed
 from raftnode.wire.common import GetStatus as GetStatus
-from raftnode.wire.common import MemberState as MemberState
 from raftnode.wire.common import MemberStatus as MemberStatus
 from raftnode.wire.common import NodeStatus as NodeStatus
 from raftnode.wire.common import OpenSession as OpenSession
@@ -37,6 +35,8 @@ from raftnode.wire.common import Written as Written
 from raftnode.wire.common import session_full as session_full
 from raftnode.wire.common import unknown_request as unknown_request
 from raftnode.wire.frame import UNREADABLE, FrameError, beginning_of, decode_as
+from raftnode.wire.tolerance import LAGGING_ENTRIES as LAGGING_ENTRIES
+from raftnode.wire.tolerance import MemberState as MemberState
 
 Count = Annotated[int, msgspec.Meta(ge=1, le=INDEX_MAX)]
 """A requested amount: at least one."""

@@ -201,28 +201,6 @@ It is the shortest election timeout, by default. Clients derive from it how long
 # Values in answers.
 
 
-LAGGING_ENTRIES: Final = 1000
-"""A member that is more entries behind is called lagging."""
-
-
-class MemberState(enum.StrEnum):
-    """The state of a member, as far as its leader can tell. Only `UP` can acknowledge an entry now."""
-
-    UP = "up"
-    DOWN = "down"
-    """It does not answer the leader."""
-    REJECTED = "rejected"
-    """Its data directory was wiped or replaced: the others refuse it."""
-    FULL = "full"
-    """It takes no entries, because its disk is full."""
-    LOST_LOG = "lost-log"
-    """Its log ends before an entry that it had acknowledged."""
-    STUCK = "stuck"
-    """It answers, but acknowledges no entries."""
-    CATCHING_UP = "catching-up"
-    """It is a voter so far behind that it cannot acknowledge a new entry within an election timeout."""
-
-
 class MemberStatus(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """A member as the answering node sees it. Only a leader knows what follows `kind`; elsewhere that is None."""
 
