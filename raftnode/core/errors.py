@@ -1,8 +1,7 @@
 """The core's errors: one tree, split by what the caller does next."""
 
-
-class RaftError(Exception):
-    """The root of every error that raftnode raises on purpose."""
+from raftnode.core.base import RaftError as RaftError
+from raftnode.core.base import SerializationError as SerializationError
 
 
 class NotLeader(RaftError):
@@ -72,10 +71,6 @@ class TransportError(RaftError):
 
 class StorageError(RaftError):
     """The disk failed or holds damaged data. The node must stop: it may not acknowledge, vote or retry."""
-
-
-class SerializationError(RaftError):
-    """Bytes could not be decoded."""
 
 
 class ShutdownError(RaftError):

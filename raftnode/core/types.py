@@ -5,8 +5,8 @@ from typing import Final
 
 import msgspec
 
-from raftnode.core.number import INDEX_MAX as INDEX_MAX
-from raftnode.core.number import Number as Number
+from raftnode.core.base import INDEX_MAX as INDEX_MAX
+from raftnode.core.base import Number as Number
 
 NodeId = int
 """A node's identity in its group: a positive integer that is never used again once its node is removed."""

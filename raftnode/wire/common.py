@@ -10,7 +10,7 @@ from typing import Any, ClassVar, Final, Generic, TypeVar, get_args
 
 import msgspec
 
-from raftnode.core.number import Number
+from raftnode.core.base import Number
 from raftnode.wire.frame import UNREADABLE
 from raftnode.wire.hello import MachineTuple
 

@@ -4,7 +4,7 @@ from typing import Final
 
 import msgspec
 
-from raftnode.core.number import Number
+from raftnode.core.base import Number
 from raftnode.wire.frame import decode_as
 from raftnode.wire.version import PROTOCOL_VERSION as PROTOCOL_VERSION
 
