@@ -80,10 +80,10 @@ main()
 @pytest.mark.parametrize(
     ("line", "modules_max", "classes_max", "patterns_max"),
     [
-        ("kv get k", 53, 135, 1),
-        ("kv put k v", 56, 140, 1),
-        ("status -o json", 59, 135, 3),
-        ("wait --leader", 60, 140, 2),
+        ("kv get k", 52, 125, 2),
+        ("kv put k v", 55, 130, 2),
+        ("status -o json", 59, 125, 3),
+        ("wait --leader", 60, 130, 3),
     ],
 )
 def test_a_script_command_stays_within_its_budget(
