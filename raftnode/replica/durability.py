@@ -102,7 +102,9 @@ class Durability(Part):
         self._note_duration(begun)
         if self.full:
             self.full = False
-            self._note_room("")
+            # A short record may fit on a disk that is still full. `cannot_store` then checks it again.
+            if self._storage.has_room():
+                self._note_room("")
         self.note_progress()
         return True
 

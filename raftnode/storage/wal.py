@@ -189,13 +189,14 @@ class Wal(LogStorage):
     def has_room(self) -> bool:
         """Return whether the disk has any room left.
 
-        If the file system reports no room, a write is tried: it may keep room for root, or not count at all.
+        If the file system reports less than a block, a write is tried: it may keep room for root, or not count at all.
         """
-        if self._fs.free_bytes(self._path) != 0:
+        probe, free = b"room" * 1024, self._fs.free_bytes(self._path)
+        if free is None or free >= len(probe):
             return True
         path = posixpath.join(self._path, "room")
         try:
-            self._create_part(path, b"room" * 1024).close()
+            self._create_part(path, probe).close()
             self._fs.remove(path + PART_SUFFIX)
         except StorageError:
             return False

@@ -237,6 +237,23 @@ def test_a_full_disk_is_told_before_a_write_fails() -> None:
     assert told == ["storage.full", "storage.recovered"]
 
 
+def test_a_disk_that_takes_one_short_record_is_still_full() -> None:
+    """The next entry may not fit, so the node has not recovered."""
+    cluster = Cluster()
+    client, leader = cluster.client(), cluster.leader()
+    full, _ = cluster.followers(leader)
+    cluster.settle()
+    fill(cluster, full, room=0)
+    client.ask(leader, put(client, b"k"))
+    cluster.run_until(lambda: cluster.replica(full).durability.full)
+    fill(cluster, full, room=3000)
+    cluster.run_for(3.0)
+    assert not cluster.replica(full).durability.full
+    assert "storage.recovered" not in cluster.nodes[full].event_types()
+    make_room(cluster, full)
+    cluster.run_until(lambda: "storage.recovered" in cluster.nodes[full].event_types())
+
+
 def test_a_node_without_room_ignores_a_snapshot() -> None:
     """There is nothing wrong with it, so it is not refused: it is taken when there is room."""
     cluster = Cluster(settings=replace(SETTINGS, snapshot_trailing=0))
