@@ -171,7 +171,10 @@ def _checked(refusal: str, what: str, why: str) -> RefusedError:
         case Refusal.OTHER_CLUSTER:
             name = "--accept-quorum-loss takes the cluster's exact name"
             return RefusedError(what, "nothing was changed", name, code="E_QUORUM")
-        case Refusal.OLD_MEMBER | Refusal.UNKNOWN_MEMBER:
+        case Refusal.UNKNOWN_MEMBER:
+            needs = "before the first lock, TTL or transaction, the leader must know every member's version"
+            return RefusedError(what, f"{needs}; nothing was done", f"{why}; see: raftctl status -o wide")
+        case Refusal.OLD_MEMBER:
             needs = "the command needs a version that all members know; nothing was done"
             return RefusedError(what, needs, f"{why}; see: raftctl status -o wide")
         case Refusal.NOT_CAUGHT_UP:

@@ -40,6 +40,7 @@ _STYLES: Final = {
     "leader": "bold",
     "DEGRADED": "bold yellow",
     "lagging": "yellow",
+    "no-leader": "yellow",
     "isolated": "red",
     "rejected": "red",
     "foreign": "red",

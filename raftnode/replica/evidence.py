@@ -201,7 +201,8 @@ class Evidence(Part):
                 return Standing(MemberState.REJECTED, f"{name} is refused: its data directory was wiped or replaced")
             ago = peer.last_contact
             heard = "not heard from in this term" if ago is None else f"last heard from {ago:.1f} s ago"
-            return Standing(MemberState.DOWN, f"{name} does not answer: it was {heard}")
+            closed = "" if ago is None or peer.peer in self._connected else "is not connected, and "
+            return Standing(MemberState.DOWN, f"{name} does not answer: it {closed}was {heard}")
         if peer.lost_after is not None:
             return Standing(
                 MemberState.LOST_LOG,

@@ -236,6 +236,7 @@ def test_a_transfer_to_a_voter_that_does_not_answer_is_refused_and_writes_go_on(
     answer = failed(client.answer(at))
     assert (answer.code, answer.outcome) == (ErrorCode.REFUSED, NOT_DONE)
     assert answer.message.startswith(f"n{gone} does not answer")
+    assert ("is not connected" in answer.message) == (end.__name__ == "kill")
     assert "it has entry" in answer.message
     assert (cluster.leading(), cluster.replica(leader).node.current_term) == (leader, term)
 
