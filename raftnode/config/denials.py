@@ -55,48 +55,47 @@ _DENIALS: Final = {
     REJECT_TLS_NAME: _Denial(
         "E_TLS_NAME",
         "{address} refuses the certificate of {owner}: it names another cluster, or nobody",
-        "{address} is not a node that this command may talk to",
-        "check that the address and the credentials are of the same cluster",
+        "{address} has a certificate with an unexpected name",
+        "check that the address and the credentials belong to the same cluster",
     ),
     REJECT_TLS_REQUIRED: _Denial(
         "E_TLS_REQUIRED",
         "{address} admits only callers with a certificate or a token",
         "{address} admits only callers with a certificate or a token",
-        "name the directory that has yours: --credentials DIR",
+        "give the directory with your credentials: --credentials DIR",
     ),
     REJECT_TLS_PLAIN: _Denial(
         "E_TLS_PLAIN",
-        "{address} speaks no TLS, and this command was given credentials",
-        "{address} speaks no TLS, and this command was given credentials",
+        "{address} does not use TLS, but this command was given credentials",
+        "{address} does not use TLS, but this command was given credentials",
         "leave them out, or see MOVE A RUNNING CLUSTER TO TLS in raft-operations(7)",
     ),
     REJECT_DENIED: _Denial(
         "E_DENIED",
         "{address} does not admit {owner}",
         "{address} does not admit {owner}",
-        "have a new certificate made: raftctl tls renew {name}; if the whole name was revoked, take another: "
+        "get a new certificate: raftctl tls renew {name}; if the whole name was revoked, use another name: "
         "raftctl tls client NAME --role ROLE",
     ),
 }
 
 _TOKEN: Final = "raftctl tls token NAME --role ROLE --file FILE"
 _TOKEN_ADVICE: Final = (
-    "copy the authority's access.toml to that node; if the token has ended or was revoked, have another one made: "
-    + _TOKEN
+    "copy the authority's access.toml to that node; if the token has expired or was revoked, get a new one: " + _TOKEN
 )
 """For REJECT_DENIED without a certificate, if the node does not say the cause."""
 
 _CAUSES: Final = {
-    DENIED_CERTIFICATE: "have a new certificate made: raftctl tls renew {name}",
-    DENIED_TOKEN_UNKNOWN: "if the token is new, copy the authority's access.toml to that node; if it was removed, have "
-    f"another one made: {_TOKEN}",
-    DENIED_TOKEN_ENDED: f"have another token made: {_TOKEN}",
+    DENIED_CERTIFICATE: "get a new certificate: raftctl tls renew {name}",
+    DENIED_TOKEN_UNKNOWN: "if the token is new, copy the authority's access.toml to that node; if it was removed, get "
+    f"a new one: {_TOKEN}",
+    DENIED_TOKEN_ENDED: f"get a new token: {_TOKEN}",
 }
 """The advice for each cause of REJECT_DENIED."""
 
-_OTHER_NAME: Final = "every certificate and token with this name is refused; if you may have access, have "
-_NAME_ADVICE: Final = f"{_OTHER_NAME}a certificate made for another name: raftctl tls client NAME --role ROLE"
-_TOKEN_NAME_ADVICE: Final = f"{_OTHER_NAME}a token made for another name: {_TOKEN}"
+_OTHER_NAME: Final = "every certificate and token with this name is refused; if you should have access, get "
+_NAME_ADVICE: Final = f"{_OTHER_NAME}a certificate for another name: raftctl tls client NAME --role ROLE"
+_TOKEN_NAME_ADVICE: Final = f"{_OTHER_NAME}a token for another name: {_TOKEN}"
 
 _DATES: Final = (REJECT_TLS_EXPIRED, REJECT_TLS_NOT_YET)
 """For these codes, the right credentials were used."""
