@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import resource
+import statistics
 import tempfile
 import time
 from pathlib import Path
@@ -13,15 +14,24 @@ from raftnode.client.guard import ClusterGuard
 from raftnode.client.protocol import ClientProtocol
 from raftnode.daemon.connections import HELLO_TIMEOUT
 from raftnode.wire.client import OpenSession, SessionOpened
-from tests.support.processes import ProcessCluster, running_cluster
+from tests.benchmarks import costs
+from tests.support.processes import ProcessCluster
 from tests.support.target import running_target
 
 BURST: Final = 1000
 
 
+def tls_gets_against_plain() -> float:
+    """The rate of linearizable gets over 100 connections with TLS against that without: the median of short turns."""
+    load = costs.SATURATED._replace(op="get", depth=1, seconds=1.0)
+    with tempfile.TemporaryDirectory() as folder, running_target(Path(folder)) as secured, costs.cluster_of() as plain:
+        turns = [costs.rate(secured.cluster, load) / costs.rate(plain, load) for _ in range(costs.TURNS + 1)]
+    return statistics.median(turns[1:])
+
+
 def plain_burst() -> float:
     """Seconds until BURST clients that connect at once are served."""
-    with tempfile.TemporaryDirectory() as folder, running_cluster(Path(folder)) as cluster:
+    with costs.cluster_of() as cluster:
         return serve_burst(cluster, BURST)
 
 
