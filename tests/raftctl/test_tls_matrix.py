@@ -64,7 +64,7 @@ ROWS = [
         {"begins_s": -30 * DAY, "ends_s": -15 * DAY},
     ),
     Row("another cluster's", "tls_name", "E_TLS_NAME", "of cluster test, not prod", ("raft://prod/client/alice",)),
-    Row("revoked", "denied", "E_DENIED", "made for another name", ("raft://test/client/mallory?role=admin",)),
+    Row("revoked", "denied", "E_DENIED", "a certificate for another name", ("raft://test/client/mallory?role=admin",)),
     Row(
         "a name that lies",
         "",
