@@ -23,7 +23,7 @@ from typing import Final, NamedTuple
 
 from raftctl.commands.cluster.figures import Figures
 from raftctl.commands.cluster.load import Load, Nodes, run_load
-from tests.benchmarks import costs, overload
+from tests.benchmarks import connections, costs, overload
 from tests.benchmarks.etcd import EtcdLoad, running_etcd
 
 FAILED: Final = "failed"
@@ -115,6 +115,14 @@ COSTS: Final = (
     ),
     Cost("1000 in flight, five nodes against three", costs.five_against_three, "", Target("≥", 0.55)),
     Cost("1000 in flight, TLS against plain", costs.tls_against_plain, "", Target("≥", 0.75)),
+    Cost(
+        "linearizable get, 100 connections, TLS against plain",
+        connections.tls_gets_against_plain,
+        "",
+        Target("≥", 0.75),
+    ),
+    Cost("1,000 clients connect at once, until all are served", connections.plain_burst, " s", Target("≤", 5)),
+    Cost("1,000 clients connect at once with TLS, until all are served", connections.tls_burst, " s", Target("≤", 5)),
     Cost("leader's memory after 1,000,000 puts over 10,000 keys", costs.memory_after_puts, " MB", Target("≤", 120)),
     Cost("restart with 1,000,000 entries in the log", costs.restart_with_long_log, " s", Target("≤", 3)),
     Cost("kill -9 of the leader to the next write, median", costs.pause_after_kill, " s", Target("≤", 0.3)),
@@ -143,7 +151,8 @@ COSTS: Final = (
     ),
     Cost("1000 in flight with 10,000 idle connections, against none", overload.idle_connections, "", Target("≥", 0.95)),
     Cost("processor of an idle node", costs.idle_processor, "% of a core", Target("≤", 0.5)),
-    Cost("`kv get`, `kv put`, `status`, `wait` against `python -c pass`", costs.start_of_scripts, "", Target("≤", 2.9)),
+    Cost("`kv get` against `python -c pass`", costs.start_of_get, "", Target("≤", 2.9)),
+    Cost("`kv put`, `status`, `wait` against `python -c pass`", costs.start_of_scripts, "", Target("≤", 2.9)),
     Cost("`--help` and usage errors against `python -c pass`", costs.start_of_help, "", Target("≤", 6)),
 )
 

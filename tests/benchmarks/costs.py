@@ -20,7 +20,7 @@ from typing import Final, NamedTuple, TypeVar
 from raftctl.commands.cluster.load import Load, Nodes, each_key, put_each, run_load
 from raftnode.client import Client
 from raftnode.client.guard import ClusterGuard
-from tests.support.processes import ProcessCluster, python_module, running_cluster
+from tests.support.processes import ProcessCluster, running_cluster
 from tests.support.target import running_target
 
 VALUE: Final = b"x" * 256
@@ -34,7 +34,7 @@ KILLS: Final = 7
 FREEZES: Final = 3
 STARTS: Final = 20
 
-SCRIPTS: Final = ("kv get k", "kv put k v", "status -o json", "wait --leader")
+SCRIPTS: Final = ("kv put k v", "status -o json", "wait --leader")
 HELP: Final = ("--help", "kv get --bogus")
 
 T = TypeVar("T")
@@ -234,8 +234,13 @@ def processor_time(pid: int) -> float:
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
+def start_of_get() -> float:
+    """Processor time of `kv get`, as a multiple of `python -c pass`."""
+    return max(_starts(["kv get k"]))
+
+
 def start_of_scripts() -> float:
-    """Processor time of the slowest command that scripts run in loops, as a multiple of `python -c pass`."""
+    """The same for the slowest of the other commands that scripts run in loops."""
     return max(_starts(SCRIPTS))
 
 
@@ -245,7 +250,9 @@ def start_of_help() -> float:
 
 
 def _starts(lines: Sequence[str]) -> list[float]:
-    commands = [[sys.executable, "-c", "pass"], *(python_module("raftctl", *line.split()) for line in lines)]
+    # As users start it: `python -m` loads more modules.
+    raftctl = str(Path(sys.executable).with_name("raftctl"))
+    commands = [[sys.executable, "-c", "pass"], *([raftctl, *line.split()] for line in lines)]
     with cluster_of() as cluster:
         environment = os.environ | {"RAFTCTL_ENDPOINTS": ",".join(cluster.endpoints)}
         environment.pop("PYTHONDONTWRITEBYTECODE", None)
