@@ -149,10 +149,10 @@ def find_activities(events: Iterable[EventRecord], now: float = INF) -> list[Nod
                 since = last[0].begun if at - last[0].begun < CLOCKS_BEAR_S else at
             activity(node).note(since, doing)
         if event.type == "leader.changed" and event.data.get("to") is not None:
-            term = max(term, event.term)
+            is_new, term = event.term > term, max(term, event.term)
             for other in found.values():
-                # The new leader will report again which members do not answer.
-                is_lost = other.latest in (Doing.LEADS, Doing.ABSENT)
+                # A new leader will report again which members do not answer.
+                is_lost = other.latest is Doing.LEADS or (is_new and other.latest is Doing.ABSENT)
                 if other.is_missing and is_lost and other.node != event.data["to"]:
                     other.note(at, Doing.UNKNOWN)
     for other in found.values():
@@ -311,7 +311,10 @@ def _take_own(own: NodeSpans, event: EventRecord, at: float) -> None:
             own.note(at, before)
         case "role.changed" if role_cause(event) in _POWERLESS and own.latest is Doing.LEADS:
             # The node noticed late that it could not commit. What it did until the end of its last pause is known.
-            own.note(max(own.spans[-1].begun, at - (number_of(event, "no_writes_seconds") or 0.0)), Doing.SEEKS)
+            # Its election stays in the picture, even if it had no majority from then on.
+            is_elected = len(own.spans) < 2 or own.spans[-2].doing is not Doing.ABSENT
+            earliest = min(at, own.spans[-1].begun + MOMENT_S * is_elected)
+            own.note(max(earliest, at - (number_of(event, "no_writes_seconds") or 0.0)), Doing.SEEKS)
         case "leader.changed" if data.get("to") is None:
             silent = number_of(event, "silent_seconds") or 0.0
             known = [span.begun for span in own.spans[-1:]]

@@ -417,9 +417,13 @@ class Cases:
         begun = min(way.begun, *(_begun(event, at) for event, at in zip(way.events, way.times, strict=True)))
         removed_at = next((at for at in self._removals.get(way.node, []) if at >= way.times[-1]), INF)
         ended = max(way.times[-1], min(way.until, removed_at))
-        case = next((c for c in reversed(self._apart.get(way.node, [])) if c.is_near(begun, ended)), None)
+        # A start that finds the leader at once belongs to that start alone, however near the next one is.
+        is_start = way.before is None and ended <= way.since + CLOCKS_BEAR_S and way.events[-1].type == "leader.changed"
+        near = [] if is_start else self._apart.setdefault(way.node, [])
+        case = next((c for c in reversed(near) if c.is_near(begun, ended)), None)
         if case is None:
             case = self._begin(Case(way.node, begun, ended, fault="apart", gaps=self._runs.gaps(way.node)), "apart")
+            near.append(case)
         case.begun, case.last = min(case.begun, begun), max(case.last, ended)
         case.events += way.events
         case.add_part(begun, ended)
@@ -435,8 +439,6 @@ class Cases:
         latest = self._latest.get((case.node, case.kind, about))
         if latest is None or latest.last <= case.last:
             self._latest[case.node, case.kind, about] = case
-        if case.fault == "apart":
-            self._apart.setdefault(case.node, []).append(case)
         return case
 
     def leader_elected(self, leader: str, at: float, term: int) -> None:

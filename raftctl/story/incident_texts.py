@@ -22,7 +22,7 @@ ENDED_FULL: Final = "its process ended before it recorded that it had room"
 TIMES_MAX: Final = 5
 """The most times that are listed one by one."""
 
-STEP_S: Final = 1.0
+STEP_S: Final = 0.1
 """If a member was changed so much later than the incident began, the text says how much."""
 
 _FAILURES: Final = {
@@ -42,8 +42,8 @@ _AFTER: Final = {
 _HELD_UP: Final[Mapping[str, str]] = {
     RoleCause.SLOW_DISK: "slow disk",
     RoleCause.FULL_DISK: "full disk",
-    RoleCause.PAUSED: "paused",
 }
+"""A pause is left out: it is a case of its own, and a leader may name one that had ended before its election."""
 
 
 class Story(NamedTuple):
@@ -217,13 +217,14 @@ def _about_leader(case: Case, heard: Collection[str]) -> Story:
     own = next((e for e in said if e.node == before and e.data.get("was") == "leader"), None)
     why = "" if own is None else role_cause(own)
     if own is not None and why in _HELD_UP:
-        return Story("leader.lost", f"{before} stopped leading: {role_details(own)}", f"{before}: {_HELD_UP[why]}")
+        text = f"{before}, which led, was held up, and later stopped leading: {role_details(own)}"
+        return Story("leader.lost", text, f"{before}: {_HELD_UP[why]}")
     if why == RoleCause.CHECK_QUORUM:
         cause = f"{before} had no answer from a majority of the voters"
         others, because = case.others, _cut_off(case)
         if others.down or others.full or (because == UNEXPLAINED and (others.apart or others.silent)):
             because = ", and ".join(others.texts())
-        return Story("quorum.lost", f"{cause}, and stopped leading; {because}", cause)
+        return Story("quorum.lost", f"{cause}, and later stopped leading; {because}", cause)
     is_heard = without_id(before) in heard
     unheard = (
         _cut_off(case)
@@ -397,7 +398,7 @@ def _how_it_ended(case: Case) -> list[str]:
     if "stopped" in case.open:
         return ["no event says that it was started again"]
     if "full" in case.open:
-        return [f"{node} may still be without room"]
+        return [f"no event says that {node} had room again"]
     if case.open:
         return [f"no event shows that {node} answers a leader again"]
     if node and case.away:
@@ -422,7 +423,7 @@ def _how_it_ended(case: Case) -> list[str]:
 
 def lasting(seconds: float) -> str:
     """Return a duration as text for incidents and timelines."""
-    return f"{seconds * 1000:.0f}ms" if seconds < 0.1 else human_duration(seconds)
+    return f"{max(seconds * 1000, 1):.0f}ms" if seconds < 0.1 else human_duration(seconds)
 
 
 def _longest(events: Sequence[EventRecord], name: str) -> str:

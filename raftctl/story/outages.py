@@ -12,8 +12,8 @@ leader's own pause.
 """
 
 import re
-from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Final, NamedTuple
 
@@ -67,6 +67,18 @@ class Outage:
     def seconds(self) -> float:
         """How long it lasted."""
         return self.ended - self.begun
+
+
+def joined(outages: Iterable[Outage], seconds_max: float = INF) -> list[Outage]:
+    """Return the outages, oldest first. One of at most `seconds_max` becomes part of the next one if they touch."""
+    found: list[Outage] = []
+    for outage in outages:
+        last = found[-1] if found and found[-1].ended >= outage.begun else None
+        if last is None or last.seconds > seconds_max or last.since_unknown or outage.since_unknown:
+            found.append(outage)
+        else:
+            found[-1] = replace(outage, begun=last.begun, missing=tuple(sorted({*last.missing, *outage.missing})))
+    return found
 
 
 @dataclass(eq=False)
@@ -405,7 +417,8 @@ class Outages:
                 last = piece
         if last is not None and last.until < INF:
             outages.append(self._between(last, None, missing))
-        return outages
+        # A handover that does not bring writes back is only the beginning of the next outage.
+        return joined(outages, LOOK_S)
 
     def _alone(self, reign: _Reign, missing: Collection[str]) -> Iterator[tuple[float, float, EventRecord]]:
         """Return when no node with known events followed a leader whose own events are missing.

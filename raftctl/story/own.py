@@ -215,7 +215,13 @@ class _Record:
             line.elections = int(leader != self._before)
         was, now = ("led" if name == node else f"followed {name}" for name in (self._before, leader))
         roles = f"{was} before and {'' if was == now else f'{now} '}after" if self._before else f"{now} after"
-        self._end("seeks", event, at, f" for SECONDS; it {roles}")
+        if line and self._before and leader != self._before and at == line.case.begun:
+            line.story = line.story._replace(
+                text=line.story.text.removesuffix("had no leader") + "learned of a new leader"
+            )
+            self._end("seeks", event, at, f"; it {roles}")
+        else:
+            self._end("seeks", event, at, f" for SECONDS; it {roles}")
         self._why = []
 
     def incidents(self) -> list[Incident]:

@@ -21,7 +21,7 @@ from raftctl.output.table import cell_width
 from raftctl.output.text import escape_text
 from raftctl.story.activity import MOMENT_S, Doing, NodeSpans
 from raftctl.story.incident_texts import lasting
-from raftctl.story.outages import INF, Outage
+from raftctl.story.outages import INF, Outage, joined
 from raftnode.config.text import name_list
 from raftnode.config.values import rfc3339
 
@@ -60,7 +60,7 @@ def draw(
 
     `clock` formats a time from `rfc3339()` for people. `blind`: when no event shows whether anybody could write.
     """
-    outages = [outage for outage in outages if outage.begun <= end and outage.ended >= begin]
+    outages = [outage for outage in joined(outages) if outage.begun <= end and outage.ended >= begin]
     names = [escape_text(activity.node) for activity in activities]
     margin = max(map(cell_width, [*names, NO_WRITES])) + 2
     is_beside = columns - margin >= WIDTH_MIN
@@ -95,6 +95,8 @@ def draw(
         notes.append(f"{_BLIND} these events do not show whether anybody could write")
     elif not outages:
         notes.append("no event shows a time without writes")
+    if any(" " in row.lstrip() for row in rows[:-1]):
+        notes.append("a blank in a node's row: no event shows what it did")
     if untold := [
         name
         for name, a in zip(names, activities, strict=True)

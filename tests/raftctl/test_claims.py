@@ -213,10 +213,16 @@ CLAIMS: dict[str, Callable[..., object]] = {
         t.at(t.truth.leads(n)) or (t.truth.leads(n)[0][0] < t.start and "no event says since when" in t.incident.text)
     ),
     rf"{N}, which led, was lost, and a majority is missing: WORDS": lambda t, n: t.at(t.truth.leads(n)),
-    rf"{N}(?:, which led,)? had no answer from a majority of the voters(?:, and stopped leading)?": lambda t, n: (
-        t.led(n) and sum(t.during(t.apart(n, o)) for o in NODES[:3] if o != n) == 2
+    rf"{N}(?:, which led,)? had no answer from a majority of the voters(, and (later )?stopped leading)?": (
+        lambda t, n, stopped, later: (
+            t.led(n)
+            and sum(t.during(t.apart(n, o)) for o in NODES[:3] if o != n) == 2
+            and (not stopped or (t.during if later else t.at)([(b, b) for _, b in t.truth.leads(n)]))
+        )
     ),
-    rf"{N}, which led, was held up": lambda t, n: t.led(n) and t.during(union(t.down(n), t.truth[f"{n} full"])),
+    rf"{N}, which led, was held up(?:, and later stopped leading: WORDS)?": lambda t, n: (
+        t.led(n) and t.during(union(t.down(n), t.truth[f"{n} full"]))
+    ),
     rf"{N} (?:stopped leading|handed over)(?:: WORDS)?": lambda t, n: t.during([(b, b) for _, b in t.truth.leads(n)]),
     rf"{N} handed over, because an operator .*": lambda t, n: t.shortly_after(t.asked(n)),
     rf"{N} handed over and closed its connections, as a stopping node does": lambda t, n: t.during(t.down(n)),
@@ -236,6 +242,7 @@ CLAIMS: dict[str, Callable[..., object]] = {
     rf"{N} led, but nobody could write for about {S}": lambda t, n, s: t.led(n),
     # Contact.
     rf"{N} had no leader for {S}": Told.seeks,
+    rf"{N} learned of a new leader": lambda t, n: t.at([(a, a) for o in NODES for a, _ in t.truth[f"{n} follows {o}"]]),
     rf"{N} had no leader, and no event says that it found one": Told.seeks,
     rf"{N} had no leader until (?:its process ended|it learned that it was removed)": lambda t, n: throughout(
         outside(t.truth.led(n)), t.start, t.end
@@ -277,7 +284,7 @@ CLAIMS: dict[str, Callable[..., object]] = {
     rf"(?:later )?{NS} refused n4: WORDS": lambda t, ns: all(
         t.during(union(t.truth["n4 removed"], t.truth[f"{n} full"])) for n in names(ns)
     ),
-    r"no event (?:says|shows) .*|the events of .*|n\d may still be without room": _says_little,
+    r"no event (?:says|shows) .*|the events of .*": _says_little,
     r"its process ended before it recorded that it had room": _says_little,
     r"n\d (?:reported|could not save its newest events|had no majority of the voters): WORDS": _says_little,
     r"other voters answered it|for a time, it got too few votes|nobody could write .*": _says_little,

@@ -203,7 +203,7 @@ def all_killed(cluster: Cluster, leader: int) -> None:
             leader_cut_off,
             "quorum.lost",
             (
-                "n2 had no answer from a majority of the voters, and stopped leading; "
+                "n2 had no answer from a majority of the voters, and later stopped leading; "
                 "it was cut off, and in contact again after 15.0s; "
                 "n3 was elected; "
                 "nobody could write for about 1.0s"

@@ -244,8 +244,8 @@ def test_a_cut_ends_with_the_first_contact_and_not_when_the_leader_is_followed()
     events = story(CUT_OFF)
     (found,) = [incident for incident in find_incidents(events) if incident.node == "n3"]
     assert found.text == (
-        "n3 had no answer from a majority of the voters, and stopped leading; it was cut off, and in contact again "
-        "after 8.4s; n1 was elected; nobody could write for about 1.4s"
+        "n3 had no answer from a majority of the voters, and later stopped leading; it was cut off, and in contact "
+        "again after 8.4s; n1 was elected; nobody could write for about 1.4s"
     )
     assert f"no writes from {found.start} for 1.4s" in picture(events, 40.0)["below"]
     (spans,) = [activity.spans for activity in find_activities(events) if activity.node == "n3"]
@@ -315,9 +315,9 @@ def test_a_leader_without_a_majority_goes_on_leading_but_nobody_can_write() -> N
     """As long as no event says that it has ended, it lasts."""
     texts = [incident.text for incident in find_incidents(story(TWO_FULL)) if incident.node]
     assert texts == [
-        "the disk of n2 was full: no-room; n2 may still be without room",
+        "the disk of n2 was full: no-room; no event says that n2 had room again",
         "the disk of n3 was full: no-room; n2 had reported a full disk; nobody could write since "
-        "1970-01-01T00:00:22.000Z; n3 may still be without room",
+        "1970-01-01T00:00:22.000Z; no event says that n3 had room again",
     ]
 
 

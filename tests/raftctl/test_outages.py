@@ -289,7 +289,7 @@ def test_a_node_that_led_twice_and_does_not_answer_has_led_twice() -> None:
 def test_a_leader_that_lost_its_majority_says_which_nodes_did_not_run(fault: Fault) -> None:
     """The events of those nodes say why, so the sentence must not say that none does."""
     (text,) = [i.text for i in find_incidents(night(fault)[0]) if i.code == "quorum.lost"]
-    assert "and stopped leading; n1 and n3 did not run; " in text
+    assert "and later stopped leading; n1 and n3 did not run; " in text
 
 
 def one_stopped_and_one_cut_off(story: Story) -> None:
@@ -328,13 +328,13 @@ def one_cut_off_and_leader_killed(story: Story) -> None:
     [
         (
             one_stopped_and_one_cut_off,
-            "n2 had no answer from a majority of the voters, and stopped leading; n1 did not run, and n2 had no "
+            "n2 had no answer from a majority of the voters, and later stopped leading; n1 did not run, and n2 had no "
             "contact with n3; n2 was elected",
         ),
         (
             both_cut_off,
-            "n2 had no answer from a majority of the voters, and stopped leading; n1, n2 and n3 had no contact with "
-            "each other; n1 was elected",
+            "n2 had no answer from a majority of the voters, and later stopped leading; n1, n2 and n3 had no contact "
+            "with each other; n1 was elected",
         ),
         (
             one_full_and_one_stopped,
@@ -390,7 +390,7 @@ def test_a_voter_without_its_events_still_belongs_to_the_cause(missing: str, oth
     """The leader had no answer from it."""
     events = [event for event in night(one_stopped_and_one_cut_off)[0] if event.node != missing]
     (text,) = [incident.text for incident in find_incidents(events) if incident.outages]
-    assert f", and stopped leading; {others}; n2 was elected" in text
+    assert f", and later stopped leading; {others}; n2 was elected" in text
 
 
 def test_nodes_that_were_all_killed_are_named_once() -> None:

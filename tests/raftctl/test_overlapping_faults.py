@@ -264,8 +264,8 @@ def one_link_cut_then_restarted(cluster: Cluster, leader: int) -> None:
         (
             cut_off_then_killed,
             [
-                "n2 had no answer from a majority of the voters, and stopped leading; it was cut off, and in contact "
-                "again after 27.9s; n3 was elected; nobody could write for about 1.0s",
+                "n2 had no answer from a majority of the voters, and later stopped leading; it was cut off, and in "
+                "contact again after 27.9s; n3 was elected; nobody could write for about 1.0s",
                 f"n2 was started again at TIME {UNCLEAN}; n2 was away for at least 8.0s",
             ],
         ),
