@@ -113,7 +113,10 @@ class Election:
     def _earlier(self) -> list[EventRecord]:
         """Its events until it was won. A later transfer is the winner's, or that of a leader that was cut off."""
         earlier = (event for event in self.events if not self.term or event.term < self.term)
-        return [event for event in earlier if seconds_of(event) <= self.won or event.data.get("to") == self.winner]
+        # By another clock, the transfer may seem later. The winner's own events show whether it was asked.
+        own = {event.type for event in self.events if event.node == self.winner}
+        may_be_asked = not own or "transfer.requested" in own
+        return [e for e in earlier if seconds_of(e) <= self.won or (may_be_asked and e.data.get("to") == self.winner)]
 
     @property
     def transfer(self) -> EventRecord | None:

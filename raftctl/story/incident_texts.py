@@ -167,7 +167,10 @@ def _about_cluster(case: Case, starts: Sequence[EventRecord]) -> Story:
     if after != {"first"}:
         how = _AFTER.get(str(*after), "") if len(after) == 1 else ""
         away = f"away for {'up to ' * (len(nodes) > 1)}{lasting(case.away)}, and " if case.away else ""
-        return Story("cluster.started", f"{names} {were} {away}started again {how}".rstrip())
+        # The incident has the time at which writes ended.
+        last = max(starts, key=seconds_of)
+        by = f"by {last.ts} " if not away and min(map(seconds_of, starts)) - case.begun >= LOOK_S else ""
+        return Story("cluster.started", f"{names} {were} {away}started again {by}{how}".rstrip())
     entries = {str(event.data["snapshot_index"]) for event in starts if event.data.get("snapshot_index")}
     origin = f", with a snapshot of entry {_names(sorted(entries))}" if entries else ""
     return Story("cluster.started", f"{names} {were} started for the first time{origin}")

@@ -47,6 +47,9 @@ LONG_S: Final = 4.0
 MEASURED_S: Final = 0.3
 """How exactly it is known when a process stopped running."""
 
+CLOSES_S: Final = 0.5
+"""How soon after its successor's election a stopping leader closes its connections."""
+
 SIGNS: Final = LEADERSHIP | {"member.impaired", "member.recovered"}
 """Events that nodes record about each other without knowing the cause."""
 
@@ -254,7 +257,7 @@ class Departures:
         if changes and (election.handed_over or changes[-1].type != "member.drained"):
             election.asked = _ASKED[changes[-1].type]
         election.reached_at = _next(self._reached.get(before, []), election.won)
-        closed_by = min(election.won, election.last) + CLOCKS_BEAR_S
+        closed_by = min(election.won, election.last) + CLOSES_S
         election.was_closed = _next(self._closed.get(before, []), election.begun) <= closed_by
         if before and self._first.get(before, INF) > election.won:
             # If a node's disk was replaced, its earlier events are missing.
@@ -422,7 +425,7 @@ def _others(
             down.add(case.node)
         elif case.fault == "full" and _covers(*case.times, outage):
             full.add(case.node)
-        elif case.fault == "contact" and case.node in contacts.missing and _covers(*case.times, outage):
+        elif case.node in contacts.missing and _is_reported(case) and _covers(*case.times, outage):
             silent.add(case.node)
     pairs = contacts.lost(outage, down | full)
     silent |= {other for pair in pairs for other in pair if other in contacts.missing and other != node}
@@ -430,6 +433,11 @@ def _others(
     if has_no_majority:
         silent |= contacts.missed({*down, *silent, *(other for pair in apart for other in pair if other != node)})
     return Others(sorted(down), sorted(full - down), sorted(silent), apart)
+
+
+def _is_reported(case: Case) -> bool:
+    """Whether a leader reported that the node did not answer. A lost leader may have been back unnoticed."""
+    return case.fault == "contact" and bool(case.having("member.impaired"))
 
 
 def _covers(begun: float, ended: float, outage: Outage) -> bool:

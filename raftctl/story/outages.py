@@ -250,7 +250,9 @@ class Outages:
             was_apart = event.node in self._seekers
             self._seekers.discard(event.node)
             known = self._open.get(str(leader))
-            if str(leader) not in self._heard and (known is None or known.bound < INF):
+            # After a pause, a node may read the messages of a leader that has been replaced.
+            is_replaced = any(reign.term > event.term for reign in self._latest)
+            if str(leader) not in self._heard and (known is None or known.bound < INF) and not is_replaced:
                 # If this leader had an earlier reign, another leader has ended it.
                 self._open.pop(str(leader), None)
                 left, heard_at = self._left.get(event.node, (event.node, at))

@@ -203,6 +203,9 @@ class Runs:
                 (late if has_paused else found).append(times[0])
         alive_until, now = time_of(start.data.get("alive_until")), time_of(start.ts)
         missed = self._missed.get(node, set())
+        if self.leader_of(node) == node:
+            # A new leader has not yet reported the members that were gone before its election.
+            missed = missed | {peer for (own, peer), times in self._broken.items() if own == node and times[1] == INF}
         # A leader saves when it could last commit. Without a majority, it may have run for longer.
         is_alone = bool(missed) and 2 * len(missed) >= len(missed | self._own.keys())
         alive = [] if alive_until is None or now is None or is_alone else [at - max(0.0, now - alive_until)]

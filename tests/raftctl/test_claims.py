@@ -60,6 +60,15 @@ FOUND = {
     30206: "a learner is missed while a leader has no majority",
     42068: "a request to hand over waits through a pause",
     43028: "a leader is killed after its followers' disks have filled up",
+    60133: "a new leader is killed after its last follower has stopped",
+    60320: "a leader is killed after both followers have stopped",
+    61024: "a node is started seconds after the outage began",
+    60304: "a lost leader is back, and no event shows it",
+    61136: "a member without events cannot store the term",
+    60397: "a paused node follows a replaced leader without events",
+    61280: "a leader acknowledges one write",
+    61019: "a cut-off leader begins to hand over to the node that has replaced it",
+    51355: "a leader is killed a second after it has handed over",
 }
 """The seeds of histories that once had an untrue claim."""
 
@@ -128,6 +137,11 @@ class Told:
         """When a node did not run, or was cut off. The others cannot tell one from the other."""
         return union(self.down(node), self.truth.cut(node))
 
+    def without_term(self, node: str) -> Times:
+        """When a node could not store the term of a new leader, and so sent it no answer."""
+        elected = [at for other in NODES if other != node for at, _ in self.truth.leads(other)]
+        return [(at, b) for a, b in self.truth[f"{node} full"] for at in elected if a <= at < b]
+
     def lasted(self, times: Times, text: str, *, at_least: bool = False) -> bool:
         """Whether one of `times`, or several in a row, were in the incident and had this length."""
         near = [min(b, self.now) - a for a, b in times if self.during([(a, b)])]
@@ -187,6 +201,10 @@ CLAIMS: dict[str, Callable[..., object]] = {
                 )
             )
         )
+    ),
+    rf"{NS} (?:were|was) started again by {T}(?: after a stop| {UNCLEAN})?": lambda t, ns, at: all(
+        any(t.start - TOLERANCE_S <= a <= moment(at) + TOLERANCE_S for a, _ in t.truth[f"{n} exists"][1:])
+        for n in names(ns)
     ),
     rf"it was started again {S} later": lambda t, s: t.lasted(t.down(t.incident.node), s),
     rf"it had run at least until {T}": lambda t, at: t.at(t.truth.runs(t.incident.node), moment(at)),
@@ -269,7 +287,7 @@ CLAIMS: dict[str, Callable[..., object]] = {
         t.during(t.apart(*pair)) for pair in combinations(names(ns), 2)
     ),
     rf"{N} did not answer {N}, which led": lambda t, n, led: t.led(led) and t.during(t.apart(n, led)),
-    rf"{NS} did not answer": lambda t, ns: all(t.during(t.away(n)) for n in names(ns)),
+    rf"{NS} did not answer": lambda t, ns: all(t.during(union(t.away(n), t.without_term(n))) for n in names(ns)),
     r"it was cut off until its process ended.*": lambda t: t.during(t.truth.cut(t.incident.node)),
     rf"it was cut off, and in contact again after {S}": lambda t, s: (
         t.at(t.truth.cut(t.incident.node))
@@ -311,6 +329,8 @@ def _untrue_outages(truth: History, incidents: list[Incident], blind: Times, now
             yield f"X | {outage.begun:.2f} to {outage.ended:.2f}"
     told = union(blind, [(-INF if o.since_unknown else o.begun, o.ended) for o in outages])
     for begun, ended in impossible[1:]:
+        # A single acknowledged write ends an outage too. The next one may be too recent to be recorded.
+        ended = next((at for at in truth.acknowledged if max(begun, now - LATE_S) < at < ended), ended)
         if begun < now - LATE_S and not throughout(told, begun, min(ended, now)):
             yield f"blank | {begun:.2f} to {ended:.2f}"
 
