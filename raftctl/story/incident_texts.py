@@ -318,7 +318,8 @@ def _about_trouble(case: Case) -> Story | None:
         return Story("quorum.lost", f"{node} had no majority of the voters: {reason_of(lost[0])}")
     if unsaved := case.having("events.not_saved"):
         return Story("events.not_saved", f"{node} could not save its newest events: {reason_of(unsaved[0])}")
-    if impaired := case.having("member.impaired"):
+    # A case also has the reports about other members that it explains.
+    if impaired := [event for event in case.having("member.impaired") if event.data.get("member") == node]:
         if impaired[0].data.get("state") == "down":
             return Story("node.unreachable", f"{node} did not answer {impaired[0].node}, which led; {UNEXPLAINED}")
         return Story("node.impaired", f"{impaired[0].node} reported: {reason_of(impaired[0])}")

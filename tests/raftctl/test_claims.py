@@ -69,6 +69,7 @@ FOUND = {
     61280: "a leader acknowledges one write",
     61019: "a cut-off leader begins to hand over to the node that has replaced it",
     51355: "a leader is killed a second after it has handed over",
+    70012: "a leader's short pause hides that another member was cut off",
 }
 """The seeds of histories that once had an untrue claim."""
 
