@@ -99,6 +99,8 @@ def find_activities(events: Iterable[EventRecord], now: float = INF) -> list[Nod
     """The nodes that know that they were removed. They do not know what the members do."""
     term = 0
     """The term of the newest leader."""
+    reported: dict[str, int] = {}
+    """The members that a leader has reported as down, with its term."""
 
     def activity(node: str) -> NodeSpans:
         return found.setdefault(node, NodeSpans(node, [], -INF if node in heard else INF))
@@ -127,6 +129,8 @@ def find_activities(events: Iterable[EventRecord], now: float = INF) -> list[Nod
                     other.note(begun if at - begun < CLOCKS_BEAR_S else at, Doing.UNKNOWN)
         if event.node in left:
             continue
+        if event.type in ("member.impaired", "member.recovered"):
+            reported[str(event.data.get("member"))] = event.term if event.data.get("state") == "down" else -1
         is_apart = own.latest is Doing.SEEKS or event.term < term
         if event.type in ("member.impaired", "peer.disconnected") and is_apart:
             # The events of a node that is cut off do not show what the others do.
@@ -149,10 +153,10 @@ def find_activities(events: Iterable[EventRecord], now: float = INF) -> list[Nod
                 since = last[0].begun if at - last[0].begun < CLOCKS_BEAR_S else at
             activity(node).note(since, doing)
         if event.type == "leader.changed" and event.data.get("to") is not None:
-            is_new, term = event.term > term, max(term, event.term)
+            term = max(term, event.term)
             for other in found.values():
-                # A new leader will report again which members do not answer.
-                is_lost = other.latest is Doing.LEADS or (is_new and other.latest is Doing.ABSENT)
+                # The leader will report again which members do not answer, unless it has done so already.
+                is_lost = other.latest in (Doing.LEADS, Doing.ABSENT) and reported.get(other.node) != event.term
                 if other.is_missing and is_lost and other.node != event.data["to"]:
                     other.note(at, Doing.UNKNOWN)
     for other in found.values():

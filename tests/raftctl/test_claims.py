@@ -70,6 +70,7 @@ FOUND = {
     61019: "a cut-off leader begins to hand over to the node that has replaced it",
     51355: "a leader is killed a second after it has handed over",
     70012: "a leader's short pause hides that another member was cut off",
+    80228: "a lost leader is back before the next one reports it",
 }
 """The seeds of histories that once had an untrue claim."""
 
