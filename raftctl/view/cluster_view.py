@@ -94,10 +94,14 @@ class Member(NamedTuple):
     """Whether not even its machine answered."""
     is_leaderless: bool = False
     """Whether no leader is known, so that the member is not known to be up to date."""
+    may_be_elsewhere: bool = False
+    """Whether the leader has just heard from it, although no program listens at its address."""
 
     @property
     def condition(self) -> str:
         """Its state for a sentence. If its machine does not answer, the node may still run."""
+        if self.may_be_elsewhere:
+            return "down or listens at another address"
         return "down or cut off" if self.state == DOWN and self.is_unreached else self.state
 
     @property
@@ -302,7 +306,11 @@ def build_view(
     welcome = [m for m in source.members if m.id not in rejected]
     # Leave out wiped and removed nodes: the others refuse them, which says nothing about the network.
     reporting = [s for s in statuses if s.node_id in {m.id for m in welcome}]
-    connections = connection_problems(welcome, reporting, silent.failures, leads)
+    connections = list(connection_problems(welcome, reporting, silent.failures, leads))
+    undialed = {problem.subject for problem in connections if problem.code == "connection.failed"}
+    members = tuple(
+        m._replace(may_be_elsewhere=m.state == DOWN and m.name in undialed and m.address in refused) for m in members
+    )
     voters = [m for m in members if m.kind == "voter"]
     up = sum(m.up for m in voters)
     quorum = len(voters) // 2 + 1
@@ -554,6 +562,8 @@ def _member_problem(member: Member, silent: Silent, *, has_quorum: bool) -> Prob
     Only a cluster that has a quorum can remove a member.
     """
     explained = _EXPLAINED.get(member.state)
+    if member.may_be_elsewhere and member.seen_ms is not None:
+        explained = f"the leader heard from it {human_duration(member.seen_ms / 1000)} ago"
     if member.state == FOREIGN:
         text = f"{member.name} is not at {member.address}: {silent.foreign[member.address]}"
     elif member.status is None and member.address in silent.denied:

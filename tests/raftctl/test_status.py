@@ -716,6 +716,7 @@ def test_a_member_that_runs_but_cannot_be_reached_is_not_just_down() -> None:
     assert view.members[2].state == "down"
     assert (view.problems[0].code, view.problems[0].subject) == ("connection.failed", "n3")
     assert view.reasons[0].startswith("n1 ")
+    assert view.reasons[1] == "n3 is down or listens at another address: the leader heard from it 1.5s ago"
     assert build_view([msgspec.structs.replace(leader, members=MEMBERS), FOLLOWER]).reasons == ("n3 is down",)
 
 
