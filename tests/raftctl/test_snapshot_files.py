@@ -615,3 +615,26 @@ def test_a_backup_that_cannot_be_written_takes_no_snapshot(cluster: FakeCluster,
     """snapshot save: known before the cluster does any work for it."""
     got = cli(f"snapshot save {tmp_path}/no/where")
     assert (got.code, cluster.count(wire.TriggerSnapshot)) == (2, 0)
+
+
+@pytest.mark.parametrize("option", ["", "--from n1"])
+@pytest.mark.parametrize(("role", "why"), [("follower", "no node leads"), ("leader", "n1 has lost its quorum")])
+def test_save_judges_the_leader_after_it_took_the_snapshot(
+    cluster: FakeCluster, node: SnapshotNode, cli: Cli, tmp_path: Path, role: str, why: str, option: str
+) -> None:
+    """A leader that was cut off a moment ago still looks healthy, and may have been replaced."""
+
+    def cut_off(member: int, request: Any) -> Reply | None:
+        if not isinstance(request, wire.GetStatus) or not node.offsets:
+            return node(member, request)
+        if member != 1:
+            return "hang up"
+        status = cluster.status(1)
+        down = [msgspec.structs.replace(m, state=wire.MemberState.DOWN) for m in status.members]
+        leader = 1 if role == "leader" else None
+        return wire.StatusResult(0, msgspec.structs.replace(status, role=role, leader_id=leader, members=down))
+
+    cluster.interfere = cut_off
+    got = cli(f"snapshot save {tmp_path}/a --timeout 1s {option}")
+    assert got.code == 0, got.err
+    assert got.err == f"{why}: n1 gave the snapshot, and entries may be missing: most voters do not answer\n"

@@ -108,9 +108,9 @@ def save(
 
     FILE appears only when the copy is complete, on the disk, and checked by reading it again. The output has index,
     term, size and SHA-256 of the file, and how many entries at the end of the member's log are not in it
-    (entries_missing). Without a leader, they are counted from the longest log of the members that answer, and may not
-    be committed. If FILE is -, the output goes to standard error. When FILE is on the disk, the node records the event
-    snapshot.saved; for - it does not.
+    (entries_missing). If the member does not lead after the copy, they are counted from the longest log of the members
+    that answer, and may not be committed; a line says if more may be missing. If FILE is -, the output goes to standard
+    error. When FILE is on the disk, the node records the event snapshot.saved; for - it does not.
 
     --to DIR is for cron(8): the file is called CLUSTER-TIME.snap, with the time in UTC. With --keep N, the oldest
     backups are removed when the new one is complete. Only regular files with such a name and a snapshot of this cluster
@@ -168,9 +168,11 @@ def save(
         member, (snapshot, sha256) = _given(ctx, cluster, member, save_from, existing=existing, only=from_ is not None)
         if target.is_file:
             _confirm(ctx, cluster, member, snapshot)
+        after = _view_after(ctx, cluster)
     name = member.name
-    is_chosen = member.role == "leader" or from_ is not None
-    logs = [m.status.last_log_index for m in (member, *(() if is_chosen else view.members)) if m.status]
+    is_chosen = after is not None and _is_current(after, member, is_named=from_ is not None)
+    others = () if is_chosen else (after or view).members
+    logs = [m.status.last_log_index for m in (member, *others) if m.status]
     log_end = max(logs, default=0)
     removed, failure = ([], None) if backups is None else backups.remove_old(file)
     missing = max(log_end - snapshot.index, 0)
@@ -197,11 +199,39 @@ def save(
             f"the copy ends at entry {snapshot.index}, and the log of {name} ended at entry {log_end}: {missing} "
             f"{'entry is' if missing == 1 else 'entries are'} not in the copy"
         )
-    elif not is_chosen and (missing or view.leader is None):
-        why = "" if view.leader else f"{view.without_leader}: "
-        ctx.note(f"{why}{name} gave the snapshot, and {_may_miss(view, missing)}")
+    elif after is None:
+        ctx.note(f"{name} gave the snapshot, and entries may be missing: no member answers any more")
+    elif not is_chosen and ((why := _why_not_led(after)) or missing):
+        ctx.note(f"{why}{name} gave the snapshot, and {_may_miss(after, missing)}")
     if failure is not None:
         raise failure
+
+
+def _view_after(ctx: CommandContext, cluster: Cluster) -> View | None:
+    """Return the cluster's view after the copy; None if no node gives its status. The backup is whole in any case.
+
+    The view from before is not enough, because a leader that has just been cut off still looks healthy.
+    """
+    cluster.deadline = Deadline(min(ctx.timeout, CONFIRM_S))
+    try:
+        return take_view(cluster, ROUND_S)
+    except CommandError:
+        return None
+
+
+def _why_not_led(view: View) -> str:
+    """Return the beginning of a sentence if no leader with a quorum answers; else ""."""
+    if view.leader is None:
+        return f"{view.without_leader}: "
+    return f"{view.leader.node_name} has lost its quorum: " if view.voters_up < view.quorum else ""
+
+
+def _is_current(view: View, giver: Member, *, is_named: bool) -> bool:
+    """Return whether the member that gave the snapshot still leads, or was named and is in contact with the leader."""
+    now = next((member for member in view.members if member.id == giver.id), None)
+    if now is None or _why_not_led(view):
+        return False
+    return now.up if is_named else now.role == giver.role == "leader" and now.term == giver.term
 
 
 def _may_miss(view: View, missing: int) -> str:
