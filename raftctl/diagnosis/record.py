@@ -40,11 +40,11 @@ def find_flapping(facts: Facts) -> Iterator[Finding]:
     begin = rfc3339(facts.now - FLAPPING_S)
     # Use all events, because earlier ones may show the cause.
     recent = [i for i in find_incidents(facts.events) if i.end >= begin]
-    lost = [incident for incident in recent if incident.elections and incident.code not in INTENDED]
-    count = sum(incident.elections for incident in lost)
+    lost = [incident for incident in recent if _unplanned(incident)]
+    count = sum(map(_unplanned, lost))
     if count >= FLAPPING:
         evidence = tuple(map(_cause, lost[-FLAPPING:]))
-        if earlier := sum(incident.elections for incident in lost[:-FLAPPING]):
+        if earlier := sum(map(_unplanned, lost[:-FLAPPING])):
             evidence = (f"not listed: {counted(earlier, 'earlier election')}", *evidence)
         text = f"{count} unplanned elections in the last hour"
         look = "raftctl events explain --since 1h"
@@ -55,9 +55,14 @@ def find_flapping(facts: Facts) -> Iterator[Finding]:
         yield Finding(severity, "leader.flapping", "", text, look, evidence=evidence)
 
 
+def _unplanned(incident: Incident) -> int:
+    """Return how many elections of an incident the events show to be unplanned."""
+    return 0 if incident.code in INTENDED else incident.elections - incident.maybe_planned
+
+
 def _cause(incident: Incident) -> str:
     """Return only the cause of an incident, because the other findings say what still lasts."""
-    several = f" ({incident.elections} elections)" if incident.elections > 1 else ""
+    several = f" ({count} elections)" if (count := _unplanned(incident)) > 1 else ""
     return f"{incident.start}: {incident.text.partition('; ')[0]}{several}"
 
 

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from raftctl.story.outages import Outage, number_of
+from raftctl.story.runs import SILENT_S
 from raftctl.story.timeline import CLOCKS_BEAR_S, seconds_of
 from raftnode.wire.client import EventRecord
 from raftnode.wire.codes import RoleCause, role_cause
@@ -108,6 +109,15 @@ class Election:
     def handed_over(self) -> bool:
         """Whether the leader before asked the next one to take over."""
         return any(event.type in ("transfer.begun", "transfer.requested") for event in self._earlier)
+
+    @property
+    def may_be_planned(self) -> bool:
+        """Whether it was or may have been a handover, whose reason only missing events could show."""
+        if self.handed_over:
+            return bool(self.winner) and self.transfer is None
+        is_told = any(event.node in (self.before, self.winner) for event in self.events)
+        silences = [s for event in self.events if (s := number_of(event, "silent_seconds")) is not None]
+        return bool(self.winner and silences) and not is_told and max(silences) < SILENT_S
 
     @property
     def _earlier(self) -> list[EventRecord]:

@@ -216,6 +216,8 @@ def _about_leader(case: Case, heard: Collection[str]) -> Story:
             text = f"{before} handed over and closed its connections, as a stopping node does"
             return Story("leader.transferred", text, f"{before} was stopped")
         return Story("leader.transferred", f"{before} handed over; {UNEXPLAINED}", f"{before} handed over")
+    if election.may_be_planned:
+        return Story("leader.elected", f"{before} may have handed over: its events and those of {winner} are missing")
     said = [event for event in election.events + case.events if event.type in ("role.changed", "quorum.lost")]
     own = next((e for e in said if e.node == before and e.data.get("was") == "leader"), None)
     why = "" if own is None else role_cause(own)

@@ -72,6 +72,7 @@ class Incident:
         text: What happened, in a sentence.
         cause: The cause, without numbers; empty: no event shows it.
         elections: How many leaders were elected because of it.
+        maybe_planned: How many of these elections were or may have been handovers.
         is_over: Whether events show that it has ended.
         events: In their order.
         outages: When it made writes impossible.
@@ -91,6 +92,7 @@ class Incident:
     outages: tuple[Outage, ...] = ()
     away_seconds: float = 0.0
     is_blind: bool = False
+    maybe_planned: int = 0
 
 
 def find_incidents(events: Sequence[EventRecord]) -> list[Incident]:
@@ -574,6 +576,7 @@ def _join_repeated(found: list[tuple[Case, Story]]) -> list[tuple[Case, Story]]:
         asked = any(
             e.asked or (e.transfer and e.transfer.data.get("by") in ("operator", "drain")) for e in case.elections
         )
+        asked = asked or any(election.may_be_planned for election in case.elections)
         if not case.elections or asked or not case.node or case.having("node.stopped", "node.failed", "node.started"):
             continue
         same = runs.setdefault((case.node, story._replace(text="")), [])
@@ -615,4 +618,5 @@ def incident_of(
         outages=tuple(case.all_outages),
         away_seconds=case.absence,
         is_blind=is_blind,
+        maybe_planned=sum(election.may_be_planned for election in case.elections),
     )
