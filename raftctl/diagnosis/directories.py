@@ -13,6 +13,7 @@ from raftctl.diagnosis.findings import (
     MANUAL_PAGE,
     Finding,
     Severity,
+    about_revocation,
     by_urgency,
     edit_settings,
     find_large_files,
@@ -21,7 +22,7 @@ from raftctl.diagnosis.findings import (
 )
 from raftctl.diagnosis.nodes import is_small_disk
 from raftctl.diagnosis.running import RunningNode, address_taken, diagnose_running
-from raftctl.inspect.node_directory import NodeDirectory, NodeProcess
+from raftctl.inspect.node_directory import REVOKED, NodeDirectory, NodeProcess
 from raftctl.inspect.survivors import DAMAGED, EMPTY, UNUSABLE, voters_of
 from raftctl.output.text import format_bytes
 from raftnode.config import data_files
@@ -166,7 +167,9 @@ def _certificate(directory: NodeDirectory, now: float) -> Iterator[Finding]:
     renew = f"raftctl tls renew {quote(name)}"
     if directory.certificate_problem:
         text = f"the certificate of {name} cannot be used: {directory.certificate_problem}"
-        yield Finding(Severity.CRITICAL, "certificate.unusable", name, text, renew, evidence=(AT_AUTHORITY,))
+        is_revoked = directory.certificate_problem == REVOKED
+        command, evidence = about_revocation(name) if is_revoked else (renew, (AT_AUTHORITY,))
+        yield Finding(Severity.CRITICAL, "certificate.unusable", name, text, command, evidence=evidence)
     elif certificate is not None and now > certificate.renew_at:
         until = certificate.not_after
         ended = until < now

@@ -32,8 +32,19 @@ AT_AUTHORITY: Final = (
 def renew_before_joining(name: str) -> str:
     """Return the advice for a removed node with a certificate, which `member remove` advises to revoke."""
     return (
-        "if its certificate was revoked, it cannot join without a new one; on the machine that has the authority: "
-        f"raftctl tls renew {quote(name)}"
+        "if somebody revoked its certificate, that was on purpose: first ask why; if its machine can be trusted, make "
+        f"a new one on the machine that has the authority: raftctl tls renew {quote(name)}"
+    )
+
+
+def about_revocation(name: str) -> tuple[str, tuple[str, ...]]:
+    """Return the next command and the evidence for a revoked node. A new certificate would undo the revocation."""
+    return "raftctl member list", (
+        f"somebody revoked the certificate on purpose: ask why, and see whether {name} is still a member; run the next "
+        "command on an administrator's machine",
+        f"if {name} was removed, stop it, and do not start it again",
+        "only if it is a member and its machine can be trusted, give it full access again, on the machine that has the "
+        f"authority: raftctl tls renew {quote(name)}",
     )
 
 

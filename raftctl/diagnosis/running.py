@@ -20,6 +20,7 @@ from raftctl.diagnosis.findings import (
     Facts,
     Finding,
     Severity,
+    about_revocation,
     edit_settings,
     find_large_files,
 )
@@ -43,7 +44,14 @@ from raftnode.wire.client import GetDetails, GetStatus, MemberState, MemberStatu
 from raftnode.wire.codes import dial_refusal
 from raftnode.wire.details import NodeDetails, decode_details
 from raftnode.wire.frame import FrameError
-from raftnode.wire.hello import DISTRUST, REJECT_INSTANCE, REJECT_REMOVED, REJECT_TLS_EXPIRED, REJECT_TLS_NOT_YET
+from raftnode.wire.hello import (
+    DISTRUST,
+    REJECT_DENIED,
+    REJECT_INSTANCE,
+    REJECT_REMOVED,
+    REJECT_TLS_EXPIRED,
+    REJECT_TLS_NOT_YET,
+)
 
 ASK_S: Final = 1.0
 """How long a node on this machine has for an answer."""
@@ -361,6 +369,9 @@ def _refusals(process: NodeProcess, node: RunningNode, status: NodeStatus) -> It
                 command = f"kill {process.process}"
         elif code in (REJECT_TLS_EXPIRED, REJECT_TLS_NOT_YET):
             command, evidence = nodes.SET_CLOCK, ("if the clocks are right, renew the certificate that has ended",)
+        elif code == REJECT_DENIED:
+            # Either side may be the revoked one, and only the reason names it.
+            command, evidence = about_revocation(names if f" node {names} " in reason else name)
         elif code in DISTRUST:
             suspects, evidence = [name], (AT_AUTHORITY,)
             if sum(dial_refusal(status, m.id) in DISTRUST for m in node.others) == 1:

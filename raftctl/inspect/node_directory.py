@@ -3,7 +3,7 @@
 import os
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from raftctl.inspect.data_dir import storage_errors
 from raftctl.inspect.survivors import UNUSABLE, Survivor, read_survivor
@@ -192,6 +192,10 @@ def _find_foreign(data_dir: str) -> tuple[str, str] | None:
         return None
 
 
+REVOKED: Final = "it was revoked"
+"""The problem of a certificate that the node's own access.toml lists."""
+
+
 def _read_certificate(directory: Path, access: AccessList) -> "tuple[Certificate | None, str]":
     """Return a node's certificate, and why it cannot be used."""
     if not (directory / "node.crt").exists():
@@ -202,7 +206,7 @@ def _read_certificate(directory: Path, access: AccessList) -> "tuple[Certificate
         certificate = Credentials(directory).certificate
     except CredentialsError as error:
         return None, str(error)
-    return certificate, "it was revoked" if certificate.serial in access.revoked_serials else ""
+    return certificate, REVOKED if certificate.serial in access.revoked_serials else ""
 
 
 def _read_last_run(data_dir: str) -> tuple[str, str]:

@@ -32,6 +32,11 @@ class _Denial(NamedTuple):
     advice: str
 
 
+_RENEW_REVOKED: Final = (
+    "somebody revoked it on purpose: ask why; if {name} should still have access, get a new certificate: "
+    "raftctl tls renew {name}"
+)
+
 _DENIALS: Final = {
     REJECT_TLS_CA: _Denial(
         "E_TLS_CA",
@@ -74,21 +79,21 @@ _DENIALS: Final = {
         "E_DENIED",
         "{address} does not admit {owner}",
         "{address} does not admit {owner}",
-        "get a new certificate: raftctl tls renew {name}; if the whole name was revoked, use another name: "
-        "raftctl tls client NAME --role ROLE",
+        f"{_RENEW_REVOKED}; if the whole name was revoked, use another name: raftctl tls client NAME --role ROLE",
     ),
 }
 
 _TOKEN: Final = "raftctl tls token NAME --role ROLE --file FILE"
 _TOKEN_ADVICE: Final = (
-    "copy the authority's access.toml to that node; if the token has expired or was revoked, get a new one: " + _TOKEN
+    "copy the authority's access.toml to that node; if the token was revoked, first ask why; if it has expired, get a "
+    f"new one: {_TOKEN}"
 )
 """For REJECT_DENIED without a certificate, if the node does not say the cause."""
 
 _CAUSES: Final = {
-    DENIED_CERTIFICATE: "get a new certificate: raftctl tls renew {name}",
-    DENIED_TOKEN_UNKNOWN: "if the token is new, copy the authority's access.toml to that node; if it was removed, get "
-    f"a new one: {_TOKEN}",
+    DENIED_CERTIFICATE: _RENEW_REVOKED,
+    DENIED_TOKEN_UNKNOWN: "if the token is new, copy the authority's access.toml to that node; if somebody removed "
+    f"it, ask why before you get a new one: {_TOKEN}",
     DENIED_TOKEN_ENDED: f"get a new token: {_TOKEN}",
 }
 """The advice for each cause of REJECT_DENIED."""

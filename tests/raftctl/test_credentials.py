@@ -414,6 +414,9 @@ def test_only_the_certificates_of_members_are_renewed_together(
     got = cli(f"tls renew --all {pki} -e {secured.endpoints} --credentials {alice}")
     assert "left out, because no member has that name: n9" in got.err
     assert f"tls revoke n9 {pki}\n" in got.err
+    for verb in ("renew", "node"):
+        got = cli(f"tls {verb} n1 n9 {pki} -e {secured.endpoints} --credentials {alice}")
+        assert "warning: not a member: n9; " in got.err
 
 
 def test_whoami_says_who_how_until_when_and_what(secured: FakeCluster, cli: Cli, alice: Path) -> None:

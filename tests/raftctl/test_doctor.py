@@ -26,6 +26,7 @@ from raftctl.diagnosis.gather import _find_processes
 from raftctl.diagnosis.record import find_failed_snapshots
 from raftctl.inspect import node_directory
 from raftctl.inspect.node_directory import NodeProcess
+from raftctl.story.incidents import find_incidents
 from raftctl.story.timeline import seconds_of
 from raftctl.view.cluster_view import build_view
 from raftctl.view.problems import replaced_problems
@@ -44,6 +45,7 @@ from raftnode.wire.tls import Credentials
 from tests.raftctl.conftest import Cli
 from tests.raftctl.data_dirs import make_data_dir, tree
 from tests.raftctl.test_incidents import quiet_cluster, restarted, timeline, took_turns
+from tests.raftctl.test_missing_events import story
 from tests.support.certificates import authority
 from tests.support.fake_node import CLUSTER_ID, FakeCluster, FakeNode, make_status
 from tests.support.processes import free_ports, python_module
@@ -1056,7 +1058,8 @@ def test_doctor_examines_data_directories_without_their_nodes(cli: Cli, tmp_path
     serial = Credentials(authority().issue(one / "tls", "raft://demo/node/n1")).certificate.serial
     (one / "tls" / "access.toml").write_text(f'[[revoked]]\nserial = "{serial}"\n')
     revoked = cli("doctor -o json --data-dir", str(one)).json["findings"][0]
-    assert (revoked["next"], "it was revoked" in revoked["text"]) == ("raftctl tls renew n1", True)
+    assert (revoked["next"], "it was revoked" in revoked["text"]) == ("raftctl member list", True)
+    assert "on purpose" in revoked["evidence"][0]
     (one / "tls" / "access.toml").write_text("revoked = 1\n")
     assert "settings.refused" in cli("doctor -o json --data-dir", str(one)).out
 
@@ -1243,3 +1246,29 @@ def test_refused_settings_are_opened_in_an_editor(cli: Cli, tmp_path: Path) -> N
 def test_a_failed_snapshot_is_forgotten_when_a_later_one_succeeds():
     events = [event("snapshot.failed", 9.0, reason="full"), event("snapshot.taken", 5.0)]
     assert list(find_failed_snapshots(replace(healthy(), events=events))) == []
+
+
+def turns(silent_s: float, *nodes: str) -> list[wire.EventRecord]:
+    """Return the events of these nodes while n1 and n3 ask each other to take over, six times."""
+    lines = [f"1 {name} 1 leader.changed from=null to=n1" for name in NAMES]
+    for term in range(2, 8):
+        at, (old, new) = term * 10, ("n3", "n1") if term % 2 else ("n1", "n3")
+        lines += [
+            f"{at} {old} {term - 1} transfer.begun to={new} by=operator",
+            f"{at} {new} {term - 1} transfer.requested leader={old}",
+            *(f"{at} {name} {term} leader.changed from={old} to=null silent_seconds={silent_s}" for name in NAMES),
+            *(f"{at} {name} {term} leader.changed from=null to={new}" for name in (new, old, "n2")),
+        ]
+    return story("\n".join(lines), *nodes)
+
+
+@pytest.mark.parametrize("nodes", [NAMES, ("n1", "n2"), ("n2",)])
+def test_missing_events_do_not_make_a_handover_unplanned(nodes: tuple[str, ...]) -> None:
+    events = turns(0.01, *nodes)
+    assert list(record.find_flapping(replace(healthy(), now=80.0, events=events))) == []
+    assert not any("lost" in incident.text for incident in find_incidents(events))
+
+
+def test_one_witness_of_silent_leaders_shows_unplanned_elections() -> None:
+    (found,) = record.find_flapping(replace(healthy(), now=80.0, events=turns(1.5, "n2")))
+    assert found.text == "6 unplanned elections in the last hour"

@@ -17,7 +17,7 @@ from raftctl.inspect.node_directory import read_node_directory
 from raftnode.config import data_files
 from raftnode.storage.data_dir import read_identity
 from raftnode.wire import client as wire
-from raftnode.wire.hello import REJECT_DENIED, REJECT_INSTANCE
+from raftnode.wire.hello import REJECT_DENIED, REJECT_INSTANCE, REJECT_TLS_CA
 from tests.raftctl.conftest import Cli, Outcome
 from tests.raftctl.data_dirs import make_data_dir
 from tests.support.certificates import authority
@@ -153,13 +153,30 @@ def test_a_node_that_the_others_refuse_is_to_be_replaced(cli: Cli, here: Here) -
 def test_a_single_refusal_may_be_about_either_certificate(
     cli: Cli, here: Here, refusing: tuple[int, ...], renewed: str
 ) -> None:
-    """If n3 is revoked, a new certificate for n1 does not help."""
+    """If that of n3 is wrong, a new certificate for n1 does not help."""
     here.fields |= {
-        "cannot_dial": dict.fromkeys(refusing, "revoked"),
-        "cannot_dial_codes": dict.fromkeys(refusing, REJECT_DENIED),
+        "cannot_dial": dict.fromkeys(refusing, "unknown authority"),
+        "cannot_dial_codes": dict.fromkeys(refusing, REJECT_TLS_CA),
     }
     done, _ = examine(cli, here)
     assert done.json["findings"][0]["next"] == f"raftctl tls renew {renewed}"
+
+
+@pytest.mark.parametrize(("refusing", "revoked"), [((2, 3), "n1"), ((3,), "n1"), ((3,), "n3")])
+def test_a_revocation_is_not_undone_without_a_check(
+    cli: Cli, here: Here, refusing: tuple[int, ...], revoked: str
+) -> None:
+    """A removed node does not learn of its removal, because the others refuse its certificate first."""
+    here.fields |= {
+        "cannot_dial": dict.fromkeys(refusing, f"denied: the certificate of node {revoked} was revoked"),
+        "cannot_dial_codes": dict.fromkeys(refusing, REJECT_DENIED),
+    }
+    found = examine(cli, here)[0].json["findings"][0]
+    assert found["next"] == "raftctl member list"
+    why, removed, member = found["evidence"]
+    assert "on purpose" in why
+    assert f"if {revoked} was removed, stop it" in removed
+    assert member.endswith(f"raftctl tls renew {revoked}")
 
 
 def test_a_node_with_data_is_never_told_to_give_way(cli: Cli, here: Here) -> None:

@@ -591,3 +591,12 @@ def test_cluster_init_leaves_nothing_when_certificates_fail(
     assert cli("cluster init --tls", str(tmp_path / "demo")).code == 6
     assert list((tmp_path / "demo").iterdir()) == []
     assert not (tmp_path / "contexts.toml").exists()
+
+
+@pytest.mark.parametrize("words", ["renew n1", "node n1", "renew n1 --dry-run"])
+def test_a_certificate_that_undoes_a_revocation_comes_with_a_warning(cli: Cli, pki: Path, words: str) -> None:
+    cli("tls node n1 --pki", str(pki))
+    assert "revoked" not in cli(f"tls {words} --pki", str(pki)).err
+    cli("tls revoke n1 --pki", str(pki))
+    assert "left out, because it was revoked: n1" in cli("tls renew --all --pki", str(pki)).err
+    assert "warning: somebody revoked the certificate of n1 on purpose" in cli(f"tls {words} --pki", str(pki)).err

@@ -212,6 +212,8 @@ def renew(
         if name in names
         or (every and not authority.is_revoked(found) and (found.identity.kind == NODE or authority.is_valid(found)))
     ]
+    if every and (revoked := [name for name, found in current.items() if authority.is_revoked(found)]):
+        ctx.note(f"left out, because {'it was' if len(revoked) == 1 else 'they were'} revoked: {', '.join(revoked)}")
     if every and (gone := _without_member(ctx, authority, chosen, cluster_file)):
         chosen = [found for found in chosen if found.identity.name not in gone]
         names_gone, option = " ".join(map(quote, gone)), authority.option

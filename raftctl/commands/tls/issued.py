@@ -103,6 +103,12 @@ def issue(
             for identity, days in new:
                 current[identity.name] = pki.issue(identity, days, signer)
     names = [identity.name for identity, _ in new]
+    for name in names:
+        if (old := former[name]) is not None and pki.is_revoked(old):
+            ctx.note(
+                f"warning: somebody revoked the certificate of {name} on purpose, and a new one undoes that; before "
+                f"you copy it, find out why, and check that {name} should have access and its machine can be trusted"
+            )
     schema = ctx.command.path.replace(" ", ".")
     if dry_run:
         would = f"would issue certificates for {', '.join(names)}" if names else "each has a certificate already"
@@ -121,9 +127,14 @@ def _say_what_to_copy(ctx: CommandContext, pki: "Pki", found: Sequence[Identity]
     """Say what to copy, even for certificates that already existed: the copying may have failed before."""
     nodes = {node.name: pki.directory / node.name for node in found if node.kind == NODE}
     if nodes:
+        places = find_places(ctx, pki, own_cluster_file(ctx, pki, cluster_file))
+        if not places.silent and (strangers := [name for name in nodes if name not in places.found]):
+            ctx.note(
+                f"warning: not a member: {', '.join(strangers)}; a node's certificate gives full access, so copy it "
+                "only to a machine that will join"
+            )
         ctx.note(
-            "copy them to the nodes; nodes that already use TLS load them without a restart:",
-            *find_places(ctx, pki, own_cluster_file(ctx, pki, cluster_file)).copy(nodes, "*"),
+            "copy them to the nodes; nodes that already use TLS load them without a restart:", *places.copy(nodes, "*")
         )
     for client in found:
         if client.kind == CLIENT:
@@ -137,7 +148,7 @@ def check_new_client(pki: "Pki", name: str, *, needs_directory: bool = True) -> 
         raise RefusedError(
             f"{name} was revoked",
             f"{pki.access_file} refuses every client of this name",
-            "give another name, or remove its [[revoked]] section there",
+            "somebody did that on purpose: ask why; then give another name, or remove its [[revoked]] section there",
             code="E_REVOKED",
         )
     if needs_directory:
