@@ -600,7 +600,9 @@ def incident_of(
 ) -> Incident:
     """Return a case as an incident. `blind`: when the events do not show whether anybody could write."""
     events = case.events + [event for election in case.elections for event in election.events]
-    last = max([case.last, *(election.last for election in case.elections)])
+    # A leader that is cut off may step down after the next one was elected.
+    stepped_down = (seconds_of(e) for e in events if e.node == case.node and role_cause(e) == RoleCause.CHECK_QUORUM)
+    last = max([case.last, *(election.last for election in case.elections), *stepped_down])
     is_first_start = story.code in ("node.started", "node.restored")
     is_trouble = bool(events) and not (case.kind or case.all_outages or is_first_start)
     is_blind = is_trouble and any(begun <= last and ended > case.begun for begun, ended in blind)

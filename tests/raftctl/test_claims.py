@@ -71,6 +71,8 @@ FOUND = {
     51355: "a leader is killed a second after it has handed over",
     70012: "a leader's short pause hides that another member was cut off",
     80228: "a lost leader is back before the next one reports it",
+    90113: "a former leader without events cannot store its vote",
+    90242: "a cut-off leader steps down after the election of a leader without events",
 }
 """The seeds of histories that once had an untrue claim."""
 
@@ -140,9 +142,9 @@ class Told:
         return union(self.down(node), self.truth.cut(node))
 
     def without_term(self, node: str) -> Times:
-        """When a node could not store the term of a new leader, and so sent it no answer."""
-        elected = [at for other in NODES if other != node for at, _ in self.truth.leads(other)]
-        return [(at, b) for a, b in self.truth[f"{node} full"] for at in elected if a <= at < b]
+        """When a node could not store a new term, and so sent no answer. A term begins or ends a leadership."""
+        changes = [at for other in NODES for times in self.truth.leads(other) for at in times]
+        return [(at, b) for a, b in self.truth[f"{node} full"] for at in changes if a <= at < b]
 
     def lasted(self, times: Times, text: str, *, at_least: bool = False) -> bool:
         """Whether one of `times`, or several in a row, were in the incident and had this length."""
