@@ -84,14 +84,25 @@ def check_target(path: str, *, replace: bool) -> None:
     if path == STANDARD_OUTPUT:
         return
     with _errors_of(path):
-        if os.path.lexists(path) and not replace:
-            raise FileExistsError
         if os.path.isdir(path) or not os.path.basename(path):
             raise IsADirectoryError(errno.EISDIR, "this is a directory's name")
+        if os.path.lexists(path) and not replace:
+            raise FileExistsError
         directory = os.path.dirname(os.path.realpath(path))
         if not is_special(path) and not os.access(directory, os.W_OK | os.X_OK):
+            if _is_missing(directory):
+                raise OSError(errno.ENOENT, f"{directory} does not exist", directory)
             number = errno.EACCES if os.path.isdir(directory) else errno.ENOENT
             raise OSError(number, f"{directory} is not a directory you can write to", directory)
+
+
+def _is_missing(path: str) -> bool:
+    """Return whether nothing has this name. A path that this user may not look at can exist."""
+    try:
+        os.stat(path)
+    except OSError as error:
+        return error.errno == errno.ENOENT
+    return False
 
 
 def refuse_terminal(path: str, what: str) -> None:
@@ -219,6 +230,8 @@ def cannot_write(path: str, error: OSError) -> CommandError:
             "free some space, or write to another disk",
             code="E_NO_SPACE",
         )
+    if error.errno == errno.EISDIR:
+        return UsageError(f"cannot write {path}", reason, "give the name of a file", code="E_FILE")
     # Do not suggest creating the directory: that could hide that a disk is not mounted.
     directory = os.path.dirname(path)
     missing = directory and not os.path.exists(directory)

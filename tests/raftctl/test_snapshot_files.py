@@ -638,3 +638,16 @@ def test_save_judges_the_leader_after_it_took_the_snapshot(
     got = cli(f"snapshot save {tmp_path}/a --timeout 1s {option}")
     assert got.code == 0, got.err
     assert got.err == f"{why}: n1 gave the snapshot, and entries may be missing: most voters do not answer\n"
+
+
+def test_save_names_the_option_for_a_directory(cluster: FakeCluster, cli: Cli, tmp_path: Path) -> None:
+    got = cli(f"snapshot save {tmp_path} --force")
+    assert (got.code, f"raftctl snapshot save --to {tmp_path}" in got.err, "--force" in got.err) == (2, True, False)
+
+
+def test_a_named_member_with_a_full_disk_is_named(cluster: FakeCluster, cli: Cli, tmp_path: Path) -> None:
+    full = wire.Failed(0, wire.ErrorCode.NO_SPACE, "no room in /var/lib/raftnode")
+    cluster.interfere = lambda _, request: full if isinstance(request, wire.TriggerSnapshot) else None
+    got = cli(f"snapshot save {tmp_path}/a --from n2")
+    assert got.err.startswith("error: n2 cannot give a snapshot: ")
+    assert f"or take it from another member: raftctl snapshot save {tmp_path}/a" in got.err

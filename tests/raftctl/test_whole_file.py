@@ -141,7 +141,7 @@ def test_a_link_stays_and_a_fifo_is_written_to(tmp_path: Path) -> None:
     ("make", "reason"),
     [
         (lambda path: path.mkdir(), "directory"),
-        (lambda path: path.symlink_to("missing/file"), "not a directory you can write to"),
+        (lambda path: path.symlink_to("missing/file"), "missing does not exist"),
     ],
 )
 def test_what_cannot_be_written_says_why(tmp_path: Path, make: Callable[[Path], None], reason: str) -> None:
@@ -190,3 +190,9 @@ def test_a_full_disk_is_exit_6(tmp_path: Path, cli: Cli, words: str) -> None:
     assert got.code == 6
     assert "E_NO_SPACE" in got.err
     assert (tmp_path / "full").is_char_device()
+
+
+def test_force_is_not_advised_for_a_directory(tmp_path: Path) -> None:
+    with pytest.raises(UsageError) as caught, whole_file(str(tmp_path)):
+        pass
+    assert caught.value.next_step == "give the name of a file"

@@ -1,5 +1,6 @@
 """raftctl snapshot save: copy a node's snapshot into a file, completely or not at all."""
 
+import os
 import time
 import zlib
 from collections.abc import Callable, Iterator
@@ -127,6 +128,9 @@ def save(
       raftctl snapshot save n1.snap --data-dir demo/data/n1 --entries all
     """
     _check_words(file, to, keep, data_dir, force=force)
+    if file is not None and file != STANDARD_OUTPUT and data_dir is None and os.path.isdir(file):
+        advice = f"give the name of a file, or let the command name it: {ctx.again(file=None, to=file, force=False)}"
+        raise UsageError(f"cannot write {file}", "this is a directory's name", advice, code="E_FILE")
     if file is not None:
         # Check this before a snapshot is taken.
         check_target(file, replace=force)
@@ -283,7 +287,10 @@ def _given(
         error.next_step = other
         raise
     except CannotGive as cause:
-        if isinstance(cause.error, Unreachable):
+        is_full = cause.error.code == "E_NO_SPACE"
+        if is_full:
+            cause.error.what = f"{member.name} cannot give a snapshot: {cause.error.what}"
+        if is_full or isinstance(cause.error, Unreachable):
             cause.error.next_step = f"{cause.error.next_step}; or {other}"
         raise cause.error from cause
 
