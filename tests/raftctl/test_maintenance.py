@@ -81,10 +81,14 @@ def test_a_drain_ends_when_another_node_leads(cluster: FakeCluster, cli: Cli) ->
 def test_update_changes_an_address_once(cluster: FakeCluster, cli: Cli) -> None:
     """It asks who answers there: nobody, or the member itself."""
     old, new = cluster.members[2].address, "127.0.0.1:9"
+    assert f"from {old} to {new}" in cli(f"member update n3 --dry-run --address {new}").err
     got = cli(f"member update n3 -o json --address {new}").json
+    assert got["next"].startswith("check the address; "), "it may have a typo"
     assert (got["changed"], got["address"], got["previous_address"]) == (True, new, old)
     assert cli(f"member update n3 -o json --address {new}").json["changed"] is False
     assert cli(f"member update n3 -o json --address {old}").json["changed"] is True
+    said = cli(f"member update n3 --timeout 0.3s --address {new}").err
+    assert f"--address {old} " in said.partition("or go back: raftctl member update")[2]
 
 
 @pytest.mark.parametrize("dry_run", ["", "--dry-run"])

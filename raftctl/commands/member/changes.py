@@ -182,7 +182,10 @@ def silent_members(cluster: Cluster, members: Sequence[Member]) -> list[Member]:
 
 def listen_step(member: Member) -> str:
     """Return the one-line advice on how to make a member listen at its new address."""
-    return f'write listen = "{member.address}" under [node] into the node.toml of {member.name}, and start it again'
+    return (
+        f'check the address; if it is right, write listen = "{member.address}" under [node] into the node.toml of '
+        f"{member.name}, and start it again"
+    )
 
 
 def listen_lines(member: Member) -> list[str]:

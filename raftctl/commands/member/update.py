@@ -132,12 +132,17 @@ def update(
         found = find_one_member(view, member)
         change = moving(ctx, cluster, view, found, address, check=check)
         if not change.is_wanted("", yes=True, dry_run=dry_run):
+            if found.address != address:
+                ctx.note(f"the address of {found.name} would change from {found.address} to {address}")
             return
         changed = make_move(change, view, found)
         answers = wait_for_move(change, found, address) if wait else answers_at(cluster, found, address)
         moved = found._replace(address=address)
         if not answers:
             ctx.note(*listen_lines(moved))
+            if changed:
+                back = ctx.again(address=found.address)
+                ctx.note(f"but first check the address; if it is mistyped, give the right one, or go back: {back}")
     change.emit(
         changed,
         f"{found.name} is at {address}",
