@@ -163,7 +163,9 @@ def join(
     elif changed:
         _say(f"start it: raftnode run --data-dir {quote(data_dir)}")
     if changed and not observer:
-        _say(f"then, to give it a vote: raftctl member add {quote(name)} --address {quote(address)} {request.options}")
+        add = f"raftctl member add {quote(name)} --address {quote(address)} {request.options}"
+        _say("if it replaces a member, let the waiting 'member replace' finish, or repeat it; it transfers the vote")
+        _say(f"otherwise, to give it an additional vote: {add}")
 
 
 @config_app.command("check")

@@ -132,7 +132,7 @@ def access_problem(statuses: Iterable[NodeStatus], present: str = "") -> Problem
         late = list(found)
         text = f"the copies of access.toml differ on {', '.join(late)}"
     command = f"raftctl tls node {' '.join(map(quote, late))}"
-    text += ": revoked clients may get in there, and tokens may be refused"
+    text += ": revoked clients may get in there, and tokens may be refused (a node loads a new copy within 10 s)"
     return Problem("access.differs", "", f"{text}; see how to copy it there: {command}", command)
 
 

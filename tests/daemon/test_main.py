@@ -589,6 +589,7 @@ def test_join_makes_a_learner_and_its_data_directory(
     """The id is the leader's choice; the configuration lists the members of its answer."""
     assert join() == 0
     assert "joined as node 4" in raftnode.err
+    assert "if it replaces a member, " in raftnode.err, "member add would make one voter too many"
     assert "changed: true" in raftnode.err
     identity = read_identity(tmp_path / "d4")
     assert (identity.cluster_id, identity.node_id, identity.capacity) == ("c1", 4, "learner")
