@@ -123,6 +123,8 @@ class Election:
     def _earlier(self) -> list[EventRecord]:
         """Its events until it was won. A later transfer is the winner's, or that of a leader that was cut off."""
         earlier = (event for event in self.events if not self.term or event.term < self.term)
+        # The election may include a leader in between, whose transfer says nothing about the leader before.
+        earlier = (e for e in earlier if e.type != "transfer.begun" or self.before in ("", e.node))
         # By another clock, the transfer may seem later. The winner's own events show whether it was asked.
         own = {event.type for event in self.events if event.node == self.winner}
         may_be_asked = not own or "transfer.requested" in own

@@ -73,6 +73,7 @@ FOUND = {
     80228: "a lost leader is back before the next one reports it",
     90113: "a former leader without events cannot store its vote",
     90242: "a cut-off leader steps down after the election of a leader without events",
+    100298: "a leader is killed while it hands over, and the one before it is still cut off",
 }
 """The seeds of histories that once had an untrue claim."""
 
