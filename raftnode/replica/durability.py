@@ -137,13 +137,12 @@ class Durability(Part):
             self._slow_sync = now, seconds
             self._events.emit("storage.slow", self._node.current_term, fsync_seconds=round(seconds, 1))
 
-    @property
-    def stalled(self) -> RoleReason | None:
-        """How the disk has just held up this node; None if it has not."""
+    def stalled(self, since: float) -> RoleReason | None:
+        """Return how the disk has just held up this node; None if it has not after `since`."""
         if self.full:
             return RoleReason(RoleCause.FULL_DISK, self._reason)
         ended, seconds = self._slow_sync
-        if self._clock() - ended >= STALL_SECONDS:
+        if ended < since or self._clock() - ended >= STALL_SECONDS:
             return None
         return RoleReason(RoleCause.SLOW_DISK, f"an fsync took {seconds:.1f} s")
 

@@ -105,11 +105,10 @@ class Pauses(Part):
         leads = {"leads": True} if self._node.role is NodeRole.LEADER else {}
         self._events.emit("node.paused", self._node.current_term, seconds=round(seconds, 1), **leads)
 
-    @property
-    def stalled(self) -> RoleReason | None:
-        """The pause that has just held up this node; None if there was none."""
+    def stalled(self, since: float) -> RoleReason | None:
+        """Return the pause that has just held up this node; None if there was none after `since`."""
         ended, seconds = self._latest
-        if self._clock() - ended >= BLAMED_SECONDS:
+        if ended < since or self._clock() - ended >= BLAMED_SECONDS:
             return None
         return RoleReason(RoleCause.PAUSED, f"this process did not run for {seconds:.1f} s")
 

@@ -58,6 +58,8 @@ class Transitions(Part):
         self._pauses = pauses
         self._seen: tuple[NodeRole, int, NodeId | None] = (NodeRole.FOLLOWER, 0, None)
         self._configuration: Configuration | None = None
+        self._elected_at = 0.0
+        """When the turn began in which this node was last elected. Earlier delays cannot have cost it the lead."""
 
     def notice(self) -> None:
         """Emit events for a new role or leader, and adapt the parts that depend on them or on the members."""
@@ -92,7 +94,7 @@ class Transitions(Part):
         if was is NodeRole.LEADER:
             if by_transfer:
                 data["by"] = self._transfers.latest_by
-            elif stalled := self._durability.stalled or self._pauses.stalled:
+            elif stalled := self._durability.stalled(self._elected_at) or self._pauses.stalled(self._elected_at):
                 data |= {"reason": f"{stalled}; then {reason}", "code": stalled.cause.value}
             if (seconds := self._write_watch.leadership_lost()) is not None:
                 data["no_writes_seconds"] = round(seconds, 3)
@@ -105,6 +107,7 @@ class Transitions(Part):
             self._counters["elections_transfer" if by_transfer else "elections_no_leader"] += 1
         if now is NodeRole.LEADER:
             self._counters["elections_won"] += 1
+            self._elected_at = self._pauses.turn_at
             self._handover.leadership_won()
             self._relocation.leadership_won()
 

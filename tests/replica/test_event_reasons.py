@@ -161,6 +161,23 @@ def test_a_leader_that_did_not_run_puts_it_down_to_that() -> None:
     assert [events(cluster, node, "node.paused") for node in cluster.followers(leader)] == [[], []]
 
 
+def test_a_pause_before_its_election_is_not_why_a_leader_steps_down() -> None:
+    """It was elected after the pause, and was cut off after that."""
+    cluster = Cluster()
+    first, client = cluster.leader(), cluster.client()
+    second = cluster.followers(first)[0]
+    cluster.nodes[second].paused = True
+    cluster.run_for(4.0)
+    cluster.nodes[second].paused = False
+    cluster.nodes[second].turn()
+    cluster.run_for(0.3)
+    assert events(cluster, second, "node.paused")
+    client.ask(first, wire.TransferLeadership(client.next_id(), second))
+    cluster.network.cut(second, *cluster.followers(second))
+    cluster.run_until(lambda: reasons(cluster, second, was="leader"))
+    assert codes(cluster, second, was="leader") == ["check-quorum"]
+
+
 def test_a_cluster_that_did_not_run_at_all_keeps_its_leader() -> None:
     """As on one machine that was suspended: everyone has been silent, and nobody is gone."""
     cluster = Cluster()
