@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 from raftctl.output.text import human_duration, with_article
 from raftctl.story.cases import CHANGE, Case
 from raftctl.story.elections import Election
-from raftctl.story.others import NO_VOTE
+from raftctl.story.others import NO_VOTE, Others
 from raftctl.story.outages import INF, LOOK_S, Outage
 from raftctl.story.runs import ends_run
 from raftctl.story.timeline import LATE_S, seconds_of, without_id
@@ -145,7 +145,7 @@ def about_start(event: EventRecord) -> Story:
         case "first" if entry:
             return Story("node.restored", f"{node} was started from a snapshot of entry {entry}")
         case "first":
-            return Story("node.started", f"{node} was started with an empty data directory")
+            return Story("node.started", f"{node} was started for the first time with this data directory")
         case "failure":
             return Story("node.failed", f"{node} was started again after a failure, which no event names")
         case "crash":
@@ -170,7 +170,10 @@ def _about_cluster(case: Case, starts: Sequence[EventRecord]) -> Story:
         # The incident has the time at which writes ended.
         last = max(starts, key=seconds_of)
         by = f"by {last.ts} " if not away and min(map(seconds_of, starts)) - case.begun >= LOOK_S else ""
-        return Story("cluster.started", f"{names} {were} {away}started again {by}{how}".rstrip())
+        text = f"{names} {were} {away}started again {by}{how}".rstrip()
+        # A node that was started after the election has a separate incident.
+        later = Others(down=[node for node in case.others.down if node not in nodes])
+        return Story("cluster.started", "; ".join([text, *later.texts(either=" either")]))
     entries = {str(event.data["snapshot_index"]) for event in starts if event.data.get("snapshot_index")}
     origin = f", with a snapshot of entry {_names(sorted(entries))}" if entries else ""
     return Story("cluster.started", f"{names} {were} started for the first time{origin}")
@@ -180,8 +183,7 @@ def _about_stall(case: Case) -> Story | None:
     """Return what prevented a node from working, if anything."""
     node = case.node
     if full := case.having("storage.full") or (case.having("member.impaired") if case.fault == "full" else []):
-        cause, why = f"the disk of {node} was full", reason_of(full[0]).removeprefix(f"{node} takes no entries: ")
-        return Story("storage.full", f"{cause}: {why}", cause)
+        return about_full_disk(node, full[0])
     if paused := case.having("node.paused"):
         cause, seconds = f"the process of {node} did not run", _longest(paused, "seconds")
         return Story("node.paused", f"{cause} for about {seconds}: a signal, or a suspended or busy machine", cause)
@@ -192,6 +194,12 @@ def _about_stall(case: Case) -> Story | None:
             f"the disk of {node} was slow",
         )
     return None
+
+
+def about_full_disk(node: str, event: EventRecord) -> Story:
+    """Return that a node's disk was full, with the event's reason if that says more."""
+    cause, why = f"the disk of {node} was full", reason_of(event).removeprefix(f"{node} takes no entries: ")
+    return Story("storage.full", cause if why == "no space is left on its disk" else f"{cause}: {why}", cause)
 
 
 def _about_leader(case: Case, heard: Collection[str]) -> Story:
@@ -229,6 +237,9 @@ def _about_leader(case: Case, heard: Collection[str]) -> Story:
         others, because = case.others, _cut_off(case)
         if others.down or others.full or (because == UNEXPLAINED and (others.apart or others.silent)):
             because = ", and ".join(others.texts())
+        else:
+            # If only the leader had been cut off, the others would have elected the next one at once.
+            because = "; ".join([because, *Others(apart=others.without(before).apart).texts()])
         return Story("quorum.lost", f"{cause}, and later stopped leading; {because}", cause)
     is_heard = without_id(before) in heard
     unheard = (
@@ -406,7 +417,7 @@ def _how_it_ended(case: Case) -> list[str]:
     if "full" in case.open:
         return [f"no event says that {node} had room again"]
     if case.open:
-        return [f"no event shows that {node} answers a leader again"]
+        return [f"no event shows that {node} answers a leader now"]
     if node and case.away:
         return [f"{node} was away for {'at least ' * case.is_away_longer}{lasting(case.away)}"]
     if node and any(event.data.get("after") == "crash" for event in case.having("node.started")):
@@ -415,7 +426,7 @@ def _how_it_ended(case: Case) -> list[str]:
         # A leader knows of another node's disk only while it leads, so it does not know for how long that was full.
         return [f"{node} had room again by {event.ts}" for event in case.having("member.recovered")[-1:]]
     if "full" in case.lasted:
-        again = f"{node} could write to it again after {lasting(case.lasted['full'])}"
+        again = f"{node} had room again after {lasting(case.lasted['full'])}"
         return [ENDED_FULL if case.ended_with_run else again]
     if "impaired" in case.lasted and all(
         event.type in ("member.impaired", "member.recovered") for event in case.events

@@ -33,6 +33,9 @@ STALLED_S: Final = 1.0
 LOOK_S: Final = 0.3
 """How much earlier than its last commit a leader may report that it could not commit."""
 
+SAVED_S: Final = 0.4
+"""How old a working leader's `alive_until` may be: it saves its last contact with a majority every 0.3 s."""
+
 _SILENCE: Final = re.compile(r" for ([0-9.]+) s")
 
 
@@ -381,7 +384,7 @@ class Outages:
                 was_heard = until + 2 * LOOK_S < ended <= reign.heard_until + LOOK_S
                 if was_heard or reign.powerless_since + LOOK_S < ended:
                     reign.killed_at = ended
-            if reign is not None and reign.is_measured and 0 <= reign.bound - until < LOOK_S:
+            if reign is not None and reign.is_measured and 0 <= reign.bound - until < SAVED_S:
                 # The node stored that time just before it was killed, and the next leader has heard from it later.
                 until = reign.bound
             elif reign is not None and reign.is_measured:

@@ -17,6 +17,7 @@ from raftctl.story.incident_texts import (
     UNEXPLAINED,
     Story,
     about_failure,
+    about_full_disk,
     about_members,
     about_start,
     about_stepping_down,
@@ -110,10 +111,9 @@ class _Record:
                 self.activity.note(at, doing)
                 self._simple.take(event, at)
             case "storage.full" if "full" not in self._open:
-                cause = f"the disk of {node} was full"
-                self._add(event, at, Story("storage.full", f"{cause}: {reason_of(event)}", cause), state="full")
+                self._add(event, at, about_full_disk(node, event), state="full")
             case "storage.recovered":
-                self._end("full", event, at, f"; {node} could write to it again after SECONDS")
+                self._end("full", event, at, f"; {node} had room again after SECONDS")
             case "leader.changed":
                 self._follow(event, at)
             case "transfer.ended" if data.get("outcome") == "failed":
@@ -241,7 +241,7 @@ class _Record:
 _STILL: Final = {
     "stopped": "; no event says that it was started again",
     "full": "; no event says that it had room again",
-    "seeks": ", and no event says that it found one",
+    "seeks": " from then on, as far as its events show",
 }
 
 

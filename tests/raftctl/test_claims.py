@@ -188,7 +188,7 @@ ROLE, UNCLEAN = r"(led|followed n\d)", r"after an unclean end \(.*\)"
 
 CLAIMS: dict[str, Callable[..., object]] = {
     # Processes.
-    rf"{NS} (?:were|was) started (?:for the first time|with an empty data directory)": lambda t, ns: all(
+    rf"{NS} (?:were|was) started for the first time(?: with this data directory)?": lambda t, ns: all(
         t.at([(t.truth[f"{n} exists"][0][0],) * 2]) for n in names(ns)
     ),
     rf"{N} was stopped(?: and started again)?": lambda t, n: t.at(t.truth[f"{n} stopping"]),
@@ -221,11 +221,9 @@ CLAIMS: dict[str, Callable[..., object]] = {
     rf"{NS} did not run(?: either)?": lambda t, ns: all(t.stops_writes(t.down(n)) for n in names(ns)),
     rf"for some or all of an outage, {NS} did not run": lambda t, ns: all(t.stops_writes(t.down(n)) for n in names(ns)),
     # Disks.
-    rf"the disk of {N} was full: WORDS": lambda t, n: t.during(t.truth[f"{n} full"]),
+    rf"the disk of {N} was full(?:: WORDS)?": lambda t, n: t.during(t.truth[f"{n} full"]),
     rf"{NS} had reported a full disk": lambda t, ns: all(t.shortly_after(t.truth[f"{n} full"]) for n in names(ns)),
-    rf"{N} could write to it again after {S}": lambda t, n, s: t.at(
-        outside(t.truth[f"{n} full"]), t.start + seconds(s)
-    ),
+    rf"{N} had room again after {S}": lambda t, n, s: t.at(outside(t.truth[f"{n} full"]), t.start + seconds(s)),
     rf"{N} had room again by {T}": lambda t, n, at: t.at(outside(t.truth[f"{n} full"]), moment(at)),
     # Leaders.
     rf"{N} (?:was elected|took over)": lambda t, n: t.during([(a, a) for a, _ in t.truth.leads(n)]),
@@ -266,7 +264,7 @@ CLAIMS: dict[str, Callable[..., object]] = {
     # Contact.
     rf"{N} had no leader for {S}": Told.seeks,
     rf"{N} learned of a new leader": lambda t, n: t.at([(a, a) for o in NODES for a, _ in t.truth[f"{n} follows {o}"]]),
-    rf"{N} had no leader, and no event says that it found one": Told.seeks,
+    rf"{N} had no leader from then on, as far as its events show": Told.seeks,
     rf"{N} had no leader until (?:its process ended|it learned that it was removed)": lambda t, n: throughout(
         outside(t.truth.led(n)), t.start, t.end
     ),

@@ -112,3 +112,13 @@ def test_a_quick_promotion_has_its_own_time() -> None:
     events = [event(1.0, "n1", "member.added", kind="learner"), event(1.7, "n1", "member.promoted", kind="voter")]
     story = about_members(Case("n4", 1.0, 1.7, events=events, kind=CHANGE))
     assert story.text == "n4 was added as a learner and became a voter 0.7s later"
+
+
+def test_a_full_disk_is_said_once() -> None:
+    """This reason adds nothing, unlike the error of a write."""
+    events = [
+        event(1.0, "n3", "storage.full", reason="no space is left on its disk"),
+        event(5.0, "n3", "storage.recovered"),
+    ]
+    for find in (find_incidents, find_own_incidents):
+        assert [found.text for found in find(events)] == ["the disk of n3 was full; n3 had room again after 4.0s"]

@@ -187,7 +187,7 @@ def all_killed(cluster: Cluster, leader: int) -> None:
                 "no event says why, and the events of n2 are missing; "
                 "n1 was elected; "
                 "nobody could write for about 0.2s; "
-                "no event shows that n2 answers a leader again"
+                "no event shows that n2 answers a leader now"
             ),
         ),
         (
@@ -221,7 +221,7 @@ def all_killed(cluster: Cluster, leader: int) -> None:
                 "the disk of n2 was full: cannot write to /data/wal/segment-000000000001.wal: No space left on device; "
                 "n1 took over; "
                 "nobody could write for about 0.2s; "
-                "n2 could write to it again after 10.0s"
+                "n2 had room again after 10.0s"
             ),
         ),
         (

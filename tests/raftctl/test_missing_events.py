@@ -174,8 +174,7 @@ def test_writes_stopped_when_the_next_leader_and_its_voters_were_killed() -> Non
     *_, first, second = find_incidents(events)
     assert first.text.endswith("; n2 was elected; nobody could write for at least 7.9s (the events of n1 are missing)")
     assert (
-        second.text
-        == "n1 did not answer n2, which led; no event says why; no event shows that n1 answers a leader again"
+        second.text == "n1 did not answer n2, which led; no event says why; no event shows that n1 answers a leader now"
     )
     drawn = picture(events, 40.0)
     assert drawn["no writes"] == " " * 10 + "X" * 8
@@ -364,9 +363,7 @@ def test_a_leader_that_was_replaced_does_not_know_for_how_long_a_node_was_down()
         18 n1 2 leader.changed  from=null to=n1
     """
     texts = [incident.text for incident in find_incidents(story(down)) if incident.node == "n2"]
-    assert texts == [
-        "n2 did not answer n1, which led; no event says why; no event shows that n2 answers a leader again"
-    ]
+    assert texts == ["n2 did not answer n1, which led; no event says why; no event shows that n2 answers a leader now"]
 
 
 def test_a_removed_node_keeps_its_name() -> None:
@@ -409,7 +406,7 @@ def test_a_leader_that_is_being_restarted_is_one_incident() -> None:
     """
     _, found = find_incidents(story(restart))
     assert found.text.startswith("n2 handed over and closed its connections, as a stopping node does; n1 took ")
-    assert found.text.endswith("; no event shows that n2 answers a leader again")
+    assert found.text.endswith("; no event shows that n2 answers a leader now")
 
 
 def test_the_outage_of_a_cluster_that_was_stopped_is_told_once() -> None:
@@ -783,7 +780,7 @@ def test_one_node_does_not_know_whether_its_machine_was_a_member_before() -> Non
          1 n1 0 node.started   after=first
          2 n1 1 leader.changed from=null to=n2
     """)
-    assert own_texts(events) == ["n1 was started with an empty data directory"]
+    assert own_texts(events) == ["n1 was started for the first time with this data directory"]
 
 
 def test_a_search_for_a_leader_is_told_before_it_has_an_event() -> None:
@@ -792,7 +789,7 @@ def test_a_search_for_a_leader_is_told_before_it_has_an_event() -> None:
          1 n1 1 leader.changed from=null to=n2
         20 n1 1 node.started   after=crash alive_until=10.0
     """)
-    assert own_texts(events)[-1] == "n1 had no leader, and no event says that it found one"
+    assert own_texts(events)[-1] == "n1 had no leader from then on, as far as its events show"
 
 
 def test_a_member_that_a_new_leader_never_heard_is_missed_since_the_election() -> None:
@@ -1042,3 +1039,21 @@ def test_a_node_that_was_paused_does_not_show_that_its_leader_was_absent() -> No
     """)
     _, former, _ = find_activities(events)
     assert Doing.ABSENT not in {span.doing for span in former.spans}
+
+
+@pytest.mark.parametrize(("saved", "lost"), [(9.65, 10.0), (9.5, 9.5)])
+def test_a_killed_leader_worked_for_a_moment_after_the_time_that_it_saved(saved: float, lost: float) -> None:
+    """It saves that time only a few times a second. If the time is older than that, it had lost its majority."""
+    events = story(f"""
+         1.0 n1 1 leader.changed    from=null to=n1
+         1.0 n1 1 leader.ready
+         1.0 n2 1 leader.changed    from=null to=n1
+        10.0 n2 1 peer.disconnected peer=n1
+        10.2 n2 1 leader.changed    from=n1 to=null silent_seconds=0.2
+        10.3 n2 2 leader.changed    from=null to=n2
+        10.3 n2 2 leader.ready      after_seconds=0.3
+        13.0 n1 1 node.started      after=crash alive_until={saved}
+        13.0 n1 2 leader.changed    from=null to=n2
+    """)
+    (outage,) = outages_of(find_incidents(events))
+    assert (outage.begun, outage.ended) == pytest.approx((lost, 10.3))

@@ -304,6 +304,24 @@ def both_cut_off(story: Story) -> None:
     story.cut([(first, second), (first, story.leader), (second, story.leader)], 8.0)
 
 
+def all_cut_off_and_leader_back_last(story: Story) -> None:
+    first, second = story.followers
+    story.cluster.network.cut(story.leader, first, second)
+    story.cluster.network.cut(first, second)
+    story.write_for(8.0)
+    story.cluster.heal()
+    story.cluster.network.cut(story.leader, first, second)
+    story.write_for(6.0)
+    story.cluster.heal()
+
+
+def all_killed_and_leader_back_last(story: Story) -> None:
+    story.cluster.kill(story.leader)
+    story.kill(story.followers, 4.0)
+    story.write_for(6.0)
+    story.cluster.restart(story.leader)
+
+
 def one_full_and_one_stopped(story: Story) -> None:
     first, second = story.followers
     story.cluster.nodes[second].paused = True
@@ -335,6 +353,15 @@ def one_cut_off_and_leader_killed(story: Story) -> None:
             both_cut_off,
             "n2 had no answer from a majority of the voters, and later stopped leading; n1, n2 and n3 had no contact "
             "with each other; n1 was elected",
+        ),
+        (
+            all_cut_off_and_leader_back_last,
+            "n2 had no answer from a majority of the voters, and later stopped leading; it was cut off, and in contact "
+            "again after 14.0s; n1 had no contact with n3; n1 was elected",
+        ),
+        (
+            all_killed_and_leader_back_last,
+            f"n1 and n3 were away for up to 4.2s, and started again {UNCLEAN}; n2 did not run either; n3 was elected",
         ),
         (
             one_full_and_one_stopped,
