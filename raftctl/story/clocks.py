@@ -8,6 +8,8 @@ runs: a run ends with the process, or when the time goes back. A clock's error a
     the clock now   only for the last run, if nothing else shows it
 
 That error also counts for the events around that one. If nothing shows an error, the clock counts as right.
+Two events show an error only if right clocks cannot explain them: a node may have joined later, lost its data or its
+older events, or not have run.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -38,6 +40,7 @@ class _Run:
     """Events of one node in which its clock did not go back.
 
     Attributes:
+        is_last: Whether no other run of the node follows.
         known: How far the clock was ahead, by the position of the event that shows it.
         behind: The same of events that may have been late, so that it was behind by at least that.
         unsure: How far it was ahead if the event of an election was not late.
@@ -47,6 +50,7 @@ class _Run:
     """
 
     events: Sequence[EventRecord]
+    is_last: bool
     known: dict[int, float] = field(default_factory=dict)
     behind: dict[int, float] = field(default_factory=dict)
     unsure: dict[int, float] = field(default_factory=dict)
@@ -87,6 +91,17 @@ class _Run:
                 ahead = min(ahead, after) if after and abs(after - ahead) < LATE_S else ahead
                 yield from ((event, ahead, self.doubts.get(position, ())) for event in self.events[begin:end])
             begin = end
+
+    def may_have_missed(self, term: int, seconds: float) -> bool:
+        """Return whether a moment of a term may have been before or after this run, if all clocks were right."""
+        first, last = self.events[0], self.events[-1]
+        if seconds < seconds_of(first):
+            return not any(
+                (event.type == "leader.changed" and event.term < term) or (_has_won(event) and event.term == term)
+                for event in self.events
+            )
+        has_ended = not self.is_last or last.type in ("node.stopped", "node.failed")
+        return has_ended and seconds > seconds_of(last) and last.term <= term
 
     def _set_at(self, position: int, later: int) -> int:
         """Return the first event after the longest silence between two events: most likely the clock was set then."""
@@ -181,7 +196,7 @@ def _runs(stream: Sequence[EventRecord]) -> list[_Run]:
     for position, (before, event) in enumerate(pairwise(stream), 1):
         if event.type == "node.started" or seconds_of(event) <= seconds_of(before) - CLOCKS_BEAR_S:
             begins.append(position)
-    return [_Run(stream[begin:end]) for begin, end in pairwise([*begins, len(stream)])]
+    return [_Run(stream[begin:end], end == len(stream)) for begin, end in pairwise([*begins, len(stream)])]
 
 
 def _elections(runs: Iterable[_Run]) -> dict[int, list[_Sight]]:
@@ -193,12 +208,13 @@ def _elections(runs: Iterable[_Run]) -> dict[int, list[_Sight]]:
     slow = {term for term, e in winners.items() if seconds_of(e) - asked.get((e.node, term), INF) > SAME_S}
     found: dict[int, dict[int, _Sight]] = {}
     for run in runs:
+        is_wiped = _is_wiped(run, runs)
         for position, event in enumerate(run.events):
             winner, node = winners.get(event.term), node_id_of(event)
-            has_voted = winner is not None and node in electors(winner)
+            has_voted = winner is not None and node in electors(winner) and _has_vote(run, event, winner, is_wiped)
             if event is winner:
                 late = 0.0
-            elif event.type != "leader.changed" or (winner is not None and event.node == winner.node):
+            elif event.type != "leader.changed" or (winner is not None and node == node_id_of(winner)):
                 continue
             elif event.data.get("to") is None:
                 if not has_voted or event.term in slow:
@@ -209,6 +225,34 @@ def _elections(runs: Iterable[_Run]) -> dict[int, list[_Sight]]:
                 late = LATE_S if has_voted else INF
             found.setdefault(event.term, {}).setdefault(node, _Sight(run, position, seconds_of(event), late))
     return {term: list(sights.values()) for term, sights in sorted(found.items()) if len(sights) > 1}
+
+
+def _is_wiped(run: _Run, runs: Iterable[_Run]) -> bool:
+    """Return whether a run began with an empty data directory when another node connected to that name again."""
+    start = run.events[0]
+    return start.data.get("after") == "first" and any(
+        event.data.get("peer") == start.node and -CLOCKS_BEAR_S < seconds_of(event) - seconds_of(start) < LATE_S
+        for other in runs
+        for _, event in _reconnections(other)
+    )
+
+
+def _has_vote(run: _Run, change: EventRecord, won: EventRecord, is_wiped: bool) -> bool:
+    """Return whether a voter's run includes its vote. Else its `change` of the leader may be of any later time."""
+    if change.data.get("from") not in (None, won.node):
+        return True
+    first = run.events[0]
+    return first.term < won.term and not (is_wiped and seconds_of(won) < seconds_of(first))
+
+
+def _reconnections(run: _Run) -> Iterator[tuple[int, EventRecord]]:
+    """Give the connections that followed a broken one, with their positions. Others may follow the node's own start."""
+    broken = set[str]()
+    for position, event in enumerate(run.events):
+        if event.type == "peer.disconnected":
+            broken.add(str(event.data.get("peer")))
+        elif event.type == "peer.connected" and str(event.data.get("peer")) in broken:
+            yield position, event
 
 
 def _has_won(event: EventRecord) -> bool:
@@ -338,8 +382,9 @@ class _Contact(NamedTuple):
 def _contacts(runs: Iterable[_Run]) -> tuple[list[_Contact], list[_Contact]]:
     """Return the contacts of which both clocks show the same time, then those of which one must be off."""
     starts: dict[tuple[int, str], list[_Sight]] = {}
-    connected: dict[tuple[int, str], dict[str, list[_Sight]]] = {}
-    broken: set[tuple[_Run, str]] = set()
+    connected: dict[tuple[int, str], dict[int, list[_Sight]]] = {}
+    dialed: dict[tuple[str, str], list[float]] = {}
+    won: dict[int, float] = {}
     begun_in: dict[tuple[int, str], set[_Run]] = {}
     for run in runs:
         begun = seconds_of(run.events[0])
@@ -355,11 +400,13 @@ def _contacts(runs: Iterable[_Run]) -> tuple[list[_Contact], list[_Contact]]:
                 has_waited = any(earlier.type == "role.changed" for earlier in run.events[:position])
                 late = min(INF if has_waited else LATE_S, sight.seconds - begun)
                 starts.setdefault((event.term, event.node), []).append(sight._replace(late=late))
-            elif event.type == "peer.disconnected":
-                broken.add((run, peer))
-            elif event.type == "peer.connected" and (run, peer) in broken:
-                # Else it may be this node that was started.
-                connected.setdefault((event.term, peer), {}).setdefault(event.node, []).append(sight)
+            elif event.type == "peer.connected":
+                dialed.setdefault((event.node, peer), []).append(sight.seconds)
+            elif _has_won(event):
+                won[event.term] = sight.seconds
+        for position, event in _reconnections(run):
+            by_node = connected.setdefault((event.term, str(event.data.get("peer"))), {})
+            by_node.setdefault(node_id_of(event), []).append(_Sight(run, position, seconds_of(event), 0.0))
     same, different = list[_Contact](), list[_Contact]()
     for (term, node), started in starts.items():
         # Else a connection may follow another start, after which the node followed no leader of this term.
@@ -371,10 +418,19 @@ def _contacts(runs: Iterable[_Run]) -> tuple[list[_Contact], list[_Contact]]:
             known = {(sight.run, sight.position) for pair in near for sight in pair}
             # Who followed when the leader was elected had been connected before.
             apart = [s for s in started if (s.run, s.position) not in known and s.position not in s.run.known]
+            # What both ends recorded at the same time needs no other start: it followed a cut, or a first start.
+            back = dialed.get((node, sights[0].run.events[0].node), [])
             others = [c for c in sights if (c.run, c.position) not in known]
+            others = [c for c in others if all(abs(c.seconds - at) >= CLOCKS_BEAR_S for at in back)]
             if are_all and apart and len(apart) == len(others):
                 # Each connection follows one of the starts, in their order.
-                different += map(_Contact, apart, others)
+                elected = max((at for earlier, at in won.items() if earlier <= term), default=-INF)
+                different += (
+                    _Contact(s, c)
+                    for s, c in zip(apart, others, strict=True)
+                    # Right clocks cannot explain a connection before the election of its term.
+                    if c.seconds < elected - CLOCKS_BEAR_S or not c.run.may_have_missed(term, s.seconds)
+                )
     return same, different
 
 

@@ -76,12 +76,18 @@ def with_names(events: Iterable[EventRecord]) -> list[EventRecord]:
     for node_id, name in names.items():
         ids.setdefault(name, []).append(node_id)
     current = {name: same[0] for name, same in ids.items()}
+    successors = {node_id: later for same in ids.values() for node_id, later in pairwise(same)}
+    removals = set[tuple[int, str]]()
+    """The ids of the nodes that have recorded a removal, each with the id of the removed member."""
 
-    def name_of(value: str, node_id: str = "") -> str:
-        """Return the name of a node that an event calls `value`. `node_id`: its id, if the event has that too."""
+    def name_of(value: str, by: int, node_id: str) -> str:
+        """Return the name of a node that node `by` calls `value`. `node_id`: its id, if the event has that too."""
         is_id = value.isdecimal() and value not in ids
         if names.get(node_id) != value:
             node_id = value if is_id else current.get(value, "")
+            if not is_id and (by, node_id) in removals:
+                # A leader may report the next member of this name before it records that it was added.
+                node_id = successors.get(node_id, node_id)
         if node_id not in names:
             return f"node {value}" if is_id else value
         name = names[node_id]
@@ -94,8 +100,11 @@ def with_names(events: Iterable[EventRecord]) -> list[EventRecord]:
                 current[name] = node_id
         changed = str(event.data.get("id")) if event.type in MEMBER_CHANGES else ""
         fields = {field: event.data.get(field) for field in _NODES.get(event.type, ())}
-        data = {field: name_of(value, changed) for field, value in fields.items() if isinstance(value, str)}
-        node = name_of(event.node, str(node_id_of(event)))
+        by = node_id_of(event)
+        data = {field: name_of(value, by, changed) for field, value in fields.items() if isinstance(value, str)}
+        node = name_of(event.node, by, str(by))
+        if event.type == "member.removed":
+            removals.add((by, changed))
         if node != event.node or any(fields[field] != name for field, name in data.items()):
             events[position] = replace(event, node=node, data=event.data | data)
     return events

@@ -291,6 +291,74 @@ def test_a_node_that_was_paused_during_an_election_has_no_wrong_clock() -> None:
     assert clock_offsets(streams({}, recorded=recorded)) == {}
 
 
+LED = """
+ 0.0 n1 0 node.started after=first
+ 0.0 n2 0 node.started after=first
+ 1.0 n1 1 role.changed was=candidate now=leader code=elected voters=1,2
+ 1.0 n1 1 leader.changed to=n1
+ 1.0 n2 1 leader.changed to=n1
+10.0 n1 1 peer.disconnected peer=n2
+12.0 n2 1 node.started after=crash
+12.0 n1 1 peer.connected peer=n2
+12.1 n2 1 leader.changed to=n1
+"""
+RECONNECTED = """
+30.0 n3 1 peer.disconnected peer=n2
+38.0 n3 1 peer.connected peer=n2
+"""
+NOT_THERE = {
+    "joined later": "20.0 n3 0 node.started after=first\n20.1 n3 1 leader.changed to=n1" + RECONNECTED,
+    "started later": "20.0 n3 1 node.started after=crash\n20.1 n3 1 leader.changed to=n1" + RECONNECTED,
+    "events begin later": RECONNECTED.lstrip(),
+    "ended earlier": """\
+ 3.0 n3 1 peer.disconnected peer=n2
+ 5.0 n3 1 peer.connected peer=n2
+ 6.0 n3 1 node.stopped
+""",
+}
+
+
+@pytest.mark.parametrize("why", NOT_THERE)
+def test_a_connection_is_not_compared_with_a_start_that_its_node_cannot_have_seen(why: str) -> None:
+    """It followed a cut. A member that joins under an old name has not seen what the earlier one saw."""
+    assert clock_offsets(streams({}, recorded=LED + NOT_THERE[why])) == {}
+
+
+def test_a_connection_to_a_new_member_is_not_compared_with_its_next_start() -> None:
+    """The connection that broke was to the earlier member of its name. n2 was cut off at the next start."""
+    joined = """\
+    15.0 n2 1 peer.disconnected peer=n3
+    20.0 n3 0 node.started after=first
+    20.0 n3 0 peer.connected peer=n2
+    20.1 n2 1 peer.connected peer=n3
+    20.1 n3 1 leader.changed to=n1
+    50.0 n3 1 node.started after=crash
+    50.1 n3 1 leader.changed to=n1
+    """
+    assert clock_offsets(streams({}, recorded=LED + joined)) == {}
+
+
+@pytest.mark.parametrize(
+    "later",
+    [
+        "30.0 n2 1 leader.changed from=n1 silent_seconds=1.5",
+        "30.0 n2 1 leader.changed to=n1",
+        "30.0 n2 0 node.started after=first\n30.1 n2 1 leader.changed to=n1",
+    ],
+    ids=["lost the leader", "found it again", "wiped"],
+)
+def test_a_voter_whose_events_of_the_election_are_gone_has_no_wrong_clock(later: str) -> None:
+    recorded = """
+     1.0 n1 1 role.changed was=candidate now=leader code=elected voters=1,2
+     1.0 n1 1 leader.changed to=n1
+     1.0 n3 0 node.started after=first
+     1.1 n3 1 leader.changed to=n1
+    20.0 n1 1 peer.disconnected peer=n2
+    30.1 n1 1 peer.connected peer=n2
+    """
+    assert clock_offsets(streams({}, recorded=recorded + later)) == {}
+
+
 def test_events_of_one_type_are_in_the_true_order_too(cluster: FakeCluster, cli: Cli) -> None:
     """The others prove it, and are read for that. Of a time when the clock was right, nothing is said."""
     cluster.events = [event for stream in streams({("n2", 60.0, 90.0): 90.0}) for event in stream]

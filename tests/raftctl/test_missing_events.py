@@ -523,6 +523,21 @@ def test_a_removed_member_worked_until_then_although_the_next_one_of_its_name_ca
     assert picture(story(removed), 40.0)["n3"] == " " * 24 + ".." + "-" * 14
 
 
+def test_a_new_member_of_an_old_name_is_not_missed_since_the_election() -> None:
+    """The leader may report it as down before it records that it was added."""
+    events = story("""
+         1   n1 1   role.changed     was=candidate now=leader code=elected voters=[1,2]
+         1   n1 1   leader.changed   from=null to=n1
+         1   n2 1   leader.changed   from=null to=n1
+        20   n1 1   member.removed   member=n3 id=3 index=90
+        24   n1 1   member.impaired  member=n3 state=down reason=silence
+        24.1 n1 1   member.added     member=n3 id=4 index=99 kind=learner
+        40   n1 1   member.recovered member=n3 was=down
+    """)
+    (missed,) = [incident for incident in find_incidents(events) if incident.code == "node.unreachable"]
+    assert (missed.start, missed.end) == (rfc3339(24.0), rfc3339(40.0))
+
+
 def test_no_event_says_when_a_node_was_killed_that_was_cut_off() -> None:
     """The others notice it when the network works again: their old connections break."""
     killed = [event for event in story(CUT_OFF) if event.ts < rfc3339(18.0)]
