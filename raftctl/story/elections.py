@@ -53,6 +53,7 @@ class Election:
         followed_at: When the leader before followed the next one; infinity: no event shows that it did.
         reached_at: When a message from the others first reached it after that.
         is_untold: Whether the events of the leader before are missing: `followed_at` is then when others saw it again.
+        resumed: The only node that missed the leader before, if it did so right after a pause of its own; else empty.
         outage: The time without a leader that could commit; None: the events do not show one.
     """
 
@@ -69,6 +70,7 @@ class Election:
     followed_at: float = float("inf")
     reached_at: float = float("inf")
     is_untold: bool = False
+    resumed: str = ""
     events: list[EventRecord] = field(default_factory=list)
     newcomers: list[str] = field(default_factory=list)
     """The nodes that had known no leader since their start."""

@@ -249,6 +249,10 @@ def _about_leader(case: Case, heard: Collection[str]) -> Story:
     )
     if not winner and (lost := [reason_of(event) for event in said if event.type == "quorum.lost"]):
         return Story("quorum.lost", f"{before}, which led, was lost, and a majority is missing: {lost[0]}; {unheard}")
+    if election.resumed and election.is_untold:
+        # The leader may have stopped leading only because that node did not answer.
+        missed = f"after a pause of its own process, {election.resumed} heard nothing from {before}, which had led"
+        return Story("leader.lost", f"{missed}; {unheard}")
     return Story("leader.lost", f"{before}, which led, was lost{_sign_of_loss(said, before)}; {unheard}")
 
 

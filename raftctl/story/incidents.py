@@ -233,6 +233,8 @@ class Departures:
         """When each node was in contact with another one."""
         self._first: dict[str, float] = {}
         """When each node's own events begin."""
+        self._resumed: dict[str, list[float]] = {}
+        """When each node's pauses ended."""
 
     def take(self, event: EventRecord, at: float) -> None:
         """Take an event."""
@@ -247,6 +249,8 @@ class Departures:
             self._names[str(data.get("id"))] = member = str(data.get("member"))
             if event.type in _ASKED:
                 self._changes.setdefault(member, []).append((at, event))
+        elif event.type == "node.paused":
+            self._resumed.setdefault(event.node, []).append(at)
         elif event.type == "peer.disconnected":
             self._closed.setdefault(str(data.get("peer")), []).append(at)
 
@@ -261,6 +265,11 @@ class Departures:
         election.reached_at = _next(self._reached.get(before, []), election.won)
         closed_by = min(election.won, election.last) + CLOSES_S
         election.was_closed = _next(self._closed.get(before, []), election.begun) <= closed_by
+        losses = [e for e in election.events if e.type == "leader.changed" and e.data.get("from") == before]
+        if len(losses) == 1 and (silent := number_of(losses[0], "silent_seconds")) is not None:
+            node, at = losses[0].node, seconds_of(losses[0])
+            if _next(self._resumed.get(node, []), at - silent - MEASURED_S) <= at:
+                election.resumed = node
         if before and self._first.get(before, INF) > election.won:
             # If a node's disk was replaced, its earlier events are missing.
             names = [before, *(number for number, name in self._names.items() if name == before)]

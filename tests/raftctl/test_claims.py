@@ -233,6 +233,9 @@ CLAIMS: dict[str, Callable[..., object]] = {
     rf"{N}, which led, was lost(?:: its connections broke|: n\d had heard nothing from it for .*)?": lambda t, n: (
         t.at(t.truth.leads(n)) or (t.truth.leads(n)[0][0] < t.start and "no event says since when" in t.incident.text)
     ),
+    rf"after a pause of its own process, {N} heard nothing from {N}, which had led": lambda t, n, led: (
+        t.shortly_after(t.truth[f"{n} paused"]) and t.truth.leads(led)[0][0] < t.end
+    ),
     rf"{N}, which led, was lost, and a majority is missing: WORDS": lambda t, n: t.at(t.truth.leads(n)),
     rf"{N}(?:, which led,)? had no answer from a majority of the voters(, and (later )?stopped leading)?": (
         lambda t, n, stopped, later: (

@@ -538,6 +538,26 @@ def test_a_new_member_of_an_old_name_is_not_missed_since_the_election() -> None:
     assert (missed.start, missed.end) == (rfc3339(24.0), rfc3339(40.0))
 
 
+@pytest.mark.parametrize(
+    ("resumed", "said"),
+    [
+        (27.6, "after a pause of its own process, n2 heard nothing from n3, which had led; "),
+        (22.0, "n3, which led, was lost; "),
+    ],
+)
+def test_a_node_that_was_paused_itself_does_not_know_that_the_leader_was_lost(resumed: float, said: str) -> None:
+    """The leader may have stopped leading because that node did not answer. Only its own events could show it."""
+    events = story(f"""
+         1   n2 1 leader.changed from=null to=n3
+        {resumed} n2 1 node.paused seconds=20.0
+        28.9 n2 1 leader.changed from=n3 to=null silent_seconds=1.3
+        28.9 n2 2 role.changed   was=candidate now=leader code=elected voters=[2,3]
+        28.9 n2 2 leader.changed from=null to=n2
+    """)
+    (lost,) = [incident for incident in find_incidents(events) if incident.code == "leader.lost"]
+    assert lost.text.startswith(said)
+
+
 def test_no_event_says_when_a_node_was_killed_that_was_cut_off() -> None:
     """The others notice it when the network works again: their old connections break."""
     killed = [event for event in story(CUT_OFF) if event.ts < rfc3339(18.0)]
