@@ -212,6 +212,11 @@ def _finding(facts: Facts, name: str, problems: Sequence[Problem]) -> Finding:
         heard = (facts.now if facts.asked_at is None else facts.asked_at) - member.seen_ms / 1000
         ago = human_duration(max(0.0, facts.now - heard))
         evidence.append(f"{facts.view.leader.node_name} last heard from it at about {rfc3339(heard)}, {ago} ago")
+    if word == "down" and member.has_run and process is None and member.address in facts.not_listening:
+        examine = f"raftctl doctor --data-dir {quote(facts.data_dir(name))}"
+        evidence.append(
+            f"if it runs already, it listens at another address than {member.address}; see on its machine: {examine}"
+        )
     if word == "cut-off":
         evidence += [p.text for p in facts.view.problems if p.code == "election.silent"]
     is_certain = facts.view.voters_up >= facts.view.quorum and not _is_displaced(facts, member)

@@ -585,6 +585,14 @@ def test_a_node_that_is_cut_off_does_not_call_the_others_down() -> None:
     assert lost.evidence[0] == "n1 is down; n3 is down or cut off"
 
 
+def test_a_member_whose_address_is_closed_may_run_at_another_one(cli: Cli, well: FakeCluster) -> None:
+    """Only its own machine shows that, and a second start would not help."""
+    well.stop(3)
+    (found,) = cli("doctor -o json").json["findings"]
+    assert found["evidence"][-1].startswith("if it runs already, it listens at another address than ")
+    assert found["evidence"][-1].endswith("; see on its machine: raftctl doctor --data-dir /var/lib/raftnode")
+
+
 @pytest.mark.parametrize(("process", "said"), [(42, "n3 runs, but does not answer"), (None, "n3 is down")])
 def test_all_findings_say_what_is_known_of_a_process(process: int | None, said: str) -> None:
     """A node whose process runs is not down, and a node without a process is not cut off."""
