@@ -12,7 +12,7 @@ from tests.support.fake_node import FakeCluster, Reply
 
 def test_can_stop_answers_by_exit_code(cluster: FakeCluster, cli: Cli) -> None:
     """0: the others go on; 6: they would not be a quorum, with the arithmetic; 3: no such member; 4: nobody knows."""
-    assert cli("member can-stop n2").out == "n2 can be stopped: 2 of 3 voters would be left without it, quorum 2\n"
+    assert cli("member can-stop n2").out == "n2 can be stopped: without it, 2 of 3 voters would work, quorum 2\n"
     assert cli("member can-stop n9").code == 3
     cluster.nodes[3].close()
     got = cli("member can-stop n2 -o json")

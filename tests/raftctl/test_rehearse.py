@@ -12,6 +12,7 @@ from raftctl.commands.snapshot import rehearse
 from raftctl.commands.snapshot.rehearse import Rehearsal
 from raftctl.inspect.comparison import KeyPage
 from raftctl.local.processes import Child
+from raftnode.wire.client import ErrorCode, Failed, Read
 from raftnode.wire.kv import KeyValue
 from tests.raftctl.conftest import Cli
 from tests.raftctl.data_dirs import flip, log_entries, make_snapshot
@@ -61,6 +62,16 @@ def test_a_backup_is_compared_with_its_own_cluster_only(cluster: FakeCluster, tm
     assert (got.code, got.err.endswith(f"raftctl snapshot rehearse --no-compare {file}\n")) == (8, True)
     got = cli(f"snapshot rehearse {file} --credentials {tmp_path / 'nowhere'}")
     assert (got.code, got.err.endswith(f"snapshot rehearse --no-compare {file}\n")) == (2, True)
+
+
+def test_who_may_read_no_keys_is_first_told_to_do_without(cluster: FakeCluster, tmp_path: Path, cli: Cli) -> None:
+    """The role backup is meant to have no such right."""
+    cluster.interfere = lambda _, request: (
+        Failed(request.id, ErrorCode.DENIED, "bk may not read") if isinstance(request, Read) else None
+    )
+    file = make_snapshot(tmp_path, log_entries(20)).path
+    got = cli(f"snapshot rehearse {file}")
+    assert (got.code, got.advice[0]) == (9, f"snapshot rehearse --no-compare {file}")
 
 
 def test_a_backup_is_rehearsed_and_leaves_nothing(tmp_path: Path, cli: Cli, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -470,13 +470,15 @@ def test_restore_refuses_what_would_mix_or_overwrite(
     assert cli(restore.replace("m1", "m9")).code == 3
     (tmp_path / "m1").mkdir()
     (tmp_path / "m1" / "precious").touch()
+    (tmp_path / "m1" / "LOCK").touch()
     got = cli(restore)
+    assert ", for example\n  move away all its files except node.toml and tls, " in got.err
     assert got.code == 6
     assert "E_EXISTS" in got.err
     flip(snapshot, snapshot.stat().st_size - 20)
     assert cli(f"{restore} --data-dir {tmp_path / 'other'}").code == 3
     assert not list(tmp_path.glob("other*"))
-    assert os.listdir(tmp_path / "m1") == ["precious"]
+    assert sorted(os.listdir(tmp_path / "m1")) == ["LOCK", "precious"]
 
 
 def test_restore_refuses_a_member_that_lost_its_data(

@@ -226,7 +226,7 @@ class Stop(NamedTuple):
         if not self.votes:
             return f"it is {with_article(self.member.kind)}, which does not count for the quorum"
         reasons = [
-            f"{self.left} of {counted(self.voters, 'voter')} would be left without it, quorum {self.quorum}",
+            f"without it, {self.left} of {counted(self.voters, 'voter')} would work, quorum {self.quorum}",
             *self.reasons,
         ]
         if self.joint:

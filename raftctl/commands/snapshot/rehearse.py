@@ -43,6 +43,7 @@ from raftnode.config.errors import (
     ConditionFalse,
     ConflictError,
     InternalError,
+    NotAllowedError,
     UnknownOutcomeError,
     UsageError,
 )
@@ -282,7 +283,12 @@ def _live_cluster(
             # Check this before the restore, because a client that may copy snapshots may lack the right to read keys.
             read_keys(cluster, b"", ctx.timeout)
         except CommandError as error:
-            error.next_step += f"; or rehearse without it: {ctx.again(compare=False)}"
+            alone = ctx.again(compare=False)
+            if isinstance(error, NotAllowedError):
+                # The role backup is meant to read no keys, so more rights are the second choice.
+                error.next_step = f"rehearse without the live cluster: {alone}; or, to compare: {error.next_step}"
+            else:
+                error.next_step += f"; or rehearse without it: {alone}"
             raise
         if cluster_id and view.cluster_id != cluster_id:
             raise ConflictError(

@@ -176,7 +176,12 @@ def _check_unused(path: str) -> None:
         try:
             check_unused(path)
         except DataDirError as error:
-            raise RefusedError(f"cannot restore to {path}", error.reason, error.advice, code="E_EXISTS") from error
+            reason, advice = error.reason, error.advice
+            if os.path.isdir(path):
+                # The reason names only the first file.
+                reason += ", for example" * (len(os.listdir(path)) > 1)
+                advice = "move away all its files except node.toml and tls, or choose another directory"
+            raise RefusedError(f"cannot restore to {path}", reason, advice, code="E_EXISTS") from error
 
 
 def _leave_settings(path: str) -> None:

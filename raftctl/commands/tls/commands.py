@@ -331,8 +331,9 @@ def _warn_if_member(
         where = f" --pki {quote(pki)}" if pki else ""
         where += f" -f {quote(cluster_file)}" if cluster_file != "cluster.toml" else ""
         ctx.note(
-            f"warning: {name} is a member: nodes that get the new access.toml refuse it; unless you remove it, first "
-            f"give it a new certificate: raftctl tls renew {quote(name)}{where}"
+            f"warning: {name} is a member: copying the new access.toml to the nodes locks it out; unless you remove "
+            "it, first give it a new certificate, with this command and those that it prints: "
+            f"raftctl tls renew {quote(name)}{where}"
         )
 
 
@@ -430,6 +431,6 @@ def _entries(authority: "Pki", which: str) -> list[tuple[str, str]]:
     question = did_you_mean(nearest(which, authority.current))
     raise NotFound(
         f"there is no client, node or certificate {which!r}",
-        f"{authority.directory} has issued none",
+        f"{authority.directory} has issued none with this name or serial number",
         f"{question}see all: raftctl tls status {authority.option}",
     )
