@@ -8,11 +8,11 @@ from msgspec.structs import replace
 
 from raftnode.machine.kv import plans
 from raftnode.machine.kv.machine import KvMachine
-from raftnode.machine.sessions.session import Session
 from raftnode.replica.requests.expiry import Expiry
 from raftnode.wire.client import AnyRequest
 from raftnode.wire.kv import CreateRevisionIs, Delete, Put, Transact
 from tests.replica import planted_bugs
+from tests.simulation import bugs
 from tests.simulation.lock_models import ClusterClock, Holding, Upgrade, explore
 from tests.simulation.locks import Caller, Locks
 from tests.support.planted import Patch
@@ -75,7 +75,7 @@ def keys_end_by_the_time_of_day(patch: Patch) -> None:
 
 
 def a_repeated_write_is_applied_again(patch: Patch) -> None:
-    patch.setattr(Session, "remember", lambda self, sequence, result: 0)
+    bugs.a_result_that_is_forgotten(patch)
 
 
 def a_transaction_leaves_out_a_write(patch: Patch) -> None:
