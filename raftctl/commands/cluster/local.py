@@ -152,9 +152,6 @@ def up(
         Report("cluster.up", result, f"{title}\n{report.title}", report.columns, report.rows, names=started)
     )
     _say_who_moved(ctx, file, report)
-    if credentials and Path(credentials, "node.key").exists():
-        make = "raftctl tls client NAME --role admin"
-        ctx.note(f"the next line uses a node's own key; make one for yourself where the authority is: {make}")
     used = f" RAFTCTL_CREDENTIALS={quote(os.path.abspath(credentials))}" if credentials else ""
     if not credentials and os.environ.get("RAFTCTL_CREDENTIALS"):
         # These credentials are for another cluster, because these nodes do not use TLS.
