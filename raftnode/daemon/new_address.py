@@ -1,5 +1,10 @@
 """Lets a running node listen at its new address, too, after `raftctl member update`."""
 
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
 from raftnode.config.errors import CommandError
 from raftnode.config.settings import NodeSettings
 from raftnode.daemon.listener import listen_addresses
@@ -9,7 +14,13 @@ from raftnode.daemon.tls_files import TlsFiles
 from raftnode.replica.members import Directory
 from raftnode.wire.address import same_address
 
-ADVICE = "if it is an address of this machine, write it into node.toml (listen under [node]), and start the node again"
+RETRY_SECONDS: Final = 2.0
+"""How long to wait before the next try: the machine may get the address later, or the port may become free."""
+
+ADVICE: Final = (
+    "it keeps trying; if the address is right but belongs to no interface here, set listen under [node] in node.toml, "
+    "and start the node again"
+)
 
 
 class NewAddress:
@@ -25,14 +36,23 @@ class NewAddress:
         self._listening = [listen]
         self._failed = ""
 
-    async def take(self, settings: NodeSettings) -> None:
+    async def follow(self, settings: Callable[[], NodeSettings]) -> None:
+        """Follow each change of the node's address, until the task is cancelled."""
+        changed = self._runtime.members_changed
+        while True:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(RETRY_SECONDS if self._failed else None):
+                    await changed.wait()
+            changed.clear()
+            await self._take(settings())
+
+    async def _take(self, settings: NodeSettings) -> None:
         """Listen at the node's address if it is new. If that is impossible, log it once."""
+        failed, self._failed = self._failed, ""
         directory = self._directory
         address = directory.address_of(directory.identity.node_id)
         if any(same_address(address, known) for known in self._listening):
             directory.keep_own_address(address)
-            return
-        if address == self._failed:
             return
         try:
             mode = self._tls_files.choose_mode(settings.tls_mode, await listen_addresses(address))
@@ -41,7 +61,8 @@ class NewAddress:
             await self._runtime.listen_also(address)
         except (OSError, CommandError) as error:
             self._failed = address
-            self._log.line("warn", "node.not_listening", address=address, reason=str(error), advice=ADVICE)
+            if address != failed:
+                self._log.line("warn", "node.not_listening", address=address, reason=str(error), advice=ADVICE)
         else:
             self._listening.append(address)
             directory.keep_own_address(address)

@@ -304,11 +304,8 @@ async def _serve(
 
     async def follow_address() -> None:
         await runtime.serving.wait()
-        new_address = NewAddress(runtime, replica.directory, tls_files, listen, log)
-        while not settings.listen:
-            await runtime.members_changed.wait()
-            runtime.members_changed.clear()
-            await new_address.take(controls.settings)
+        if not settings.listen:
+            await NewAddress(runtime, replica.directory, tls_files, listen, log).follow(lambda: controls.settings)
 
     async def check_address() -> None:
         await runtime.serving.wait()

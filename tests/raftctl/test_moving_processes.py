@@ -1,13 +1,14 @@
 """All members get new addresses at once: real nodes that cannot find each other, and the way out that doctor prints."""
 
 import shlex
+import socket
 from pathlib import Path
 
 import tomli_w
 
 from raftnode.client import Client
 from tests.raftctl.conftest import Cli
-from tests.support.processes import ProcessCluster, free_ports
+from tests.support.processes import ProcessCluster, free_ports, running_cluster
 
 
 def test_the_commands_of_doctor_lead_a_moved_cluster_to_its_new_addresses(tmp_path: Path, cli: Cli) -> None:
@@ -83,3 +84,15 @@ def test_a_node_that_is_moved_while_it_runs_listens_at_its_new_address(tmp_path:
         assert f'listen = "{nowhere}"' in moved["next"]
     finally:
         cluster.kill()
+
+
+def test_a_node_listens_at_its_new_address_as_soon_as_that_is_possible(tmp_path: Path, cli: Cli) -> None:
+    """It tried only once, so a move that came too early left it isolated until its next start."""
+    with running_cluster(tmp_path, 3) as cluster, socket.create_server(("127.0.0.1", 0)) as in_the_way:
+        moved = next(name for name in cluster.names if name != cluster.wait_leader())
+        new, endpoints = f"127.0.0.1:{in_the_way.getsockname()[1]}", ",".join(cluster.endpoints)
+        assert cli(f"member update {moved} --no-wait -o json --address {new} -e {endpoints}").json["answers"] is False
+        cluster.wait_for("the first try", lambda _: "node.not_listening" in cluster.log_text(moved))
+        in_the_way.close()
+        assert cli(f"wait --up {moved} --timeout 20s -e {new}").code == 0
+        assert cluster.log_text(moved).count("node.not_listening") == 1
