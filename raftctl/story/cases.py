@@ -155,7 +155,8 @@ class Case:
             return max(0.0, ended - begun)
         # The old leader may follow the next one even if its own messages do not arrive there.
         follows_late = APART_S <= election.followed_at - election.won < INF
-        ended = election.reached_at if follows_late else self.recovered_at
+        reached_at = election.reached_at if election.reached_at < INF else election.followed_at
+        ended = reached_at if follows_late else self.recovered_at
         return max(0.0, lasted_until(self.gaps, begun, ended) - begun)
 
     @property

@@ -2,6 +2,7 @@
 
 from raftctl.story.activity import Doing, find_activities
 from raftctl.story.cases import CHANGE, Case
+from raftctl.story.elections import Election
 from raftctl.story.incident_texts import about_members, lasting
 from raftctl.story.incidents import find_incidents, outages_of
 from raftctl.story.outages import Outage
@@ -122,3 +123,9 @@ def test_a_full_disk_is_said_once() -> None:
     ]
     for find in (find_incidents, find_own_incidents):
         assert [found.text for found in find(events)] == ["the disk of n3 was full; n3 had room again after 4.0s"]
+
+
+def test_a_cut_ends_when_the_old_leader_follows_if_no_event_shows_an_earlier_message() -> None:
+    """It lasted forever, and the command failed when it printed that."""
+    election = Election(begun=10.0, last=12.0, before="n1", winner="n2", won=12.0, followed_at=40.0)
+    assert Case("n1", 10.0, 40.0, elections=[election]).cut_off == 30.0
