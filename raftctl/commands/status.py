@@ -50,7 +50,7 @@ def status(
 
     The states of a member that does not count as up are:
 
-    - down: It does not answer.
+    - down: It does not answer at its address. It may have ended, hang, be cut off, or listen elsewhere.
     - starting: It answers, but has not answered the leader since it started a moment ago.
     - isolated: It answers, but not the leader.
     - full: Its disk is full, so it stores no entries.

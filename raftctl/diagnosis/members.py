@@ -213,10 +213,8 @@ def _finding(facts: Facts, name: str, problems: Sequence[Problem]) -> Finding:
         ago = human_duration(max(0.0, facts.now - heard))
         evidence.append(f"{facts.view.leader.node_name} last heard from it at about {rfc3339(heard)}, {ago} ago")
     if word == "down" and member.has_run and process is None and member.address in facts.not_listening:
-        examine = f"raftctl doctor --data-dir {quote(facts.data_dir(name))}"
-        evidence.append(
-            f"if it runs already, it listens at another address than {member.address}; see on its machine: {examine}"
-        )
+        start = f"raftnode run --data-dir {quote(facts.data_dir(name))}"
+        evidence.append(f"nothing listens at {member.address}; if {name} does not run, on its machine: {start}")
     if word == "cut-off":
         evidence += [p.text for p in facts.view.problems if p.code == "election.silent"]
     is_certain = facts.view.voters_up >= facts.view.quorum and not _is_displaced(facts, member)
@@ -357,7 +355,8 @@ def _find_what_fills_the_disk(facts: Facts, member: Member) -> tuple[str, str]:
 def _start(facts: Facts, member: Member) -> tuple[str, str]:
     """Start a node that does not run, and continue one that is stopped.
 
-    A running node may listen elsewhere, or its events may explain the problem. Otherwise, examine its machine.
+    A running node may listen elsewhere, or its events may explain the problem. If its process is not visible from here,
+    examine its machine: a refused connection does not show that the node has ended.
     """
     on, directory = facts.machine_of(member.name), quote(facts.data_dir(member.name))
     process = facts.processes.get(member.name)
@@ -375,7 +374,7 @@ def _start(facts: Facts, member: Member) -> tuple[str, str]:
         if member.address in facts.unreached:
             return f"raftctl doctor --data-dir {directory}", on
         return f"raftctl events explain --data-dir {directory}", on
-    if process is not None or member.address in facts.not_listening:
+    if process is not None:
         return f"raftnode run --data-dir {directory}", on
     return f"raftctl doctor --data-dir {directory}", on
 

@@ -94,15 +94,17 @@ class Member(NamedTuple):
     """Whether not even its machine answered."""
     is_leaderless: bool = False
     """Whether no leader is known, so that the member is not known to be up to date."""
-    may_be_elsewhere: bool = False
-    """Whether the leader has just heard from it, although no program listens at its address."""
+    is_closed: bool = False
+    """Whether no program listens at its address."""
 
     @property
     def condition(self) -> str:
-        """Its state for a sentence. If its machine does not answer, the node may still run."""
-        if self.may_be_elsewhere:
+        """Its state for a sentence. A node may still run if its address is closed or its machine does not answer."""
+        if self.state == DOWN and self.is_closed:
             return "down or listens at another address"
-        return "down or cut off" if self.state == DOWN and self.is_unreached else self.state
+        if self.state == DOWN and self.is_unreached:
+            return "down or cut off"
+        return "out of disk space" if self.state == FULL else self.state
 
     @property
     def state_text(self) -> str:
@@ -307,10 +309,6 @@ def build_view(
     # Leave out wiped and removed nodes: the others refuse them, which says nothing about the network.
     reporting = [s for s in statuses if s.node_id in {m.id for m in welcome}]
     connections = list(connection_problems(welcome, reporting, silent.failures, leads))
-    undialed = {problem.subject for problem in connections if problem.code == "connection.failed"}
-    members = tuple(
-        m._replace(may_be_elsewhere=m.state == DOWN and m.name in undialed and m.address in refused) for m in members
-    )
     voters = [m for m in members if m.kind == "voter"]
     up = sum(m.up for m in voters)
     quorum = len(voters) // 2 + 1
@@ -411,6 +409,7 @@ def _member(
         has_run=own is not None or not _is_awaited(listed, leader, met),
         foreign_id=silent.foreign_ids.get(listed.address, ""),
         is_unreached=listed.address in silent.unreached,
+        is_closed=listed.address in silent.refused,
     )
 
 
@@ -479,7 +478,7 @@ def _judge(
         return "no-quorum", tuple(_other_cluster_problems(members, foreign, up, quorum))
     unreachable = leader is None and any(m.role == "leader" for m in members)
     odd = [m for m in members if m.state != HEALTHY and not (unreachable and m.role == "leader")]
-    problems = (*found, *(_member_problem(m, silent, has_quorum=up >= quorum) for m in odd))
+    problems = (*found, *(_member_problem(m, silent, found, has_quorum=up >= quorum) for m in odd))
     if leader is None and not unreachable:
         problems += tuple(_election_problems(members, silent.failures))
     if unreachable:
@@ -522,7 +521,9 @@ def _cut_off_problems(
     yield Problem("quorum.lost", "", f"only {alone} answers, and {quorum} voters are needed")
     yield from found
     yield from (
-        _member_problem(m, silent, has_quorum=False) for m in members if m.status is not None and m.state != HEALTHY
+        _member_problem(m, silent, found, has_quorum=False)
+        for m in members
+        if m.status is not None and m.state != HEALTHY
     )
     yield from _election_problems(members, silent.failures)
 
@@ -556,13 +557,14 @@ def _has_data(status: NodeStatus) -> bool:
     return status.last_log_index > 0 or status.term > 0
 
 
-def _member_problem(member: Member, silent: Silent, *, has_quorum: bool) -> Problem:
+def _member_problem(member: Member, silent: Silent, found: Sequence[Problem], *, has_quorum: bool) -> Problem:
     """Return a member's problem, with its kind and state as the code: "voter.down".
 
-    Only a cluster that has a quorum can remove a member.
+    `found` has the problems of connections. Only a cluster that has a quorum can remove a member.
     """
     explained = _EXPLAINED.get(member.state)
-    if member.may_be_elsewhere and member.seen_ms is not None:
+    is_undialed = any((problem.code, problem.subject) == ("connection.failed", member.name) for problem in found)
+    if member.state == DOWN and member.is_closed and is_undialed and member.seen_ms is not None:
         explained = f"the leader heard from it {human_duration(member.seen_ms / 1000)} ago"
     if member.state == FOREIGN:
         text = f"{member.name} is not at {member.address}: {silent.foreign[member.address]}"

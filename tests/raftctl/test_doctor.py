@@ -522,7 +522,11 @@ def test_nothing_is_left_to_do_about_a_node_whose_successor_has_its_address() ->
 @pytest.mark.parametrize(
     ("process", "text", "command"),
     [
-        (None, "n3 is down: connection refused", "raftnode run --data-dir /var/lib/raftnode"),
+        (
+            None,
+            "n3 is down or listens at another address: connection refused",
+            "raftctl doctor --data-dir /var/lib/raftnode",
+        ),
         (
             NodeProcess("/d 3", 3, CLUSTER_ID, "10.0.0.3:1", None, False),
             "it does not run",
@@ -544,7 +548,7 @@ def test_nothing_is_left_to_do_about_a_node_whose_successor_has_its_address() ->
 def test_what_to_do_with_a_silent_node_depends_on_its_process(
     process: NodeProcess | None, text: str, command: str
 ) -> None:
-    """As far as it can be seen from here; `status` begins with the same words, unless the process is seen to run."""
+    """As far as it can be seen from here; `status` begins with the same words, unless the process can be seen."""
     statuses = [m.status for m in make_view().members if m.status is not None][:2]
     view = build_view(statuses, {"10.0.0.3:1"}, failures={"10.0.0.3:1": "connection refused"})
     facts = replace(
@@ -558,7 +562,8 @@ def test_what_to_do_with_a_silent_node_depends_on_its_process(
     found = diagnose(facts)[0]
     assert (found.severity, found.code, found.next) == ("critical", "voter.down", command)
     assert text in found.text
-    assert found.text.startswith("n3 runs, but " if "doctor" in command else view.reasons[0])
+    known = "n3 runs, but " if "doctor" in command else "n3 is down: "
+    assert found.text.startswith(view.reasons[0] if process is None else known)
     assert found.on == ("n3" if process is None else "")
     assert diagnose(facts, HEALTH)[0] == found
 
@@ -580,17 +585,22 @@ def test_a_node_that_is_cut_off_does_not_call_the_others_down() -> None:
     # Where a machine refuses the connection, it is reached.
     refused = others | {"10.0.0.1:1": "connection refused"}
     view = build_view([alone], {"10.0.0.1:1"}, failures=refused, unreached=["10.0.0.3:1"])
-    assert view.reasons[1:3] == ("n1 is down: connection refused", "n3 is down or cut off: no route to host")
+    assert view.reasons[1:3] == (
+        "n1 is down or listens at another address: connection refused",
+        "n3 is down or cut off: no route to host",
+    )
     lost = next(f for f in diagnose(replace(healthy(), view=view, failures=refused), HEALTH) if f.code == "quorum.lost")
-    assert lost.evidence[0] == "n1 is down; n3 is down or cut off"
+    assert lost.evidence[0] == "n1 is down or listens at another address; n3 is down or cut off"
 
 
 def test_a_member_whose_address_is_closed_may_run_at_another_one(cli: Cli, well: FakeCluster) -> None:
     """Only its own machine shows that, and a second start would not help."""
     well.stop(3)
     (found,) = cli("doctor -o json").json["findings"]
-    assert found["evidence"][-1].startswith("if it runs already, it listens at another address than ")
-    assert found["evidence"][-1].endswith("; see on its machine: raftctl doctor --data-dir /var/lib/raftnode")
+    assert found["next"] == "raftctl doctor --data-dir /var/lib/raftnode"
+    assert found["evidence"][-1].endswith(
+        "if n3 does not run, on its machine: raftnode run --data-dir /var/lib/raftnode"
+    )
 
 
 @pytest.mark.parametrize(("process", "said"), [(42, "n3 runs, but does not answer"), (None, "n3 is down")])
@@ -602,7 +612,7 @@ def test_all_findings_say_what_is_known_of_a_process(process: int | None, said: 
     processes = {"n3": NodeProcess("/d", 3, CLUSTER_ID, "10.0.0.3:1", process, False)}
     found = {f.subject: f for f in diagnose(replace(healthy(), view=view, processes=processes), HEALTH)}
     assert found["n3"].text.partition(": ")[0] == said
-    assert found[""].evidence[0] == f"n1 is down; {said}"
+    assert found[""].evidence[0] == f"n1 is down or listens at another address; {said}"
 
 
 def test_a_contact_a_moment_ago_is_not_the_reason_why_a_node_is_down() -> None:
@@ -699,7 +709,7 @@ def test_a_data_directory_that_nobody_knows_is_not_guessed() -> None:
     nodes = {name: Described(describe(name, peer_data_dirs={})) for name in NAMES[:2]}
     facts = replace(healthy(), view=build_view(statuses, refused, failures=refused), nodes=nodes, not_listening=refused)
     found = diagnose(facts)[0]
-    assert found.next == "raftnode run --data-dir DATA_DIR"
+    assert found.next == "raftctl doctor --data-dir DATA_DIR"
     assert "DATA_DIR" in found.evidence[-1]
 
 
@@ -725,7 +735,7 @@ def test_all_moved_members_are_named_before_each_is_missed() -> None:
 
 
 def test_a_wiped_voter_is_removed_only_if_the_others_have_a_quorum() -> None:
-    """Else the one that is merely down is started first: the removal would be refused."""
+    """Else the one that is merely down is brought back first: the removal would be refused."""
     statuses = [m.status for m in make_view().members if m.status is not None]
     wiped = msgspec.structs.replace(statuses[2], last_log_index=0, leader_id=None, counters={"dials_rejected": 9})
     alone = msgspec.structs.replace(statuses[1], leader_id=None)
@@ -733,7 +743,7 @@ def test_a_wiped_voter_is_removed_only_if_the_others_have_a_quorum() -> None:
     facts = replace(healthy(), view=view, not_listening=["10.0.0.1:1"])
     found = diagnose(facts, HEALTH)
     assert [f.code for f in found] == ["voter.rejected", "voter.down", "quorum.lost"]
-    assert {f.next for f in found} == {"raftnode run --data-dir /var/lib/raftnode"}
+    assert {f.next for f in found} == {"raftctl doctor --data-dir /var/lib/raftnode"}
 
 
 def test_after_the_loss_of_a_majority_the_rest_is_saved() -> None:
@@ -832,7 +842,7 @@ def test_a_member_that_was_added_and_never_ran_has_to_join() -> None:
         found = diagnose(replace(healthy(), view=view, not_listening=["10.0.0.4:1"]), HEALTH)[0]
         assert (found.subject, found.on) == ("n4", "n4")
         # The members cannot see whether it has joined.
-        assert found.next == "raftnode run --data-dir DATA_DIR"
+        assert found.next == f"{'raftctl doctor' if met else 'raftnode run'} --data-dir DATA_DIR"
         assert (f"if it has not joined yet, first run on its machine: {join}" in found.evidence) == (not met)
         assert ("has never answered" in found.text) == (not met)
         assert found.text.startswith(view.reasons[0])
@@ -912,8 +922,8 @@ def test_doctor_says_what_is_wrong_in_every_format(cli: Cli, well: FakeCluster) 
     done = cli("doctor")
     lines = done.out.splitlines()
     assert lines[0].startswith("cluster demo  DEGRADED  2/3 voters up")
-    assert lines[1] == "  critical  n3 is down: connection refused"
-    assert "next, on the machine of n3: raftnode run --data-dir /var/lib/raftnode" in lines[-1]
+    assert lines[1] == "  critical  n3 is down or listens at another address: connection refused"
+    assert "next, on the machine of n3: raftctl doctor --data-dir /var/lib/raftnode" in lines[-1]
     assert (done.code, done.error) == (3, "E_CONDITION")
     (found,) = cli("doctor -o json").json["findings"]
     (line,) = cli("doctor -o jsonl").lines
@@ -996,7 +1006,8 @@ def test_a_check_speaks_to_monitors(cli: Cli, well: FakeCluster, command: str) -
     bad = cli(f"{command} --check")
     assert (bad.code, bad.err) == (2, "")
     assert bad.out.startswith(
-        "RAFT CRITICAL - degraded: n3 is down: connection refused (1 critical finding) | voters_up=2;"
+        "RAFT CRITICAL - degraded: n3 is down or listens at another address: connection refused (1 critical finding)"
+        " | voters_up=2;"
     )
     assert cli(f"{command} --check -o json").code == 3
     well.stop(1)

@@ -84,7 +84,7 @@ def test_a_cluster_without_a_leader_says_why() -> None:
     assert view.health == "no-leader"
     assert view.reasons == (
         "no node leads",
-        "n3 is down: connection refused",
+        "n3 is down or listens at another address: connection refused",
         "n1: no leader was heard from; it campaigns in 0.4 s",
         "n2: it asks for votes in term 12: 1 of 3 granted, 2 needed; no answer from n3, n1; n1 refused: its log ends "
         "at index 10485",
@@ -213,7 +213,7 @@ def test_a_full_voter_that_cannot_store_a_new_term_is_full_and_not_isolated() ->
     """It may not answer the leader of that term, but it says itself what is wrong."""
     own = make_status(3, MEMBERS, term=11, leader_id=1, storage_state="full")
     view = build_view([proved(MemberState.DOWN, "n3 does not answer: it was last heard from 9 s ago"), FOLLOWER, own])
-    assert (view.members[2].state, view.members[2].up, view.reasons) == ("full", False, ("n3 is full",))
+    assert (view.members[2].state, view.members[2].up, view.reasons) == ("full", False, ("n3 is out of disk space",))
 
 
 def test_a_full_leader_is_not_up() -> None:
@@ -226,7 +226,7 @@ def test_a_leader_of_full_voters_is_no_reason_to_try_again() -> None:
     """It leads, and nothing can be committed: the error says why."""
     full = [make_status(n, MEMBERS, term=12, leader_id=1, last_log_index=9, storage_state="full") for n in (2, 3)]
     error = command_error(NoLeader(2.0, "", [LEADER, *full], {}))
-    assert "n2 is full; n3 is full" in error.why
+    assert "n2 is out of disk space; n3 is out of disk space" in error.why
     assert error.what.startswith("n1 leads, but has no quorum")
     assert error.next_step.endswith(": raftctl doctor")
 
@@ -466,7 +466,7 @@ def test_wait_for_a_member_that_is_down(cluster: FakeCluster, cli: Cli) -> None:
     cluster.stop(3)
     got = cli("wait --up n2 --up n3 --up n4 --timeout 0.3s")
     assert got.code == 3
-    assert "n3 is down; there is no member 'n4'" in got.err
+    assert "n3 is down or listens at another address; there is no member 'n4'" in got.err
 
 
 def test_wait_sees_a_leader_that_comes_later(cluster: FakeCluster, cli: Cli) -> None:
@@ -598,8 +598,8 @@ def test_a_leader_without_a_quorum_is_not_waited_for_in_vain(cluster: FakeCluste
     assert shown.out.splitlines()[0] == "cluster demo  NO QUORUM  1/3 voters up, quorum 2"
     assert shown.err.splitlines() == [
         "reason: 1 voter is up and 2 are needed",
-        "reason: n2 is down",
-        "reason: n3 is down",
+        "reason: n2 is down or listens at another address",
+        "reason: n3 is down or listens at another address",
         f"reason: {MAJORITY_LOST}",
     ]
 

@@ -266,7 +266,7 @@ def evaluate_stop(view: View, member: Member) -> Stop:
 def _missing(view: View, other: Member) -> str:
     """Return why a voter does not count; empty if it does."""
     if not other.up or not _proved(view, other):
-        return f"{other.name} is {'down' if other.up else other.condition}"
+        return f"{other.name} did not answer" if other.up else f"{other.name} is {other.condition}"
     if other.drained:
         return f"{other.name} is drained"
     has = other.match_index or 0
