@@ -165,9 +165,15 @@ class WriteWatch(Part):
         self._question, self._cause = None, ""
         self._alarm.set(self._looked_at + LOOK_SECONDS)
 
-    def leadership_lost(self) -> float | None:
-        """Return how many seconds ago this leader could last commit an entry; None: it never could."""
+    def leadership_lost(self, transfer_at: float | None) -> float | None:
+        """Return how many seconds ago this leader could last commit an entry; None: it never could.
+
+        `transfer_at` is when it began to hand over, if it did. A leader that was well took writes exactly until then.
+        """
         until, self._evidence.worked_until = self._evidence.worked_until, None
+        if until is not None and transfer_at is not None:
+            was_well = transfer_at - until < self._gap and not self._evidence.refuses_writes
+            until = transfer_at if was_well else min(until, transfer_at)
         self._question, self._cause = None, ""
         return None if until is None else self._clock() - until
 

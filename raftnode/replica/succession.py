@@ -128,6 +128,8 @@ class Transfers(Part):
         self._begun: deque[_Begun] = deque()
         self.latest_by = ""
         """The cause of the latest transfer."""
+        self.latest_at = 0.0
+        """When it began."""
 
     @property
     def under_way(self) -> bool:
@@ -155,7 +157,7 @@ class Transfers(Part):
             return
         deadline = self._clock() + self._patience
         self._begun.append(_Begun(target, by, deadline, waiting))
-        self.latest_by = by
+        self.latest_by, self.latest_at = by, self._clock()
         self._alarm.set(deadline)
         because = ({"reason": reason} if reason else {}) | dict(client or {})
         self._events.emit(

@@ -96,7 +96,8 @@ class Transitions(Part):
                 data["by"] = self._transfers.latest_by
             elif stalled := self._durability.stalled(self._elected_at) or self._pauses.stalled(self._elected_at):
                 data |= {"reason": f"{stalled}; then {reason}", "code": stalled.cause.value}
-            if (seconds := self._write_watch.leadership_lost()) is not None:
+            transfer_at = self._transfers.latest_at if by_transfer else None
+            if (seconds := self._write_watch.leadership_lost(transfer_at)) is not None:
                 data["no_writes_seconds"] = round(seconds, 3)
         self._events.emit("role.changed", self._node.current_term, was=was.value, now=now.value, **data)
         if was is NodeRole.LEADER:

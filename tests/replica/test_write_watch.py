@@ -6,7 +6,7 @@ import pytest
 
 from raftnode.core.messages import TimeoutNowRequest
 from raftnode.core.types import NodeRole
-from raftnode.wire.client import EventRecord, Written
+from raftnode.wire.client import EventRecord, TransferLeadership, Written
 from tests.support.replicas import Cluster, put
 
 
@@ -75,6 +75,18 @@ def test_a_leader_that_steps_down_says_for_how_long_nothing_was_committed(stoppe
     (lost,) = [event for event in events(cluster, leader, "role.changed") if event.data["was"] == "leader"]
     expected = 2.0 if stopped == "followers" else 3.0
     assert lost.data["no_writes_seconds"] == pytest.approx(expected, abs=0.3)
+
+
+def test_a_planned_handover_counts_from_its_beginning() -> None:
+    """Not from the last heartbeat: writes are possible until the transfer begins, and none after that."""
+    cluster, leader = busy_cluster()
+    client, target = cluster.client(), cluster.followers(leader)[0]
+    cluster.run_for(0.07)
+    client.ask(leader, TransferLeadership(client.next_id(), target))
+    (begun,) = events(cluster, leader, "transfer.begun")
+    (lost,) = [event for event in events(cluster, leader, "role.changed") if event.data["was"] == "leader"]
+    took = datetime.fromisoformat(lost.ts) - datetime.fromisoformat(begun.ts)
+    assert lost.data["no_writes_seconds"] == pytest.approx(took.total_seconds(), abs=0.002)
 
 
 def test_a_killed_node_says_at_its_next_start_until_when_it_worked() -> None:
