@@ -11,9 +11,9 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Final, NamedTuple
 
-from raftctl.story.outages import INF, number_of, stopping_since
+from raftctl.story.outages import INF, stopping_since
 from raftctl.story.runs import SILENT_S, Runs, heard_ago
-from raftctl.story.timeline import CLOCKS_BEAR_S, LATE_S, added_times, seconds_of, with_names, without_id
+from raftctl.story.timeline import CLOCKS_BEAR_S, LATE_S, added_times, number_of, seconds_of, with_names, without_id
 from raftnode.wire.client import EventRecord
 from raftnode.wire.codes import RoleCause, role_cause
 

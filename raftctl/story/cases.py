@@ -136,6 +136,8 @@ class Case:
     """The times in which the node knew no leader, although one led, oldest first."""
     outlasts_leader: bool = False
     """Whether the last of `parts` ends because the leader was lost, and not because the node found it."""
+    moved_to: str = ""
+    """The address that the member was given when its trouble began; empty: it was not moved then."""
     _since: dict[str, float] = field(default_factory=dict)
 
     @property

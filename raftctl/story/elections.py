@@ -12,9 +12,9 @@ others', it is not an election, but a problem of that node.
 from dataclasses import dataclass, field
 from typing import Final
 
-from raftctl.story.outages import Outage, number_of
+from raftctl.story.outages import Outage
 from raftctl.story.runs import SILENT_S
-from raftctl.story.timeline import CLOCKS_BEAR_S, seconds_of
+from raftctl.story.timeline import CLOCKS_BEAR_S, number_of, seconds_of
 from raftnode.wire.client import EventRecord
 from raftnode.wire.codes import RoleCause, role_cause
 

@@ -338,7 +338,7 @@ def _about_trouble(case: Case) -> Story | None:
     # A case also has the reports about other members that it explains.
     if impaired := [event for event in case.having("member.impaired") if event.data.get("member") == node]:
         if impaired[0].data.get("state") == "down":
-            return Story("node.unreachable", f"{node} did not answer {impaired[0].node}, which led; {UNEXPLAINED}")
+            return Story("node.unreachable", f"{node} did not answer {impaired[0].node}, which led; {_moved(case)}")
         return Story("node.impaired", f"{impaired[0].node} reported: {reason_of(impaired[0])}")
     if failed := [event for event in case.events if event.data.get("outcome") == "failed"]:
         to = failed[0].data.get("to")
@@ -359,7 +359,12 @@ def _who_answered(case: Case) -> str:
     if was_refused or any(" refused: " in reason for reason in reasons):
         return "other voters answered it"
     # It may have had answers before and after it recorded this.
-    return "for a time, it got too few votes" if any(map(NO_VOTE.search, reasons)) else UNEXPLAINED
+    return "for a time, it got too few votes" if any(map(NO_VOTE.search, reasons)) else _moved(case)
+
+
+def _moved(case: Case) -> str:
+    """Return that a member was moved when it lost its contact, or that the cause is not known."""
+    return f"at about that time it was moved to {case.moved_to}" if case.moved_to else UNEXPLAINED
 
 
 def about_members(case: Case) -> Story:

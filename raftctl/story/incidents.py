@@ -17,13 +17,14 @@ from raftctl.story.cases import JOIN_S, Case, Cases
 from raftctl.story.elections import LEADERSHIP, Election, Elections
 from raftctl.story.incident_texts import Story, no_witness, tell, tell_repeated
 from raftctl.story.others import Contacts, Others
-from raftctl.story.outages import INF, LOOK_S, Outage, Outages, number_of, stopping_since
+from raftctl.story.outages import INF, LOOK_S, Outage, Outages, stopping_since
 from raftctl.story.runs import Runs, heard_ago
 from raftctl.story.timeline import (
     CLOCKS_BEAR_S,
     added_times,
     missing_nodes,
     node_id_of,
+    number_of,
     seconds_of,
     with_names,
     with_plain_names,
@@ -206,6 +207,7 @@ def _sort(events: Sequence[EventRecord]) -> list[Case]:
         departures.explain(election)
         if not election.is_untold:
             election.followed_at = _next(elections.follows.get(election.before, []), election.won)
+    _note_moves(cases.found, [event for event in events if event.type == "member.updated"])
     joined = _join(cases.found, held, runs, lost_at)
     return _without_signs(_with_outages(joined, without_writes, Contacts(events, missing, runs)))
 
@@ -217,6 +219,15 @@ def _part(cases: Cases, elections: Iterable[Election], lost_at: Mapping[int, flo
             way.until = lost_at[election.term]
             cases.add_way(way).outlasts_leader = True
     cases.found.sort(key=lambda case: case.begun)
+
+
+def _note_moves(cases: Sequence[Case], moves: Sequence[EventRecord]) -> None:
+    """Note which members lost their contact just when they were moved: they may not listen at the new address."""
+    for move in moves:
+        for case in cases:
+            is_about = case.node == move.data.get("member") and case.fault in ("contact", "apart") and case.events
+            if is_about and case.begun - CLOCKS_BEAR_S <= seconds_of(move) <= seconds_of(case.events[0]):
+                case.moved_to = case.moved_to or str(move.data.get("address"))
 
 
 class Departures:

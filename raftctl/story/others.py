@@ -10,9 +10,9 @@ from collections.abc import Collection, Iterable, Sequence
 from math import comb
 from typing import Final, NamedTuple
 
-from raftctl.story.outages import LOOK_S, Outage, number_of
+from raftctl.story.outages import LOOK_S, Outage
 from raftctl.story.runs import Runs
-from raftctl.story.timeline import node_id_of, seconds_of
+from raftctl.story.timeline import node_id_of, number_of, seconds_of
 from raftnode.config.text import name_list
 from raftnode.wire.client import EventRecord
 

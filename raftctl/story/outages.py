@@ -17,7 +17,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Final, NamedTuple
 
-from raftctl.story.timeline import node_id_of
+from raftctl.story.timeline import node_id_of, number_of
 from raftnode.config.event_types import MEMBER_CHANGES
 from raftnode.wire.client import EventRecord
 from raftnode.wire.codes import RoleCause, electors, role_cause, role_details
@@ -448,7 +448,9 @@ class Outages:
         is_vague = last.ends_reign and not (reign.is_sure or reign.is_measured)
         is_missing = is_vague and reign.node not in self._heard
         is_unknown = is_vague and not reign.is_bounded and not (is_missing and next is None)
-        absent = tuple(sorted({reign.node, *missing})) if is_missing else ()
+        # The others know only when they last heard from a leader. It may have taken no writes before, with a full disk.
+        is_untold = last.ends_reign and reign.node not in self._heard
+        absent = tuple(sorted({reign.node, *missing})) if is_untold else ()
         if next is None:
             return Outage(last.until, INF, 0, reign.node, tuple(missing), is_unknown)
         term = next.reign.term if next.event is next.reign.ready and next.since != next.reign.killed_at else 0
@@ -499,12 +501,6 @@ class _Piece(NamedTuple):
     reign: _Reign
     event: EventRecord | None
     ends_reign: bool
-
-
-def number_of(event: EventRecord, name: str) -> float | None:
-    """Return a field that must be a number of seconds; None if it is not."""
-    value = event.data.get(name)
-    return float(value) if isinstance(value, int | float) and 0 <= value < 1e9 else None
 
 
 def stopping_since(event: EventRecord, at: float) -> float | None:

@@ -26,9 +26,9 @@ from raftctl.story.incident_texts import (
     tell,
 )
 from raftctl.story.incidents import Incident, incident_of
-from raftctl.story.outages import INF, Outage, number_of, time_of
+from raftctl.story.outages import INF, Outage, time_of
 from raftctl.story.runs import Runs
-from raftctl.story.timeline import CLOCKS_BEAR_S, seconds_of, with_names
+from raftctl.story.timeline import CLOCKS_BEAR_S, number_of, seconds_of, with_names
 from raftnode.config.event_types import MEMBER_CHANGES
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import EventRecord

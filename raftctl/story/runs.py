@@ -12,8 +12,8 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from raftctl.story.outages import INF, number_of, time_of
-from raftctl.story.timeline import CLOCKS_BEAR_S
+from raftctl.story.outages import INF, time_of
+from raftctl.story.timeline import CLOCKS_BEAR_S, number_of
 from raftnode.wire.client import EventRecord
 
 SILENT_S: Final = 0.3

@@ -24,6 +24,12 @@ LATE_S: Final = 2.0
 """For how long after a cut or a pause a node may still read messages that were sent before."""
 
 
+def number_of(event: EventRecord, name: str) -> float | None:
+    """Return a field that must be a number of seconds; None if it is not."""
+    value = event.data.get(name)
+    return float(value) if isinstance(value, int | float) and 0 <= value < 1e9 else None
+
+
 def node_id_of(event: EventRecord) -> int:
     """Return the id of the node that recorded an event."""
     return int(event.cursor.partition(":")[0])
@@ -161,8 +167,7 @@ def without_late_leaders(events: Sequence[EventRecord]) -> list[EventRecord]:
 
 def _heard_at(change: EventRecord) -> float:
     """Return when a node last heard from the leader that it had until this change."""
-    silent = change.data.get("silent_seconds")
-    return seconds_of(change) - (silent if isinstance(silent, int | float) else 0.0)
+    return seconds_of(change) - (number_of(change, "silent_seconds") or 0.0)
 
 
 def _without_return(events: Iterable[EventRecord], back: EventRecord, found: EventRecord) -> Iterator[EventRecord]:

@@ -213,11 +213,11 @@ ALL: list[Fault] = [
 ]
 
 
-def told(cluster: ProcessCluster) -> list[tuple[float, float]]:
+def told(cluster: ProcessCluster, *, has_all_events: bool) -> list[tuple[float, float]]:
     """Return the beginning and the end of each outage of which explain tells both."""
     incidents = json.loads(cluster.raftctl("events", "explain", "-o", "json").stdout)["incidents"]
     outages = [outage for incident in incidents for outage in incident["outages"] if outage["start"] and outage["end"]]
-    assert not any(outage["at_least"] for outage in outages)
+    assert not (has_all_events and any(outage["at_least"] for outage in outages))
     seconds = [[datetime.fromisoformat(outage[end]).timestamp() for end in ("start", "end")] for outage in outages]
     return sorted((begun, ended) for begun, ended in seconds)
 
@@ -231,13 +231,13 @@ def assert_covered(gaps: list[tuple[float, float]], by: list[tuple[float, float]
             assert ended - begun - inside <= tolerance, (begun, ended, by)
 
 
-def compare(cluster: ProcessCluster, writers: Writers, since: float) -> None:
+def compare(cluster: ProcessCluster, writers: Writers, since: float, *, has_all_events: bool = True) -> None:
     """Compare what explain tells with what the writers measured, both ways, from some time on.
 
     Once a member is removed, its events are missing, and with them the proof of what went before.
     """
     gaps = [(a, b) for a, b in pairwise(writers.acknowledged) if b - a > PAUSE_SECONDS and b >= since]
-    outages = [(a, b) for a, b in told(cluster) if b >= since]
+    outages = [(a, b) for a, b in told(cluster, has_all_events=has_all_events) if b >= since]
     assert_covered(gaps, outages)
     assert_covered(outages, gaps)
 
@@ -255,7 +255,7 @@ def test_explain_tells_for_how_long_a_writer_could_not_write(tmp_path: Path) -> 
                 writers.progress()
                 cluster.wait_started()
                 try:
-                    compare(cluster, writers, begun)
+                    compare(cluster, writers, begun, has_all_events=fault is not leader_removed)
                 except AssertionError as error:
                     error.add_note(f"after {fault.__name__}\n{cluster.raftctl('events', 'explain').stdout}")
                     raise

@@ -186,7 +186,7 @@ def all_killed(cluster: Cluster, leader: int) -> None:
                 "n2, which led, was lost: its connections broke; "
                 "no event says why, and the events of n2 are missing; "
                 "n1 was elected; "
-                "nobody could write for about 0.2s; "
+                "nobody could write for at least 0.2s (the events of n2 are missing); "
                 "no event shows that n2 answers a leader now"
             ),
         ),

@@ -354,6 +354,20 @@ def test_a_node_that_did_not_answer_was_missed_since_it_was_last_heard() -> None
     )
 
 
+@pytest.mark.parametrize(
+    ("moved_at", "why"), [(10, "at about that time it was moved to h:2"), (14, "no event says why")]
+)
+def test_a_move_is_named_if_the_member_stopped_answering_then(moved_at: int, why: str) -> None:
+    moved = f"""
+         1 n1 1 leader.changed  from=null to=n1
+        {moved_at} n1 1 member.updated member=n2 id=2 index=9 address=h:2
+        11 n1 1 member.impaired member=n2 state=down reason=silence
+    """
+    events = sorted(story(moved), key=lambda event: event.ts)
+    (text,) = [incident.text for incident in find_incidents(events) if incident.code == "node.unreachable"]
+    assert text.startswith(f"n2 did not answer n1, which led; {why}; ")
+
+
 def test_a_leader_that_was_replaced_does_not_know_for_how_long_a_node_was_down() -> None:
     """It lost its majority and was elected again. It has not reported n2 again yet, whose events are missing."""
     down = """
@@ -457,7 +471,7 @@ def test_the_loss_of_a_member_is_told_alike_before_and_after_its_machine_joins_a
     events = story(JOINED_AGAIN)
     lost = (
         "n3, which led, was lost; no event says why, and the events of n3 from that time are missing; n1 was elected; "
-        "nobody could write for about 1.0s; n3 was removed"
+        "nobody could write for at least 1.0s (the events of n3 are missing); n3 was removed"
     )
     _, *told = [(datetime.fromisoformat(i.start).timestamp(), i.text) for i in find_incidents(events)]
     assert told == [

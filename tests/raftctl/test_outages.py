@@ -186,10 +186,11 @@ def night(fault: Fault) -> tuple[list[EventRecord], list[tuple[float, float]]]:
     return timeline(story.cluster), story.measured
 
 
-def told(events: list[EventRecord]) -> list[tuple[float, float]]:
-    """Return the outages that would matter to a writer."""
+def told(events: list[EventRecord], lost: int | None = None) -> list[tuple[float, float]]:
+    """Return the outages that would matter to a writer. `lost`: a former leader whose events are missing."""
     outages = outages_of(find_incidents(events))
-    assert not any(outage.at_least or outage.since_unknown for outage in outages)
+    assert not any(outage.since_unknown for outage in outages)
+    assert {outage.missing for outage in outages if outage.at_least} == ({(f"n{lost}",)} if lost else set())
     return [(outage.begun, outage.ended) for outage in outages if outage.seconds > TOLERANCE_S]
 
 
@@ -264,7 +265,7 @@ def test_a_removed_leader_hides_no_outage() -> None:
     story.write_for(5.0)
     story.cluster.kill(removed)
     events = timeline(story.cluster)
-    assert_near(told(events), before)
+    assert_near(told(events, removed), before)
     assert [activity.node for activity in find_activities(events)] == ["n1", "n2", "n3"]
 
 
@@ -282,7 +283,7 @@ def test_a_node_that_led_twice_and_does_not_answer_has_led_twice() -> None:
     story.write_for(5.0)
     others = [event for event in timeline(story.cluster) if event.node != f"n{first}"]
     assert len(story.measured) == 2
-    assert_near(told(others), story.measured)
+    assert_near(told(others, first), story.measured)
 
 
 @pytest.mark.parametrize("fault", [followers_killed, followers_stopped])
@@ -402,8 +403,8 @@ def test_a_leader_led_until_the_last_node_lost_it(lone: int) -> None:
     cluster.nodes[leader].paused = False
     cluster.nodes[leader].turn()
     story.write_for(5.0)
-    for events in (without_leader, timeline(cluster)):
-        assert_near(told(events), story.measured)
+    for events, lost in ((without_leader, leader), (timeline(cluster), None)):
+        assert_near(told(events, lost), story.measured)
         *_, cut, stopped = find_incidents(events)
         assert (cut.code, cut.node, stopped.node) == ("node.unreachable", f"n{follower}", f"n{leader}")
         assert datetime.fromisoformat(stopped.start).timestamp() == pytest.approx(stopped_at, abs=TOLERANCE_S)
