@@ -307,8 +307,8 @@ class KvMachine:
         # Every get comes through here: fewer steps count more than short lines.
         try:
             parsed = _read_query(query)
-        except UNREADABLE:
-            parsed = _checked_query(query)
+        except UNREADABLE as error:
+            raise CommandRefused(f"not a key-value query: {error}") from error
         if isinstance(parsed, Get):
             key = parsed.key
             if (packed := self._records.get(key)) is None:
