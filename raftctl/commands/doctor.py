@@ -15,7 +15,7 @@ from raftctl.local.cluster_files import load_compared_file
 from raftctl.output.output import note
 from raftctl.output.pasting import terminal_width, wrap
 from raftctl.view.certificates import present_access
-from raftctl.view.cluster_view import View, headline
+from raftctl.view.cluster_view import HEALTHY, View, headline
 from raftctl.view.take import UNKNOWN_DIR
 from raftnode.config.errors import ConditionFalse, NoLeaderError, Unreachable, UsageError
 from raftnode.config.text import printable, quote
@@ -124,8 +124,11 @@ def _end(ctx: CommandContext, findings: Sequence[Finding], where: str, view: Vie
     """Raise the error for the most severe finding, unless there are only notes."""
     if worst(findings) in (None, Severity.NOTE):
         return
-    what, advice = count_findings(findings), f"do what the first one says, then look again: {ctx.again()}"
+    what = f"the check did not pass: {count_findings(findings)}"
+    advice = f"do what the first one says, then look again: {ctx.again()}"
     if view is None or (view.leader is not None and view.voters_up >= view.quorum):
+        if view is not None and view.health == HEALTHY:
+            where = "all members are up, but something else needs attention"
         raise ConditionFalse(what, where, advice)
     # The code is E_NO_LEADER also if a node leads.
     if view.leader is not None:

@@ -37,6 +37,9 @@ from raftnode.storage.wal import Wal
 INDEX_MAX: Final = 2**62
 
 _PART_PREFIX: Final = "restore-"
+_NAMED_MAX: Final = 3
+"""How many of the files in a used directory an error names."""
+
 _MADE: Final = (data_files.SNAPSHOTS, data_files.WAL, data_files.WATERMARK_BOOT, data_files.IDENTITY)
 """The contents of a new directory, in the order in which they are moved there."""
 
@@ -121,7 +124,7 @@ def check_unused(path: StrPath) -> None:
     fs, path = RealFilesystem(), fspath(path)
     if not fs.exists(path):
         return
-    advice = "move it away, or choose another directory: nothing is restored over"
+    advice = f"move {path} away, or choose another directory: a restore overwrites nothing"
     if not fs.is_directory(path):
         raise DataDirError(path, "it is not a directory", advice)
     found = [
@@ -131,7 +134,8 @@ def check_unused(path: StrPath) -> None:
         and not (name.startswith(_PART_PREFIX) and name.endswith(PART_SUFFIX))
     ]
     if found:
-        raise DataDirError(path, f"it is not empty: it has {found[0]}", advice)
+        more = f" and {len(found) - _NAMED_MAX} more" if len(found) > _NAMED_MAX else ""
+        raise DataDirError(path, f"it is not empty: it has {', '.join(sorted(found)[:_NAMED_MAX])}{more}", advice)
 
 
 def _move(fs: RealFilesystem, part: str, path: str) -> None:

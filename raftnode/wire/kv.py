@@ -379,7 +379,7 @@ def _describe(command: KvCommand | GetKey) -> str:
         case Renew(keys=keys):
             return f"renew {_some([printable(key) for key, _ in keys], 'key')}"
         case DeletePrefix(prefix=prefix, limit=limit):
-            return f"delete the first {counted(limit, 'key')} that begin with {printable(prefix)}"
+            return f"delete up to {counted(limit, 'key')} that begin with {printable(prefix)}"
         case Clock(ms=ms):
             return f"advance the cluster clock by {ms / 1000:g} s"
         case Transact(when=when, then=then, otherwise=otherwise):

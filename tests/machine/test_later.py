@@ -200,7 +200,7 @@ def test_a_transaction_can_be_evaluated() -> None:
         (PutExpiring(b"k", b"abc", 30_000), 'put "k" (3 bytes) with a TTL of 30 s', (b"k",)),
         (PutExpiring(b"k", b"", 0, 7), 'put "k" (0 bytes) with no TTL if revision 7', (b"k",)),
         (Expire([(b"a", 1), (b"b", 2)]), 'expire "a", "b"', (b"a", b"b")),
-        (DeletePrefix(b"tmp/", 50), 'delete the first 50 keys that begin with "tmp/"', (b"tmp/",)),
+        (DeletePrefix(b"tmp/", 50), 'delete up to 50 keys that begin with "tmp/"', (b"tmp/",)),
         (
             Renew([(b"%d" % n, 1) for n in range(5)]),
             'renew "0", "1", "2" and 2 more keys',

@@ -17,7 +17,7 @@ def test_can_stop_answers_by_exit_code(cluster: FakeCluster, cli: Cli) -> None:
     cluster.nodes[3].close()
     got = cli("member can-stop n2 -o json")
     assert (got.code, got.json["can_stop"], got.json["voters_left"], got.json["quorum"]) == (6, False, 1, 2)
-    assert got.json["reasons"] == ["n3 is down or listens at another address"]
+    assert got.json["reasons"] == ["n3 does not answer"]
     assert cli("member can-stop n3").code == 0, "it is down already"
     for node in cluster.nodes.values():
         node.close()

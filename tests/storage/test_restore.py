@@ -100,7 +100,7 @@ def test_nothing_is_restored_over(tmp_path: Path) -> None:
         if not first:
             first.append(restore(tmp_path / "n1", source)[0])
 
-    with pytest.raises(DataDirError, match="not empty: it has identity"):
+    with pytest.raises(DataDirError, match=r"not empty: it has identity\.json, snapshots, wal and 1 more"):
         restore(tmp_path / "n1", source, progress=overtake)
     assert read_identity(tmp_path / "n1") == first[0]
     assert sorted(os.listdir(tmp_path / "n1")) == ["identity.json", "snapshots", "wal", WATERMARK_BOOT]

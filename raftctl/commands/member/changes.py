@@ -9,7 +9,7 @@ from raftctl.cluster import Cluster
 from raftctl.commands.member.catch_up import check_stranger
 from raftctl.commands.member.membership import ALL_CHECKS, Checks, MemberChange, wait_everywhere
 from raftctl.output.text import with_article
-from raftctl.view.cluster_view import Member, View, build_view
+from raftctl.view.cluster_view import DOWN, Member, View, build_view
 from raftctl.view.take import LEADER_S, POLL_S, as_leader_sees
 from raftnode.config.errors import CommandError, NoLeaderError, RefusedError, UnknownOutcomeError
 from raftnode.config.interrupts import tell_if_interrupted
@@ -265,8 +265,11 @@ def evaluate_stop(view: View, member: Member) -> Stop:
 
 def _missing(view: View, other: Member) -> str:
     """Return why a voter does not count; empty if it does."""
-    if not other.up or not _proved(view, other):
-        return f"{other.name} did not answer" if other.up else f"{other.name} is {other.condition}"
+    if other.state == DOWN or (other.up and not _proved(view, other)):
+        # The view may come from the leader alone, which does not know why.
+        return f"{other.name} does not answer"
+    if not other.up:
+        return f"{other.name} is {other.condition}"
     if other.drained:
         return f"{other.name} is drained"
     has = other.match_index or 0

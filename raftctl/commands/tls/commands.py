@@ -431,6 +431,6 @@ def _entries(authority: "Pki", which: str) -> list[tuple[str, str]]:
     question = did_you_mean(nearest(which, authority.current))
     raise NotFound(
         f"there is no client, node or certificate {which!r}",
-        f"{authority.directory} has issued none with this name or serial number",
+        f"no certificate in {authority.directory} has this name or serial number",
         f"{question}see all: raftctl tls status {authority.option}",
     )
