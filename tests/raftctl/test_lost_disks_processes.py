@@ -39,7 +39,9 @@ def test_after_the_loss_of_two_disks_the_printed_advice_brings_every_key_back(
         for name in ("n2", "n3"):
             shutil.rmtree(tmp_path / "demo" / "data" / name)
 
-        start = cli("doctor -o json").json["findings"][0]["next"]
+        found = cli("doctor -o json").json["findings"][0]
+        assert "raftctl recover" in run(*found["next"].split()).stdout
+        start = found["evidence"][-1].rpartition(": ")[2]
         assert start == f"raftnode run --data-dir {tmp_path}/demo/data/n2"
         refused = run(*start.split())
         assert refused.returncode == 3
