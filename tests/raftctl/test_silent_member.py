@@ -446,7 +446,8 @@ def test_a_member_that_hangs_between_two_requests_is_left_out(cluster: FakeClust
     cluster.interfere = lambda node, request: SILENCE if node == 2 and isinstance(request, GetEvents) else None
     got = cli("events list -o name --timeout 1s")
     assert (got.code, got.out) == (0, "1:1,3:0\n")
-    assert "n2 has stopped answering: some of its events are missing until it does" in got.err
+    address = cluster.endpoints.split(",")[1]
+    assert f"n2 does not answer at {address}: some of its events are missing until it does" in got.err
 
 
 def test_the_snapshots_of_the_others_are_listed_if_a_member_stops_answering(cluster: FakeCluster, cli: Cli) -> None:

@@ -287,7 +287,7 @@ class EventStream:
                 f"{source.name} is slow: some of its events are missing; give the command more time with --timeout"
             )
         else:
-            self._say(f"{source.name} has stopped answering: some of its events are missing until it does")
+            self._say(f"{source.name} does not answer at {address}: some of its events are missing until it does")
 
     def wait(self, seconds: float) -> tuple[list[LostEvents | StreamedEvent], bool]:
         """Return the new events within `seconds`, and whether every member has answered.

@@ -58,7 +58,7 @@ def _write_address(
         changed = now[member["id"]] != address
         if changed and not dry_run:
             save_moves(opened, {**moves, member["id"]: Move(member["address"], address)})
-    text = escape_text(f"{data_dir}: {member['name']} is at {address}")
+    text = escape_text(f"{data_dir}: the address of {member['name']} is {address}")
     record, line = ctx.changed(changed, text, text)
     known = {"data_dir": data_dir, "member": member["name"], "id": member["id"]}
     return {**known, **record, "address": address, "previous_address": now[member["id"]]}, line
@@ -145,7 +145,7 @@ def update(
                 ctx.note(f"but first check the address; if it is mistyped, give the right one, or go back: {back}")
     change.emit(
         changed,
-        f"{found.name} is at {address}",
+        f"the address of {found.name} is {address}",
         id=found.id,
         address=address,
         previous_address=found.address,
