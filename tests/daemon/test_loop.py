@@ -547,6 +547,7 @@ def test_a_request_leaves_before_the_turn_that_made_it_ends(run: Run) -> None:
             port = listener.sockets[0].getsockname()[1]
             one.runtime.set_members({2: f"127.0.0.1:{port}"})
             await until(lambda: held)
+            listener.close()
             wire = held[0]
             assert decode_hello(await wire.body() or b"").target_id == 2
             wire.writer.write(encode_frame(Welcome(PROTOCOL_VERSION, CLUSTER, 2, "i2")))
@@ -563,7 +564,6 @@ def test_a_request_leaves_before_the_turn_that_made_it_ends(run: Run) -> None:
             await until(lambda: arrived)
             assert decode_message(arrived[0][4:]) == RequestVoteRequest(1, 1, 0, 0)
             await wire.close()
-            listener.close()
 
     run(main())
 
@@ -577,6 +577,7 @@ def test_a_peer_that_was_dialed_sends_responses_only(run: Run) -> None:
             listener = await asyncio.start_server(lambda r, w: held.append(Wire(r, w)), "127.0.0.1", 0)
             one.runtime.set_members({2: f"127.0.0.1:{listener.sockets[0].getsockname()[1]}"})
             await until(lambda: held)
+            listener.close()  # The node dials again at once, and nobody would close that connection.
             wire = held[0]
             assert await wire.body()
             wire.writer.write(encode_frame(Welcome(PROTOCOL_VERSION, CLUSTER, 2, "i2")))
@@ -589,7 +590,6 @@ def test_a_peer_that_was_dialed_sends_responses_only(run: Run) -> None:
             assert one.replica.counters["frames_bad"] == 1
             assert await wire.body() is None
             await wire.close()
-            listener.close()
 
     run(main())
 
