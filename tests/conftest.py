@@ -26,6 +26,9 @@ def use_default_signals() -> None:
 
 use_default_signals()
 
+# As in a node. By default, Python looks for garbage after every 700 new objects, which is 4% of the tests' time.
+gc.set_threshold(50_000)
+
 # Each run tries the same examples, and a busy machine fails none of them.
 settings.register_profile("seeded", derandomize=True, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("seeded")

@@ -2,10 +2,13 @@
 
 It looks at every test that runs commands through the fixture `cli`. Such a test fails if a field has another type than
 in a release, or is missing where it never was. Some fields are printed only sometimes: whether one of them is gone is
-known when all tests of raftctl have run, and is reported like one more test.
+known when all tests of raftctl have run. For that, tests/run passes the files that `--fields` wrote to
+
+    python -m tests.compatibility.plugin FILE...
 """
 
 import json
+import sys
 from collections import Counter
 from collections.abc import Generator
 from importlib import import_module
@@ -15,7 +18,6 @@ from typing import Any
 import pytest
 
 from tests.compatibility.fields import Seen, changed, fields, gone, summary, unannounced
-from tests.compatibility.releases import HERE
 
 ALL: Seen = Counter()
 """What this run has printed so far."""
@@ -71,25 +73,26 @@ def pytest_testnodedown(node: Any) -> None:
     ALL.update(getattr(node, "workeroutput", {}).get("fields", {}))
 
 
-def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
-    """Write the fields, or check that all are there."""
+def pytest_sessionfinish(session: pytest.Session) -> None:
+    """Write the fields."""
     config = session.config
     if hasattr(config, "workeroutput"):
         config.workeroutput["fields"] = dict(ALL)
     elif config.getoption("--fields"):
         Path(config.getoption("--fields")).write_text(json.dumps(summary(ALL)), encoding="utf-8")
-    elif exitstatus == 0 and is_whole(config) and (lost := unannounced(gone, ALL)):
-        name = "tests/compatibility/plugin.py"
-        report = pytest.TestReport(name, (name, None, "no field is gone"), {}, "failed", "\n".join(lost), "call")
-        config.hook.pytest_runtest_logreport(report=report)
-        session.exitstatus = pytest.ExitCode.TESTS_FAILED
 
 
-def is_whole(config: pytest.Config) -> bool:
-    """Return whether this run has all tests of raftctl, but for those of real nodes: these print nothing else."""
-    choices = ("keyword", "markexpr", "deselect", "ignore", "lf", "stepwise", "collectonly")
-    asked = [config.invocation_params.dir / argument for argument in config.args]
-    covers = any((HERE.parent / "raftctl").is_relative_to(path) for path in asked)
-    return (
-        covers and config.getoption("part") != "slow" and not any(config.getoption(choice, False) for choice in choices)
+def lost(files: list[str]) -> list[str]:
+    """Return the fields of a release that none of the files has."""
+    seen: Seen = Counter(
+        (schema, path, kind)
+        for file in files
+        for schema, paths in json.loads(Path(file).read_text(encoding="utf-8")).items()
+        for path, kinds in paths.items()
+        for kind in kinds
     )
+    return unannounced(gone, seen)
+
+
+if __name__ == "__main__":
+    sys.exit("\n".join(lost(sys.argv[1:])) or None)

@@ -1,9 +1,12 @@
 """The comparison of fields that plugin.py makes, with a release and a version of few words."""
 
+import json
 from collections import Counter
 from typing import Any
 
 from tests.compatibility.fields import changed, fields, gone, summary
+from tests.compatibility.plugin import lost
+from tests.compatibility.releases import RELEASES
 
 
 def seen(*printed: dict[str, Any]) -> Counter[tuple[str, str, str]]:
@@ -55,3 +58,13 @@ def test_a_difference_of_each_kind_is_found() -> None:
         "s nodes[].reason is gone",
         "s none is gone",
     ]
+
+
+def test_a_field_is_gone_only_if_no_part_of_the_run_printed_it(tmp_path) -> None:
+    files = [tmp_path / f"{release}.json" for release in RELEASES]
+    for file, recorded in zip(files, RELEASES.values(), strict=True):
+        file.write_text(json.dumps(recorded["json"]))
+    assert lost(files) == []
+    for file in files:
+        file.write_text(file.read_text().replace('"would_change"', '"renamed"'))
+    assert {line.partition(" in ")[0].split(" ", 1)[1] for line in lost(files)} == {"would_change is gone"}
