@@ -187,6 +187,7 @@ def handovers(lines: list[Line], faults: list[Fault], elections: list[float]) ->
     return found
 
 
+@pytest.mark.alone
 def test_jobs_on_three_machines_never_overlap(tmp_path: Path) -> None:
     """Tokens only rise. The next job begins at once after a release, and one TTL after a death or an election."""
     if os.geteuid() != 0 or shutil.which("ip") is None:
