@@ -202,18 +202,18 @@ class LoopSignal:
         self._given: asyncio.Future[None] = self._loop.create_future()
 
     async def wait(self, deadline: Deadline) -> None:
-        """Return when the signal was given, or at the deadline."""
-        timer = self._loop.call_later(deadline.remaining(), self.give)
+        """Return when the signal was released, or at the deadline."""
+        timer = self._loop.call_later(deadline.remaining(), self.release)
         try:
             await self._given
         finally:
             timer.cancel()
 
-    def give(self) -> None:
+    def release(self) -> None:
         """Wake the task. A second call does nothing."""
         if asyncio._get_running_loop() is not self._loop:
             # The garbage collector replaces a lost token, and may run in any thread.
-            self._loop.call_soon_threadsafe(self.give)
+            self._loop.call_soon_threadsafe(self.release)
         elif not self._given.done():
             self._given.set_result(None)
 

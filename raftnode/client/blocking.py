@@ -157,10 +157,10 @@ class ThreadSignal:
         self._lock.acquire()
 
     async def wait(self, deadline: Deadline) -> None:
-        """Return when the signal was given, or at the deadline."""
+        """Return when the signal was released, or at the deadline."""
         self._lock.acquire(timeout=min(deadline.remaining(), TIMEOUT_MAX))
 
-    def give(self) -> None:
+    def release(self) -> None:
         """Wake the thread. Called once."""
         self._lock.release()
 

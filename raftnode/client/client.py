@@ -68,7 +68,7 @@ class Client:
         trust = load_trust(credentials, check_text("token", token))
         guard = ClusterGuard(check_text("cluster_id", cluster_id or ""), trust=trust)
         self._network = BlockingNetwork(guard)
-        self._store = Store(addresses, self._network, timeout)
+        self._store = Store(addresses, self._network, timeout, blocks=True)
         self._again = partial(Client, addresses, credentials=credentials, token=token, timeout=timeout)
         self._operations = Operations(self._store)
 

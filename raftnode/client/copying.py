@@ -131,7 +131,7 @@ class Copy:
                 raise
             finally:
                 while self._waiting:
-                    self._waiting.pop().give()
+                    self._waiting.pop().release()
 
     def _take(self, result: kv.ChangesResult) -> bool:
         """Apply changes that continue this copy. Return False if the node no longer knows some of them."""

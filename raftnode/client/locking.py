@@ -309,7 +309,7 @@ class Keeper:
                 changes = ChangeReader(self._dispatcher, first.key, math.inf, SILENCE_S)
                 self._wake, self._wakes_at = changes.stop, math.inf
                 return partial(self._watch, first, changes, Deadline(renew_at - moment))
-            self._wake, self._wakes_at = signal.give, min(renew_at, watch_at)
+            self._wake, self._wakes_at = signal.release, min(renew_at, watch_at)
             return partial(signal.wait, Deadline(self._wakes_at - moment))
 
     def _first(self) -> HeldKey | None:

@@ -266,7 +266,7 @@ class Keeping:
                 if not self._is_creating:
                     return
                 created = self._store.dispatcher.network.scope().signal()
-                self._on_created = created.give
+                self._on_created = created.release
             await created.wait(Deadline(min(self._store.timeout, LAST_S)))
 
 

@@ -9,7 +9,7 @@ time limit. So a call takes a `CallPermit`, which is replaced if the call never 
 
 from __future__ import annotations
 
-from _thread import RLock
+from _thread import TIMEOUT_MAX, RLock, allocate_lock
 from _weakref import ref
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable
@@ -19,6 +19,8 @@ from raftnode.client.errors import ClientError
 from raftnode.client.transport import forks
 
 if TYPE_CHECKING:
+    from _thread import LockType
+
     from raftnode.client.fanout import Answers
     from raftnode.client.session import WriteSession
     from raftnode.client.transport import Deadline
@@ -31,10 +33,10 @@ class Signal(Protocol):
     """Wakes one caller that waits."""
 
     async def wait(self, deadline: Deadline) -> None:
-        """Return when the signal was given, or at the deadline."""
+        """Return when the signal was released, or at the deadline."""
         ...
 
-    def give(self) -> None:
+    def release(self) -> None:
         """Wake the caller. Called once."""
         ...
 
@@ -69,8 +71,8 @@ class Turns:
     def __init__(self, count: int, signal: Callable[[], Signal]) -> None:
         self._free = [CallPermit(self) for _ in range(count)]
         self._signal = signal
-        self._waiting: OrderedDict[Signal, Deadline] = OrderedDict()
-        self._given: dict[Signal, CallPermit] = {}
+        self._waiting: OrderedDict[Signal | LockType, Deadline] = OrderedDict()
+        self._given: dict[Signal | LockType, CallPermit] = {}
         """The tokens for callers that were woken."""
         self._lock = RLock()
 
@@ -78,8 +80,9 @@ class Turns:
         """Return a token if one is free."""
         # A counter would need a lock, because another thread could run between reading and writing it.
         try:
-            return self._free.pop()
+            return self._free.pop() if self._free else None
         except IndexError:
+            # Another thread took the last one.
             return None
 
     async def take(self, deadline: Deadline) -> CallPermit | None:
@@ -88,23 +91,43 @@ class Turns:
             return token
         signal = self._signal()
         try:
-            with self._lock:
-                self._waiting[signal] = deadline
-                # A token may have become free since then.
-                self._hand_out()
+            self._join(signal, deadline)
             await signal.wait(deadline)
-            if deadline.passed:
-                # A call without time would send its request, close the connection, and have an unknown outcome.
-                return None
-            with self._lock:
-                return self._given.pop(signal, None)
+            return self._claim(signal, deadline)
         finally:
-            # The token may have arrived just after the deadline.
-            with self._lock:
-                self._waiting.pop(signal, None)
-                late = self._given.pop(signal, None)
-            if late is not None:
-                self.give_back(late)
+            self._leave(signal)
+
+    def take_blocking(self, deadline: Deadline) -> CallPermit | None:
+        """Wait for a token as `take()` does, in a thread. It needs no coroutine, and no object but a lock."""
+        lock = allocate_lock()
+        lock.acquire()
+        try:
+            self._join(lock, deadline)
+            lock.acquire(True, min(deadline.remaining(), TIMEOUT_MAX))
+            return self._claim(lock, deadline)
+        finally:
+            self._leave(lock)
+
+    def _join(self, waiter: Signal | LockType, deadline: Deadline) -> None:
+        with self._lock:
+            self._waiting[waiter] = deadline
+            # A token may have become free since the caller looked.
+            if self._free:
+                self._hand_out()
+
+    def _claim(self, waiter: Signal | LockType, deadline: Deadline) -> CallPermit | None:
+        # A call without time would send its request, close the connection, and have an unknown outcome.
+        if waiter not in self._given or deadline.passed:
+            return None
+        return self._given.pop(waiter)
+
+    def _leave(self, waiter: Signal | LockType) -> None:
+        # The token may have arrived just after the deadline.
+        with self._lock:
+            self._waiting.pop(waiter, None)
+            late = self._given.pop(waiter, None)
+        if late is not None:
+            self.give_back(late)
 
     def give_back(self, token: CallPermit) -> None:
         """End a turn."""
@@ -120,13 +143,13 @@ class Turns:
         """
         while self._waiting and (token := self.take_free()) is not None:
             oldest = next(iter(self._waiting.values()))
-            signal, deadline = self._waiting.popitem(last=oldest.remaining() < oldest.seconds / 2)
+            waiter, deadline = self._waiting.popitem(last=oldest.remaining() < oldest.seconds / 2)
             if deadline.passed:
                 # Among thousands of threads, this caller may not run for seconds.
                 self._free.append(token)
             else:
-                self._given[signal] = token
-            signal.give()
+                self._given[waiter] = token
+            waiter.release()
 
 
 class _Outcome(Generic[T]):

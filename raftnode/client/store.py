@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import TYPE_CHECKING, TypeVar
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from raftnode.client.arguments import Text, as_bytes, check_integer, check_seconds
 from raftnode.client.cluster import Dispatcher
@@ -13,7 +13,7 @@ from raftnode.client.iterators import ChangeQueue
 from raftnode.client.reading import ChangeReader, PartReader, expect
 from raftnode.client.transport import Deadline
 from raftnode.wire import kv
-from raftnode.wire.common import Consistency, Read, Request
+from raftnode.wire.common import Consistency, Read, ReadResult, Request, Written
 
 if TYPE_CHECKING:
     from raftnode.client.network import ClientNetwork
@@ -22,11 +22,19 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 R = TypeVar("R")
 
+Send = Callable[[Dispatcher, T, Deadline], Awaitable[Written | ReadResult]]
+
 
 class Store:
-    """The store of one client, over any network. `timeout` is the default for its calls."""
+    """The store of one client, over any network. `timeout` is the default for its calls.
 
-    def __init__(self, endpoints: Sequence[str], network: ClientNetwork, timeout: float) -> None:
+    `blocks`: the callers are threads, so `write()` and `read()` wait for their turn before they return a coroutine.
+    """
+
+    def __init__(
+        self, endpoints: Sequence[str], network: ClientNetwork, timeout: float, *, blocks: bool = False
+    ) -> None:
+        self._blocks = blocks
         self.timeout = check_seconds("timeout", timeout)
         self.dispatcher = Dispatcher(endpoints, network, explain_s=0.0)
         self.activity = network.guard.activity
@@ -35,41 +43,51 @@ class Store:
         """Return the deadline of a call that begins now."""
         return Deadline(self.timeout if timeout is None else check_seconds("timeout", timeout))
 
-    async def write(self, command: kv.KvCommand, expected: type[R], timeout: float | None) -> R:
-        """Apply a command exactly once, and return its result."""
-        deadline = self.deadline(timeout)
-        turns = self.dispatcher.network.scope().turns
-        with self.activity:
-            token = turns.take_free() or await _wait_for_turn(turns, deadline)
-            try:
-                return expect((await self.dispatcher.write(kv.encode(command), deadline)).result, expected)
-            finally:
-                turns.give_back(token)
+    def write(self, command: kv.KvCommand, expected: type[R], timeout: float | None) -> Coroutine[Any, Any, R]:
+        """Apply a command exactly once, and return its result. Await it at once."""
+        return self._in_turn(Dispatcher.write, kv.encode(command), expected, timeout)
 
-    async def read(
+    def read(
         self,
         query: kv.KvQuery,
         expected: type[R],
         timeout: float | None,
         consistency: Consistency = Consistency.LINEARIZABLE,
+    ) -> Coroutine[Any, Any, R]:
+        """Return the result of a query. Await it at once."""
+        return self._in_turn(Dispatcher.call, Read(0, kv.encode(query), consistency), expected, timeout)
+
+    def _in_turn(self, send: Send[T], request: T, expected: type[R], timeout: float | None) -> Coroutine[Any, Any, R]:
+        deadline = self.deadline(timeout)
+        turns = self.dispatcher.network.scope().turns
+        token = turns.take_free()
+        # Thousands of threads may wait, and only one runs at a time, so the work of each delays them all. Waiting in
+        # nested coroutines would cost each thread a page of stack, and more objects for the garbage collector to scan.
+        if token is None and self._blocks and (token := turns.take_blocking(deadline)) is None:
+            with self.activity:
+                raise _not_sent(deadline)
+        return self._send(send, request, expected, deadline, turns, token)
+
+    async def _send(
+        self, send: Send[T], request: T, expected: type[R], deadline: Deadline, turns: Turns, token: CallPermit | None
     ) -> R:
-        """Return the result of a query."""
-        request = Read(0, kv.encode(query), consistency)
-        return expect((await self._call_in_turn(request, self.deadline(timeout))).result, expected)
+        with self.activity:
+            token = token or await _wait_for_turn(turns, deadline)
+            try:
+                return expect((await send(self.dispatcher, request, deadline)).result, expected)
+            finally:
+                turns.give_back(token)
 
     async def call(self, request: Request[T], timeout: float | None) -> T:
         """Send any request to a node that can answer it."""
         deadline = self.deadline(timeout)
-        if request.wait_s() == 0.0:
-            return await self._call_in_turn(request, deadline)
-        # Such a request can take long, so it does not take a turn from other calls.
-        with self.activity:
-            return await self.dispatcher.call(request, deadline)
-
-    async def _call_in_turn(self, request: Request[T], deadline: Deadline) -> T:
+        if request.wait_s() != 0.0:
+            # Such a request can take long, so it does not take a turn from other calls.
+            with self.activity:
+                return await self.dispatcher.call(request, deadline)
         turns = self.dispatcher.network.scope().turns
         with self.activity:
-            token = turns.take_free() or await _wait_for_turn(turns, deadline)
+            token = await _wait_for_turn(turns, deadline)
             try:
                 return await self.dispatcher.call(request, deadline)
             finally:
@@ -111,5 +129,9 @@ class Store:
 
 async def _wait_for_turn(turns: Turns, deadline: Deadline) -> CallPermit:
     if (token := await turns.take(deadline)) is None:
-        raise NotDone(f"not sent within {deadline.seconds:g} s, because other calls of this client were under way")
+        raise _not_sent(deadline)
     return token
+
+
+def _not_sent(deadline: Deadline) -> NotDone:
+    return NotDone(f"not sent within {deadline.seconds:g} s, because other calls of this client were under way")

@@ -1,25 +1,40 @@
 """Turns and joint work, with threads and in an event loop: nobody waits beyond its deadline, and nothing is lost."""
 
 import asyncio
+import inspect
+import sys
 import threading
 import time
 import weakref
+from collections.abc import Callable
+from types import FrameType
 
 import pytest
 
+from raftnode.client import Client, blocking
 from raftnode.client.async_network import LoopSignal
 from raftnode.client.blocking import ThreadSignal, run
-from raftnode.client.errors import NotDone
+from raftnode.client.errors import ConnectionFailed, NotDone
 from raftnode.client.sharing import CallPermit, Joint, Turns
 from raftnode.client.transport import Deadline
+from tests.support.fake_node import FakeCluster
 from tests.support.programs import in_threads
 
 
-def take(turns: Turns, seconds: float = 0.0) -> CallPermit | None:
+def take_in_coroutine(turns: Turns, seconds: float = 0.0) -> CallPermit | None:
     return run(turns.take(Deadline(seconds)))
 
 
-def test_threads_take_turns() -> None:
+def take_blocking(turns: Turns, seconds: float = 0.0) -> CallPermit | None:
+    return turns.take_free() or turns.take_blocking(Deadline(seconds))
+
+
+Take = Callable[..., CallPermit | None]
+both_ways = pytest.mark.parametrize("take", [take_in_coroutine, take_blocking])
+
+
+@both_ways
+def test_threads_take_turns(take: Take) -> None:
     """Never more than there are, and everybody comes."""
     turns = Turns(3, ThreadSignal)
     inside: list[int] = []
@@ -41,7 +56,8 @@ def test_threads_take_turns() -> None:
     assert max(most) <= 3
 
 
-def test_a_turn_that_does_not_become_free_is_waited_for_until_the_deadline() -> None:
+@both_ways
+def test_a_turn_that_does_not_become_free_is_waited_for_until_the_deadline(take: Take) -> None:
     """And a caller that gave up takes none later."""
     turns = Turns(1, ThreadSignal)
     token = take(turns)
@@ -55,11 +71,50 @@ def test_a_turn_that_does_not_become_free_is_waited_for_until_the_deadline() -> 
     assert take(turns) is None
 
 
+@pytest.mark.parametrize("call", [lambda c: c.put("k", "v"), lambda c: c.get("k")], ids=["write", "read"])
+def test_a_thread_waits_for_its_turn_in_one_coroutine(call: Callable[[Client], object]) -> None:
+    """Each further coroutine costs stack and garbage collection. With 10,000 threads, that delayed every call."""
+    coroutines: set[str] = set()
+
+    def note(frame: FrameType, event: str, _: object) -> None:
+        if frame.f_code.co_flags & inspect.CO_COROUTINE:
+            coroutines.add(frame.f_code.co_qualname)
+
+    with FakeCluster() as nodes, Client(nodes.endpoints, timeout=0.001) as client:
+        taken = list(iter(client._network.scope().turns.take_free, None))
+        sys.setprofile(note)
+        try:
+            with pytest.raises(NotDone, match="other calls"):
+                call(client)
+        finally:
+            sys.setprofile(None)
+        assert len(taken) == blocking.CALLS_MAX
+        assert len(coroutines) == 1, coroutines
+        assert {name: count for name, count in client.counters.items() if count} == {"calls": 1, "not_done": 1}
+
+
+def test_a_call_does_not_sleep_after_its_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
+    """After any sleep, a thread waits for the interpreter again, behind thousands of others."""
+    deadline, sleeps = Deadline(60.0), []
+
+    async def time_out(address: str, *_: object) -> None:
+        deadline.at -= 60.0
+        raise ConnectionFailed(address, "no answer")
+
+    with FakeCluster() as nodes, Client(nodes.endpoints) as client:
+        client.put("k", "v")
+        monkeypatch.setattr(client._network, "call", time_out)
+        monkeypatch.setattr(blocking, "pause", lambda seconds, _: sleeps.append(seconds))
+        with pytest.raises(NotDone):
+            run(client._store.dispatcher.write(b"", deadline))
+    assert sleeps == []
+
+
 def test_a_turn_that_is_lost_comes_back() -> None:
     """An exception from a signal handler may end a call at any instruction, also before it could give the turn back."""
     turns = Turns(1, ThreadSignal)
     for _ in range(3):
-        assert take(turns) is not None
+        assert take_in_coroutine(turns) is not None
     unused = weakref.ref(turns)
     del turns
     assert unused() is None
