@@ -228,7 +228,7 @@ class Replica:
             self.node.current_term,
             version=self.settings.version,
             last_log_index=self.node.last_log_index,
-            snapshot_index=self.node.log_snapshot_index,
+            snapshot_index=0 if newest is None else newest.index,
             after=self.events.previous_end,
             **known,
         )

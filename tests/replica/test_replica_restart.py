@@ -184,6 +184,17 @@ def test_a_restart_reports_no_old_change_of_the_members_as_new(seconds: float) -
         assert {node: member_events(cluster, node) for node in before} == before
 
 
+def test_the_start_names_the_newest_snapshot_also_if_the_log_reaches_further_back() -> None:
+    cluster = Cluster()
+    leader, client = cluster.leader(), cluster.client()
+    taken = client.ask(leader, wire.TriggerSnapshot(client.next_id()))
+    cluster.kill(leader)
+    cluster.restart(leader)
+    assert cluster.replica(leader).node.log_snapshot_index == 0
+    started = cluster.replica(leader).events.after("", "node.started")[0][-1]
+    assert started.data["snapshot_index"] == taken.snapshot.index > 0
+
+
 def test_the_log_of_0_1_0_is_applied_without_events_of_its_changes() -> None:
     """It says neither what was committed nor what was reported: nothing in it is new."""
     cluster = Cluster()
