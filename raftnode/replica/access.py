@@ -44,7 +44,7 @@ _MEANINGS: Final = {
     "reader": "read all keys",
     "writer": "read and change all keys",
     "operator": "add and remove members",
-    "backup": "read all data, and change nothing",
+    "backup": "copy all data, and change nothing",
 }
 """What the recommended roles allow."""
 

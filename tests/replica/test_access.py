@@ -473,7 +473,7 @@ def test_a_refusal_names_the_command_that_grants_what_is_missing() -> None:
     for request in (wire.GetLog(app.next_id(), 1, 1), wire.TriggerSnapshot(app.next_id())):
         # A snapshot is taken to be copied, which an operator may not do.
         assert denied(app.ask(1, request)).endswith(
-            "use another client for that, with the role backup, which may read all data, and change nothing: "
+            "use another client for that, with the role backup, which may copy all data, and change nothing: "
             "raftctl tls client app-backup --role backup"
         )
     night = join(cluster, "night", "backup")
@@ -482,7 +482,7 @@ def test_a_refusal_names_the_command_that_grants_what_is_missing() -> None:
     ci.caller = caller("ci", "reader", "backup", prefixes=(b"ci/",), by="token")
     assert denied(ci.ask(1, wire.GetLog(ci.next_id(), 1, 1))) == (
         'ci may use only keys that begin with "ci/", and this request concerns all keys; '
-        "use another client for that, with the role backup, which may read all data, and change nothing: "
+        "use another client for that, with the role backup, which may copy all data, and change nothing: "
         "raftctl tls token ci-backup --role backup"
     )
     ci.caller = caller("ci", "reader", prefixes=(b"ci/",), by="token")
