@@ -328,7 +328,10 @@ class CommandContext:
             command = registry.load(found[0])
             taken = {param.name for param in command.params}
             # Every command that asks a cluster accepts --context.
-            if "context" not in taken or (command.path in _ISSUING and not command.from_file):
+            if "context" not in taken:
+                return []
+            # The authority may be on another machine, which has other paths and contexts.
+            if command.path in _ISSUING and not (command.from_file and (self.authority or "pki" in self._values)):
                 return []
             # A command with other nodes may be for another cluster, but still for this user.
             shown = ("credentials",) if has_option(words, "-e", "--endpoint") else tuple(_SHOWN_OPTIONS)
@@ -364,6 +367,10 @@ class CommandContext:
             return ["--pki", pki] if issues and not has_option(words, "--pki") else []
 
         return with_options(text, choose, at_end=True)
+
+    def at_authority(self, command: str) -> str:
+        """Return the end of an advice: where to run a command that needs the authority, and the command."""
+        return f"{'' if self.authority else ', on the machine that has the authority'}: {self.with_authority(command)}"
 
     def progress(self) -> "ProgressReporter":
         """Return the progress reporter: it updates one line on a terminal, else it prints a line every five seconds."""

@@ -3,6 +3,7 @@
 import hashlib
 import os
 import shlex
+import shutil
 import subprocess
 import sys
 import time
@@ -171,10 +172,12 @@ def test_the_deadline_begins_when_the_credentials_are_loaded(monkeypatch: pytest
         assert cluster.deadline.elapsed <= time.monotonic() - loaded[0]
 
 
-def test_messages_name_the_cluster_in_every_command_that_asks_it() -> None:
+def test_messages_name_the_cluster_in_every_command_that_asks_it(tmp_path: Path) -> None:
     """And in no other, except that config explain takes the same options."""
     status = registry.load("status")
-    ctx = CommandContext(status, status.bind({"credentials": "pki/admin"}))
+    (tmp_path / "ca.key").touch()
+    ctx = CommandContext(status, status.bind({"credentials": str(tmp_path / "admin")}))
+    assert ctx.source.credentials
     found = {path for path in registry.COMMANDS if "--credentials" in ctx.to_paste(f"raftctl {path}")}
     # These need no node, and the credentials in use may have ended.
     issuing = {"tls node", "tls renew", "tls token"}
@@ -401,6 +404,17 @@ def test_the_certificate_of_a_removed_member_is_named(secured: FakeCluster, cli:
         assert got.code == 0, got.err
         assert f"tls revoke {gone} --pki {alice.parent}\n" in got.err
         assert f"the certificate of {gone} gives full access until it is revoked" in got.err
+
+
+def test_a_command_for_the_authoritys_machine_has_no_path_of_this_one(
+    secured: FakeCluster, cli: Cli, alice: Path, tmp_path: Path
+) -> None:
+    """A member may be removed on a node's machine, with that node's certificate."""
+    own = shutil.copytree(alice, tmp_path / "data" / "tls")
+    got = cli(f"member remove n3 --yes -e {secured.endpoints} --credentials {own}")
+    assert "on the machine that has the authority: raftctl tls revoke n3\n" in got.err
+    got = cli(f"member add n4 --address 127.0.0.1:1 --timeout 300ms --credentials {own}")
+    assert "on the machine that has the authority: raftctl tls node n4\n" in got.err
 
 
 def test_only_the_certificates_of_members_are_renewed_together(

@@ -213,6 +213,16 @@ def test_revoke_says_which_nodes_do_not_have_the_file(cli: Cli, running: FakeClu
     assert "  n1, n2: without TLS, and open to everybody; n3: no answer\n" in cli(again).err
 
 
+def test_revoke_says_why_it_knows_only_the_nodes_of_the_file(cli: Cli, directory: Path) -> None:
+    """The file may be that of the first day, and then the printed lines reach no member."""
+    file = write_file(directory / "cluster.toml", ClusterNode(1, "n1", "127.0.0.1:1", None))
+    assert cli("tls client billing --role writer -f", file).code == 0
+    got = cli("tls revoke billing --credentials nowhere -f", file)
+    assert got.code == 0
+    assert f"  these are the nodes of {file}, and the members may be others by now: " in got.err
+    assert "there is no directory" in got.err
+
+
 @pytest.mark.parametrize("other", ["", "admin2"])
 def test_who_revokes_himself_is_warned_and_sees_it_hold(
     cli: Cli, running: FakeCluster, tmp_path: Path, other: str

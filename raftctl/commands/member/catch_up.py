@@ -236,8 +236,8 @@ def certificate_hint(ctx: CommandContext, name: str, cluster_file: "Path | None"
     if ctx.trust is None:
         return []
     command = f"raftctl tls node {quote(name)}"
-    command = f"{command} -f {quote(cluster_file)}" if cluster_file else ctx.with_authority(command)
-    return [f"its certificate must be there first: {command}"]
+    how = f": {command} -f {quote(cluster_file)}" if cluster_file else ctx.at_authority(command)
+    return [f"its certificate must be there first; make it{how}"]
 
 
 def start_hint(

@@ -258,10 +258,9 @@ def tolerance_text(effect: MembersChanged) -> str:
 def say_how_to_revoke(ctx: CommandContext, name: str) -> None:
     """Say that a removed member's certificate stays valid, and how to revoke it."""
     if ctx.trust is not None:
-        where = "" if ctx.authority else ", on the machine that has the authority"
         ctx.note(
             f"the certificate of {name} gives full access until it is revoked or ends; "
-            f"unless {name} joins again, revoke it{where}: {ctx.with_authority(f'raftctl tls revoke {quote(name)}')}"
+            f"unless {name} joins again, revoke it{ctx.at_authority(f'raftctl tls revoke {quote(name)}')}"
         )
 
 

@@ -96,7 +96,12 @@ class NodeMachines:
     def copy_access(self, pki: "Pki", digest: str = "") -> list[str]:
         """Return the lines that say how to copy access.toml to every node whose file does not have this `digest`."""
         names = [name for name, place in self.found.items() if not digest or place.access != digest]
-        return self.copy(dict.fromkeys(names or ["each node"], pki.directory), pki.access_file.name)
+        lines = self.copy(dict.fromkeys(names or ["each node"], pki.directory), pki.access_file.name)
+        if self.silent and self.file is not None and not any(place.refuses for place in self.found.values()):
+            lines.append(
+                f"  these are the nodes of {self.file.path}, and the members may be others by now: {self.silent}"
+            )
+        return lines
 
 
 def find_cluster_file(ctx: CommandContext, cluster_file: str) -> ClusterFile | None:
