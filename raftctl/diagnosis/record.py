@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from datetime import datetime
 from itertools import pairwise
 from typing import Final
@@ -9,7 +10,7 @@ from typing import Final
 from raftctl.diagnosis.findings import Facts, Finding, Severity
 from raftctl.output.text import human_duration
 from raftctl.story.incidents import Incident, find_incidents
-from raftnode.config.text import quote
+from raftnode.config.text import name_list, quote
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import EventRecord
 from raftnode.wire.counted import counted
@@ -37,16 +38,19 @@ BACKUP_S: Final = 7 * 86400.0
 
 def find_flapping(facts: Facts) -> Iterator[Finding]:
     """Leaders that are lost repeatedly, as `events explain` reports it."""
-    begin = rfc3339(facts.now - FLAPPING_S)
+    begin = facts.now - FLAPPING_S
     # Use all events, because earlier ones may show the cause.
-    recent = [i for i in find_incidents(facts.events) if i.end >= begin]
+    incidents = find_incidents(facts.events)
+    recent = [replace(i, unplanned_at=tuple(at for at in i.unplanned_at if at >= begin)) for i in incidents]
     lost = [incident for incident in recent if _unplanned(incident)]
     count = sum(map(_unplanned, lost))
     if count >= FLAPPING:
         evidence = tuple(map(_cause, lost[-FLAPPING:]))
         if earlier := sum(map(_unplanned, lost[:-FLAPPING])):
             evidence = (f"not listed: {counted(earlier, 'earlier election')}", *evidence)
-        text = f"{count} unplanned elections in the last hour"
+        if missing := _without_events(facts, rfc3339(begin)):
+            evidence += (f"the events of {name_list(missing)} are missing, and may show more",)
+        text = f"{'at least ' * bool(missing)}{count} unplanned elections in the last hour"
         look = "raftctl events explain --since 1h"
         severity = Severity.NOTE
         if not _has_ended(facts, lost):
@@ -55,9 +59,15 @@ def find_flapping(facts: Facts) -> Iterator[Finding]:
         yield Finding(severity, "leader.flapping", "", text, look, evidence=evidence)
 
 
+def _without_events(facts: Facts, begin: str) -> list[str]:
+    """Return the members that gave no events, and those that were removed since `begin`, whose events are gone."""
+    removed = {str(e.data.get("member")) for e in facts.events if e.type == "member.removed" and e.ts >= begin}
+    return sorted(removed | ({member.name for member in facts.view.members} - {e.node for e in facts.events}))
+
+
 def _unplanned(incident: Incident) -> int:
     """Return how many elections of an incident the events show to be unplanned."""
-    return 0 if incident.code in INTENDED else incident.elections - incident.maybe_planned
+    return 0 if incident.code in INTENDED else len(incident.unplanned_at)
 
 
 def _cause(incident: Incident) -> str:
@@ -97,10 +107,10 @@ def find_refused_nodes(facts: Facts) -> Iterator[Finding]:
 
 
 def _is_settled(facts: Facts, event: EventRecord) -> bool:
-    """Return whether a refusal came only from an old list of members that was replaced since.
+    """Return whether a refusal came from an old list of members, or was that of a process that was replaced since.
 
-    This happens while a node joins again: nodes still expect its earlier id at its address. A refusal because of other
-    data is never settled, because a copy of a healthy member may have been refused.
+    While a node joins again, nodes still expect its earlier id at its address. A refusal because of other data is
+    settled only by a later start of the member, because a copy of a healthy member may have been refused.
     """
     members = facts.view.members
     wanted = OTHER_NODE.search(str(event.data.get("reason", "")))
@@ -113,7 +123,8 @@ def _is_settled(facts: Facts, event: EventRecord) -> bool:
         return False
     # An event has the id instead of the name only if the member was not known yet.
     was_old = called != peer.name or event.data.get("code") in (REJECT_NODE, REJECT_REMOVED)
-    return was_old and by.id not in peer.status.cannot_dial
+    was_started = any(e.type == "node.started" and e.node == peer.name and e.ts > event.ts for e in facts.events)
+    return (was_old or (was_started and peer.up)) and by.id not in peer.status.cannot_dial
 
 
 def _removed_nodes(facts: Facts) -> Iterator[tuple[str, str]]:

@@ -13,7 +13,16 @@ from typing import Final, NamedTuple
 
 from raftctl.story.outages import INF, stopping_since
 from raftctl.story.runs import SILENT_S, Runs, heard_ago
-from raftctl.story.timeline import CLOCKS_BEAR_S, LATE_S, added_times, number_of, seconds_of, with_names, without_id
+from raftctl.story.timeline import (
+    CLOCKS_BEAR_S,
+    LATE_S,
+    added_times,
+    number_of,
+    reconnections,
+    seconds_of,
+    with_names,
+    without_id,
+)
 from raftnode.wire.client import EventRecord
 from raftnode.wire.codes import RoleCause, role_cause
 
@@ -94,7 +103,7 @@ def find_activities(events: Iterable[EventRecord], now: float = INF) -> list[Nod
     contacts, runs = _Contacts(), Runs()
     paused: dict[str, float] = {}
     """Until when a node's process last did not run. What it missed until then says nothing about others."""
-    added = added_times(events)
+    added, renewed = added_times(events), reconnections(events)
     left: set[str] = set()
     """The nodes that know that they were removed. They do not know what the members do."""
     term = 0
@@ -127,7 +136,7 @@ def find_activities(events: Iterable[EventRecord], now: float = INF) -> list[Nod
                     # The members have just closed their connections to this node.
                     begun = other.spans[-1].begun
                     other.note(begun if at - begun < CLOCKS_BEAR_S else at, Doing.UNKNOWN)
-        if event.node in left:
+        if event.node in left or event.cursor in renewed:
             continue
         if event.type in ("member.impaired", "member.recovered"):
             reported[str(event.data.get("member"))] = event.term if event.data.get("state") == "down" else -1

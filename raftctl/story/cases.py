@@ -198,9 +198,9 @@ class Case:
 
     @property
     def is_refused_late(self) -> bool:
-        """Whether the node was refused only after the election or the outage, so that the refusal is not the cause."""
+        """Whether the node was refused only after its trouble had begun, so that the refusal is not the cause."""
         effects = [*(e.won for e in self.elections), *(outage.begun for outage in self.all_outages)]
-        return min(effects, default=INF) < self.refused_at < INF
+        return min(effects, default=self.begun + CLOCKS_BEAR_S) < self.refused_at < INF
 
     @property
     def all_outages(self) -> list[Outage]:
@@ -325,7 +325,9 @@ class Cases:
                 begun = self._runs.gaps(node)[-1].ended
             elif (contact := self._latest.get((node, "", "contact"))) is not None:
                 # It was a member before its first start, so what others missed until now does not count.
-                contact.begun = contact.last = at
+                # A refusal does: it was that of another process with its name.
+                contact.begun = min(at, contact.refused_at)
+                contact.last = contact.last if contact.having("node.refused") else at
         fault = "" if kind else _fault(event)
         about = str(event.data.get("caller", event.data.get("peer", ""))) if kind in _WARNINGS else fault
         case = self._latest.get((node, kind, about))

@@ -50,6 +50,7 @@ class Election:
         absent: The other nodes whose processes did not run when the leader before lost its majority.
         asked: The operator's change of the leader before, such as "demoted", if that is why it no longer leads.
         was_closed: Whether the leader before handed over, and closed its connections then.
+        was_gone: Whether its connections had ended before the others gave it up. A handover comes before that.
         followed_at: When the leader before followed the next one; infinity: no event shows that it did.
         reached_at: When a message from the others first reached it after that.
         is_untold: Whether the events of the leader before are missing: `followed_at` is then when others saw it again.
@@ -67,6 +68,7 @@ class Election:
     absent: list[str] = field(default_factory=list)
     asked: str = ""
     was_closed: bool = False
+    was_gone: bool = False
     followed_at: float = float("inf")
     reached_at: float = float("inf")
     is_untold: bool = False
@@ -119,7 +121,7 @@ class Election:
             return bool(self.winner) and self.transfer is None
         is_told = any(event.node in (self.before, self.winner) for event in self.events)
         silences = [s for event in self.events if (s := number_of(event, "silent_seconds")) is not None]
-        return bool(self.winner and silences) and not is_told and max(silences) < SILENT_S
+        return bool(self.winner and silences) and not (is_told or self.was_gone) and max(silences) < SILENT_S
 
     @property
     def _earlier(self) -> list[EventRecord]:

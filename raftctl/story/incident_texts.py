@@ -69,7 +69,7 @@ def tell(case: Case, heard: Collection[str]) -> Story | None:
     story = story or (None if case.is_refused_late else refusal) or _about_end(case)
     story = story or _about_stall(case) or (_about_leader(case, heard) if case.elections else _about_trouble(case))
     if story is None:
-        return None
+        return refusal
     follows = [part for election in case.elections for part in _after(election, with_outage=not case.outages)]
     if case.node and (story.code != "quorum.lost" or not case.elections):
         either = " either" if case.fault in ("run", "pause") else ""
@@ -77,7 +77,7 @@ def tell(case: Case, heard: Collection[str]) -> Story | None:
     if case.outages:
         follows.append(_no_writes(case.all_outages))
     if refusal and case.is_refused_late:
-        follows.append(f"later {refusal.text}")
+        follows.append(f"later, at {rfc3339(case.refused_at)}, {refusal.text}")
     return story._replace(text="; ".join([story.text, *follows, *_how_it_ended(case)]))
 
 
@@ -93,11 +93,14 @@ def tell_repeated(cases: Sequence[tuple[Case, Story]]) -> Story:
 
 def _about_refusal(case: Case) -> Story | None:
     """Return which members refused a node, if any did. This comes first, because a refused node cannot work."""
-    refused = case.having("node.refused")
-    if not refused:
-        return None
-    by = _names(dict.fromkeys(event.node for event in refused))
-    return Story("node.refused", f"{by} refused {case.node}: {reason_of(refused[-1])}", f"{case.node} was refused")
+    by_code: dict[str, list[EventRecord]] = {}
+    for event in case.having("node.refused"):
+        by_code.setdefault(str(event.data.get("code")), []).append(event)
+    texts = [
+        f"{_names(dict.fromkeys(event.node for event in same))} refused {case.node}: {reason_of(same[-1])}"
+        for same in by_code.values()
+    ]
+    return Story("node.refused", "; then ".join(texts), f"{case.node} was refused") if texts else None
 
 
 def _about_end(case: Case) -> Story | None:
@@ -379,7 +382,7 @@ def about_members(case: Case) -> Story:
             "member.removed": "was removed",
             "member.updated": f"moved to {data.get('address')}",
             "member.drained": "was drained",
-            "member.undrained": "may lead again",
+            "member.undrained": "was undrained",
         }[event.type]
         later = seconds_of(event) - case.begun
         steps.setdefault(
@@ -411,16 +414,16 @@ def _no_writes(outages: Sequence[Outage]) -> str:
     return f"nobody could write for {about} {lasting(sum(outage.seconds for outage in outages))}{in_all}{missing}"
 
 
-def no_witness(nodes: Collection[str]) -> str:
-    """Return that these nodes, whose events are the only ones, do not show whether writes were possible."""
-    return f"the events of {_names(sorted(nodes))} do not show whether anybody could write then"
+def no_witness(missing: Sequence[str]) -> str:
+    """Return that it is not known whether writes were possible, because the events of these nodes are missing."""
+    return f"the events of {_names(missing)} are missing, and the others do not show whether anybody could write then"
 
 
 def _how_it_ended(case: Case) -> list[str]:
     """Return how long the node was away or impaired, or that this may still last."""
     node = case.node
     if case.is_removed:
-        return [f"{node} was removed"]
+        return [f"no event shows that {node} recovered before its removal"]
     if "stopped" in case.open:
         return ["no event says that it was started again"]
     if "full" in case.open:

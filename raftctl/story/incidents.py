@@ -25,6 +25,7 @@ from raftctl.story.timeline import (
     missing_nodes,
     node_id_of,
     number_of,
+    reconnections,
     seconds_of,
     with_names,
     with_plain_names,
@@ -73,7 +74,7 @@ class Incident:
         text: What happened, in a sentence.
         cause: The cause, without numbers; empty: no event shows it.
         elections: How many leaders were elected because of it.
-        maybe_planned: How many of these elections were or may have been handovers.
+        unplanned_at: When those of them were won that cannot have been a stopping leader's or an unexplained handover.
         is_over: Whether events show that it has ended.
         events: In their order.
         outages: When it made writes impossible.
@@ -93,7 +94,7 @@ class Incident:
     outages: tuple[Outage, ...] = ()
     away_seconds: float = 0.0
     is_blind: bool = False
-    maybe_planned: int = 0
+    unplanned_at: tuple[float, ...] = ()
 
 
 def find_incidents(events: Sequence[EventRecord]) -> list[Incident]:
@@ -127,7 +128,8 @@ def find_incidents(events: Sequence[EventRecord]) -> list[Incident]:
         if story is not None:
             found.append((case, story))
     blind = unknown_times(events, [outage for case, _ in found for outage in case.all_outages])
-    return [incident_of(case, story, positions, blind) for case, story in _join_repeated(found)]
+    missing = missing_nodes(events)
+    return [incident_of(case, story, positions, blind, missing) for case, story in _join_repeated(found)]
 
 
 def unknown_times(events: Sequence[EventRecord], outages: Sequence[Outage]) -> list[tuple[float, float]]:
@@ -156,6 +158,7 @@ def _sort(events: Sequence[EventRecord]) -> list[Case]:
     """Return the cases, each with the elections that it caused. An election without a cause becomes a case."""
     removed, left, paused = set[str](), set[str](), dict[str, float]()
     elections, runs, outages, departures = Elections(), Runs(), Outages(), Departures()
+    renewed = reconnections(events)
     cases = Cases(runs, added_times(events))
     for event in events:
         at = seconds_of(event)
@@ -165,7 +168,8 @@ def _sort(events: Sequence[EventRecord]) -> list[Case]:
             left.add(event.node)
         if event.node not in left:
             outages.take(event, at, runs.gaps(event.node)[-1].ended if event.type == "node.started" else INF)
-        departures.take(event, at)
+        if event.cursor not in renewed:
+            departures.take(event, at)
         if event.type == "member.removed":
             removed.add(str(event.data.get("member")))
         elif event.type == "member.added":
@@ -238,6 +242,10 @@ class Departures:
         """The names of members by id, because after a removal the others record only the id."""
         self._changes: dict[str, list[tuple[float, EventRecord]]] = {}
         self._closed: dict[str, list[float]] = {}
+        self._unconnected: set[tuple[str, str]] = set()
+        """Each node with a peer whose connection to it has ended."""
+        self._dropped: set[str] = set()
+        """The cursors of the events with which nodes gave up a leader whose connection had ended before."""
         self._seen: dict[str, list[float]] = {}
         """When others saw a node take part. Voters are recorded by id."""
         self._reached: dict[str, list[float]] = {}
@@ -264,6 +272,11 @@ class Departures:
             self._resumed.setdefault(event.node, []).append(at)
         elif event.type == "peer.disconnected":
             self._closed.setdefault(str(data.get("peer")), []).append(at)
+            self._unconnected.add((event.node, str(data.get("peer"))))
+        elif event.type == "peer.connected":
+            self._unconnected.discard((event.node, str(data.get("peer"))))
+        elif event.type == "leader.changed" and (event.node, str(data.get("from"))) in self._unconnected:
+            self._dropped.add(event.cursor)
 
     def explain(self, election: Election) -> None:
         """Add what happened to the leader before this election."""
@@ -277,6 +290,7 @@ class Departures:
         closed_by = min(election.won, election.last) + CLOSES_S
         election.was_closed = _next(self._closed.get(before, []), election.begun) <= closed_by
         losses = [e for e in election.events if e.type == "leader.changed" and e.data.get("from") == before]
+        election.was_gone = bool(losses) and all(loss.cursor in self._dropped for loss in losses)
         if len(losses) == 1 and (silent := number_of(losses[0], "silent_seconds")) is not None:
             node, at = losses[0].node, seconds_of(losses[0])
             if _next(self._resumed.get(node, []), at - silent - MEASURED_S) <= at:
@@ -616,9 +630,13 @@ def _join_repeated(found: list[tuple[Case, Story]]) -> list[tuple[Case, Story]]:
 
 
 def incident_of(
-    case: Case, story: Story, positions: Mapping[str, int], blind: Sequence[tuple[float, float]]
+    case: Case,
+    story: Story,
+    positions: Mapping[str, int],
+    blind: Sequence[tuple[float, float]] = (),
+    missing: Sequence[str] = (),
 ) -> Incident:
-    """Return a case as an incident. `blind`: when the events do not show whether anybody could write."""
+    """Return a case as an incident. `blind`: when only the `missing` nodes know whether anybody could write."""
     events = case.events + [event for election in case.elections for event in election.events]
     # A leader that is cut off may step down after the next one was elected.
     stepped_down = (seconds_of(e) for e in events if e.node == case.node and role_cause(e) == RoleCause.CHECK_QUORUM)
@@ -626,7 +644,7 @@ def incident_of(
     is_first_start = story.code in ("node.started", "node.restored")
     is_trouble = bool(events) and not (case.kind or case.all_outages or is_first_start)
     is_blind = is_trouble and any(begun <= last and ended > case.begun for begun, ended in blind)
-    unknown = f"; {no_witness({event.node for event in events})}" if is_blind else ""
+    unknown = f"; {no_witness(missing)}" if is_blind else ""
     return Incident(
         start=rfc3339(case.begun),
         end=rfc3339(last),
@@ -640,5 +658,5 @@ def incident_of(
         outages=tuple(case.all_outages),
         away_seconds=case.absence,
         is_blind=is_blind,
-        maybe_planned=sum(election.may_be_planned for election in case.elections),
+        unplanned_at=tuple(e.won for e in case.elections if e.winner and not e.may_be_planned),
     )

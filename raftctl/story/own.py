@@ -232,7 +232,7 @@ class _Record:
             case, story = line.case, line.story
             text = story.text.replace(f"; {UNEXPLAINED}", "") + _STILL.get(next(iter(case.open), ""), "")
             case.events = list({event.cursor: event for event in case.events}.values())
-            incident = incident_of(case, story._replace(text=text), self._positions, ())
+            incident = incident_of(case, story._replace(text=text), self._positions)
             away = incident.away_seconds if story.code.startswith("node.") else 0.0
             found.append(replace(incident, is_blind=not case.outages, away_seconds=away, elections=line.elections))
         return found

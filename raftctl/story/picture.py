@@ -8,6 +8,7 @@
     L leads, - follows, . absent, ? without a leader, X no writes
 
 A column shows the shortest of the things that happened in it, so that short events stay visible on a long timeline.
+An absence of less than half a column has a sign of its own.
 """
 
 from bisect import bisect_right
@@ -36,10 +37,12 @@ LISTED_MAX: Final = 10
 NO_WRITES: Final = "no writes"
 _SIGN: Final = "X"
 _BLIND: Final = "~"
+_BRIEFLY: Final = ":"
 _MEANING: Final = {
     Doing.LEADS: "leads",
     Doing.FOLLOWS: "follows",
     Doing.ABSENT: "absent",
+    _BRIEFLY: "absent for part of a column",
     Doing.SEEKS: "without a leader",
 }
 _NOTABLE: Final[Sequence[Doing]] = (Doing.ABSENT, Doing.LEADS)
@@ -123,15 +126,18 @@ def _row(activity: NodeSpans, times: Sequence[float]) -> str:
         while spans[at + 1][0] <= begin:
             at += 1
         lasted: dict[Doing, float] = {}
-        current = at
+        current, longest_absence = at, 0.0
         while current < len(spans) - 1 and (current < 0 or spans[current][0] < end):
             since = begin if current < 0 else max(begin, spans[current][0])
             doing = Doing.UNKNOWN if current < 0 else spans[current][1]
             # This way, a node that has just started or ended is shown as well.
             weight = 1e-9 if doing is Doing.UNKNOWN else 1.0
             lasted[doing] = lasted.get(doing, 0.0) + weight * (min(end, spans[current + 1][0]) - since)
+            if doing is Doing.ABSENT:
+                longest_absence = max(longest_absence, lasted[doing], spans[current + 1][0] - spans[current][0])
             current += 1
-        row += next((doing for doing in _NOTABLE if doing in lasted), max(lasted, key=lasted.__getitem__))
+        sign = next((doing for doing in _NOTABLE if doing in lasted), max(lasted, key=lasted.__getitem__))
+        row += _BRIEFLY if sign is Doing.ABSENT and longest_absence < (end - begin) / 2 else sign
     return row
 
 

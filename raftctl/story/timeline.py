@@ -23,6 +23,9 @@ CLOCKS_BEAR_S: Final = 1.0
 LATE_S: Final = 2.0
 """For how long after a cut or a pause a node may still read messages that were sent before."""
 
+RECONNECTS_S: Final = 0.25
+"""No process is started again so quickly, so a peer that is connected again within this time ran all the time."""
+
 
 def number_of(event: EventRecord, name: str) -> float | None:
     """Return a field that must be a number of seconds; None if it is not."""
@@ -194,6 +197,26 @@ def missing_nodes(events: Iterable[EventRecord]) -> list[str]:
         elif event.type == "member.added":
             removed.discard(str(event.data.get("member")))
     return sorted(members - heard - removed)
+
+
+def reconnections(events: Iterable[EventRecord]) -> set[str]:
+    """Return the cursors of the ends of connections that do not show that the peer was away.
+
+    A node that has loaded new certificates closes its connections itself, and they are made again at once.
+    """
+    found, reloaded, closed = set[str](), dict[str, float](), dict[tuple[str, str], EventRecord]()
+    for event in events:
+        if event.type == "tls.reloaded":
+            reloaded[event.node] = seconds_of(event)
+        elif event.type == "peer.disconnected":
+            closed[event.node, str(event.data.get("peer"))] = event
+            if event.node in reloaded and seconds_of(event) - reloaded[event.node] < RECONNECTS_S:
+                found.add(event.cursor)
+        elif event.type == "peer.connected":
+            end = closed.pop((event.node, str(event.data.get("peer"))), None)
+            if end is not None and seconds_of(event) - seconds_of(end) < RECONNECTS_S:
+                found.add(end.cursor)
+    return found
 
 
 def added_times(events: Sequence[EventRecord]) -> dict[str, float]:

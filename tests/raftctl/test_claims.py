@@ -13,9 +13,9 @@ import pytest
 
 from raftctl.story.activity import Doing, NodeSpans, Span, find_activities
 from raftctl.story.incident_texts import reason_of
-from raftctl.story.incidents import Incident, find_incidents, outages_of, unknown_times, unseen_times
+from raftctl.story.incidents import SIGNS, Incident, find_incidents, outages_of, unknown_times, unseen_times
 from raftctl.story.own import find_own_activities, find_own_incidents
-from raftctl.story.timeline import is_minority, without_late_leaders
+from raftctl.story.timeline import CLOCKS_BEAR_S, is_minority, seconds_of, without_late_leaders
 from raftnode.wire.client import EventRecord
 from raftnode.wire.codes import role_details
 from tests.raftctl.histories import INF, STEP_S, History, Times, common, outside, union
@@ -305,8 +305,13 @@ CLAIMS: dict[str, Callable[..., object]] = {
     r"(?:n\d learned that )?(?:n4|it) (was added as a learner|was removed).*": lambda t, what: t.during(
         t.truth["n4 added" if "added" in what else "n4 removed"]
     ),
-    rf"(?:later )?{NS} refused n4: WORDS": lambda t, ns: all(
-        t.during(union(t.truth["n4 removed"], t.truth[f"{n} full"])) for n in names(ns)
+    rf"(?:later, at {T}, )?(then )?{NS} refused n4: WORDS": lambda t, at, then, ns: (
+        all(t.during(union(t.truth["n4 removed"], t.truth[f"{n} full"])) for n in names(ns))
+        and any(
+            then or abs(seconds_of(e) - (moment(at) if at else t.start)) <= CLOCKS_BEAR_S
+            for e in t.incident.events
+            if e.type == "node.refused"
+        )
     ),
     r"no event (?:says|shows) .*|the events of .*": _says_little,
     r"its process ended before it recorded that it had room": _says_little,
@@ -325,6 +330,13 @@ def _untrue_parts(told: Told) -> Iterator[str]:
         found = next(((match, check) for claim, check in CLAIMS.items() if (match := re.fullmatch(claim, part))), None)
         if found is None or not found[1](told, *found[0].groups()):
             yield f"{'unlisted: ' * (found is None)}{part} | {told.start:.2f} {told.incident.text}"
+
+
+def _untrue_start(incident: Incident) -> Iterator[str]:
+    """An incident begins no later than its events, except SIGNS, which may precede what its sentence tells."""
+    first = min((seconds_of(event) for event in incident.events if event.type not in SIGNS), default=INF)
+    if moment(incident.start) > first + TOLERANCE_S:
+        yield f"start | {incident.start} is after its event at {first:.2f}: {incident.text}"
 
 
 def _untrue_outages(truth: History, incidents: list[Incident], blind: Times, now: float) -> Iterator[str]:
@@ -364,6 +376,7 @@ def _untrue_view(truth: History, events: list[EventRecord], now: float, *, is_pa
     blind = [(-INF, INF)] if is_partial else unknown_times(events, outages_of(incidents))
     for incident in incidents:
         yield from _untrue_parts(Told(truth, incident, now))
+        yield from _untrue_start(incident)
     activities = find_own_activities(events) if is_partial else find_activities(events, now)
     yield from _untrue_outages(truth, incidents, blind + unseen_times(activities, outages_of(incidents)), now)
     for activity in activities:

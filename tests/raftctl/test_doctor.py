@@ -626,7 +626,7 @@ def test_a_contact_a_moment_ago_is_not_the_reason_why_a_node_is_down() -> None:
 def test_the_listed_elections_add_up_to_their_number(monkeypatch: pytest.MonkeyPatch) -> None:
     facts = flapping()
     one = next(i for i in record.find_incidents(facts.events) if i.elections and i.code not in record.INTENDED)
-    lost = [replace(one, elections=count) for count in (1, 1, 2, 1)]
+    lost = [replace(one, unplanned_at=one.unplanned_at * count) for count in (1, 1, 2, 1)]
     monkeypatch.setattr(record, "find_incidents", lambda _: lost)
     (found,) = record.find_flapping(facts)
     assert found.text.startswith("5 ")
@@ -1290,4 +1290,29 @@ def test_missing_events_do_not_make_a_handover_unplanned(nodes: tuple[str, ...])
 
 def test_one_witness_of_silent_leaders_shows_unplanned_elections() -> None:
     (found,) = record.find_flapping(replace(healthy(), now=80.0, events=turns(1.5, "n2")))
-    assert found.text == "6 unplanned elections in the last hour"
+    assert found.text == "at least 6 unplanned elections in the last hour"
+    assert "the events of n1 and n3 are missing, and may show more" in found.evidence
+
+
+def test_one_witness_of_killed_leaders_shows_unplanned_elections() -> None:
+    """They were not silent for long, but their connections had ended. Only those of the last hour count."""
+    lines = ["1 n2 1 leader.changed from=null to=n1"]
+    for term in range(2, 8):
+        at, (old, new) = term * 10, ("n3", "n1") if term % 2 else ("n1", "n3")
+        lines += [
+            f"{at} n2 {term - 1} peer.disconnected peer={old}",
+            f"{at} n2 {term} leader.changed from={old} to=null silent_seconds=0.1",
+            f"{at} n2 {term} leader.changed from=null to={new}",
+            f"{at + 2} n2 {term} peer.connected peer={old}",
+        ]
+    for now, count in ((80.0, 6), (3635.0, 4)):
+        (found,) = record.find_flapping(replace(healthy(), now=now, events=story("\n".join(lines))))
+        assert found.text == f"at least {count} unplanned elections in the last hour"
+
+
+def test_a_refusal_is_settled_by_a_later_start_of_the_member() -> None:
+    """If the member has run all the time, a copy of it was refused."""
+    refused = event("node.refused", 20.0, peer="n2", code="cluster", reason="this is another cluster")
+    for ago, codes in ((10.0, []), (30.0, ["node.refused"])):
+        facts = replace(healthy(), events=[refused, event("node.started", ago, "n2", after="first")])
+        assert [finding.code for finding in record.find_refused_nodes(facts)] == codes

@@ -352,7 +352,7 @@ def test_each_change_of_a_member_has_its_time() -> None:
     client = cluster.client("10.0.0.99:5000")
     expected = []
     for _ in range(2):
-        expected.append((rfc3339(cluster.clock.now)[:21], "n1 was drained and may lead again 3.0s later"))
+        expected.append((rfc3339(cluster.clock.now)[:21], "n1 was drained and was undrained 3.0s later"))
         for action, seconds in ((MemberAction.DRAIN, 3.0), (MemberAction.UNDRAIN, 30.0)):
             client.ask(leader, change(client, MemberOperation(action, 1)))
             cluster.run_for(seconds)
@@ -410,7 +410,7 @@ def test_maintenance_is_no_flapping_whoever_leads() -> None:
     assert [i.text.partition("; nobody could")[0] for i in found if i.code == "leader.transferred"] == expected
     assert {i.code for i in found} == {"cluster.started", "leader.transferred", "members.changed"}
     changed = next(i.text for i in found if i.code == "members.changed")
-    assert "was drained and may lead again 10.0s later, as a client at 10.0.0.99 asked" in changed
+    assert "was drained and was undrained 10.0s later, as a client at 10.0.0.99 asked" in changed
 
 
 def test_each_restart_of_a_rolling_one_is_an_incident() -> None:
@@ -478,7 +478,7 @@ def test_the_incident_of_a_dead_node_ends_when_it_is_removed(leads: bool) -> Non
     about = [incident for incident in find_incidents(timeline(cluster)) if incident.node == f"n{dead}"]
     (found,) = [incident for incident in about if incident.code != "members.changed"]
     assert found.is_over
-    assert found.text.endswith(f"; n{dead} was removed")
+    assert found.text.endswith(f"; no event shows that n{dead} recovered before its removal")
 
 
 def test_nobody_elected_is_no_end() -> None:
@@ -602,4 +602,14 @@ def test_a_refusal_after_an_election_is_not_its_cause() -> None:
     *_, found = find_incidents([*events, refused])
     assert found.code == "leader.lost"
     assert found.text.startswith("n2, which led, was lost: its connections broke; ")
-    assert f"; later {refused.node} refused n2: this is cluster a, and not b; " in found.text
+    assert f"; later, at {refused.ts}, {refused.node} refused n2: this is cluster a, and not b; " in found.text
+
+
+def test_an_election_after_a_kill_is_unplanned_whichever_events_are_missing() -> None:
+    cluster, leader = quiet_cluster()
+    killed(cluster, leader)
+    cluster.run_for(5.0)
+    events = timeline(cluster)
+    for missing in ("n1", "n2", "n3"):
+        _, *found = find_incidents([event for event in events if event.node != missing])
+        assert sum(len(incident.unplanned_at) for incident in found) == 1, missing

@@ -471,7 +471,8 @@ def test_the_loss_of_a_member_is_told_alike_before_and_after_its_machine_joins_a
     events = story(JOINED_AGAIN)
     lost = (
         "n3, which led, was lost; no event says why, and the events of n3 from that time are missing; n1 was elected; "
-        "nobody could write for at least 1.0s (the events of n3 are missing); n3 was removed"
+        "nobody could write for at least 1.0s (the events of n3 are missing); "
+        "no event shows that n3 recovered before its removal"
     )
     _, *told = [(datetime.fromisoformat(i.start).timestamp(), i.text) for i in find_incidents(events)]
     assert told == [
@@ -795,7 +796,7 @@ def test_a_follower_knows_only_when_it_learned_of_a_change() -> None:
          5 n3 1 member.drained   member=n1 id=1 kind=voter index=9
         50 n3 1 member.undrained member=n1 id=1 kind=voter index=20
     """)
-    assert own_texts(events) == ["n3 learned that n1 was drained", "n3 learned that n1 may lead again"]
+    assert own_texts(events) == ["n3 learned that n1 was drained", "n3 learned that n1 was undrained"]
 
 
 def test_a_leader_that_did_not_run_does_not_know_that_its_majority_is_lost() -> None:
@@ -1106,3 +1107,57 @@ def test_a_killed_leader_worked_for_a_moment_after_the_time_that_it_saved(saved:
     """)
     (outage,) = outages_of(find_incidents(events))
     assert (outage.begun, outage.ended) == pytest.approx((lost, 10.3))
+
+
+def test_a_refusal_has_its_own_time() -> None:
+    """Neither that of the node's later start with the right data, nor that at which it was first missed."""
+    refused = """
+         1 n1 1 leader.changed   from=null to=n1
+         1 n1 1 leader.ready
+         4 n1 1 member.impaired  member=n2 state=down reason=silence
+         9 n1 1 node.refused     peer=n2 reason=other-cluster
+    """
+    restored = """20 n2 1 node.started     after=first snapshot_index=7
+        21 n1 1 member.recovered member=n2 was=down
+    """
+    told = [(i.start, i.text) for i in find_incidents(story(refused + restored)) if i.node == "n2"]
+    assert told == [
+        (rfc3339(9.0), "n1 refused n2: other-cluster"),
+        (rfc3339(20.0), "n2 was started from a snapshot of entry 7"),
+    ]
+    (missed,) = [incident for incident in find_incidents(story(refused)) if incident.node == "n2"]
+    assert missed.text.startswith("n2 did not answer n1, which led; ")
+    assert f"; later, at {rfc3339(9.0)}, n1 refused n2: other-cluster" in missed.text
+
+
+def test_a_connection_that_is_made_again_is_no_absence() -> None:
+    """First n2 loads new certificates, and then n1, which leads."""
+    renewed = """
+         1     n2 1 leader.changed    from=null to=n1
+        10     n2 1 tls.reloaded
+        10     n2 1 peer.disconnected peer=n1
+        10.5   n2 1 peer.connected    peer=n1
+        20     n2 1 peer.disconnected peer=n1
+        20.015 n2 1 peer.connected    peer=n1
+    """
+    assert [span.doing for span in find_activities(story(renewed))[0].spans] == [Doing.LEADS]
+
+
+def test_the_nodes_are_named_whose_events_would_show_whether_anybody_could_write() -> None:
+    restarted = """
+         1 n1 1 leader.changed from=null to=n2
+        10 n1 1 node.stopped
+        12 n1 1 node.started   after=stop
+        12 n1 1 leader.changed from=null to=n2
+    """
+    text = find_incidents(story(restarted))[-1].text
+    assert text.endswith("the events of n2 are missing, and the others do not show whether anybody could write then")
+
+
+def test_each_refusal_has_its_own_reason() -> None:
+    refused = """
+        1 n1 1 node.refused peer=n2 code=cluster reason=other-cluster
+        9 n3 1 node.refused peer=n2 code=wiped   reason=wiped
+    """
+    texts = [incident.text for incident in find_incidents(story(refused))]
+    assert texts == ["n1 refused n2: other-cluster; then n3 refused n2: wiped"]

@@ -228,7 +228,7 @@ def test_each_of_two_faults_has_its_cause_beginning_and_length(first: Fault, sec
         assert datetime.fromisoformat(incident.start).timestamp() == pytest.approx(fault.begun, abs=near), texts
         if incident.text.endswith(ENDED_FULL):
             assert datetime.fromisoformat(incident.end).timestamp() == pytest.approx(fault.ended, abs=near), texts
-        elif fault.begun < fault.ended < END and "removed" not in incident.text:
+        elif fault.begun < fault.ended < END and "its removal" not in incident.text:
             assert length(incident) == pytest.approx(fault.ended - fault.begun, abs=near), texts
 
 

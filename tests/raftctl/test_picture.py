@@ -73,7 +73,7 @@ def test_a_short_outage_is_seen_in_a_day() -> None:
     rows = {line[:9].strip(): line[11:] for line in lines[2:6]}
     assert rows["no writes"].count("X") == 1
     at = rows["no writes"].index("X")
-    assert [rows[name][at] for name in ("n1", "n2", "n3")] == ["L", ".", "-"]
+    assert [rows[name][at] for name in ("n1", "n2", "n3")] == ["L", ":", "-"]
     assert rows["n3"].strip(" ") == rows["n3"][at:]
     assert lines[-1].endswith("for 0.2s")
 
