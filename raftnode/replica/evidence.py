@@ -199,10 +199,7 @@ class Evidence(Part):
         if not answers:
             if peer.peer in self._rejected:
                 return Standing(MemberState.REJECTED, f"{name} is refused: its data directory was wiped or replaced")
-            ago = peer.last_contact
-            heard = "not heard from in this term" if ago is None else f"last heard from {ago:.1f} s ago"
-            closed = "" if ago is None or peer.peer in self._connected else "is not connected, and "
-            return Standing(MemberState.DOWN, f"{name} does not answer: it {closed}was {heard}")
+            return Standing(MemberState.DOWN, f"{name} does not answer: it {self._silence(peer)}")
         if peer.lost_after is not None:
             return Standing(
                 MemberState.LOST_LOG,
@@ -226,6 +223,16 @@ class Evidence(Part):
             if peer.match_index < self._overdue():
                 return Standing(MemberState.CATCHING_UP, f"{name} is catching up: {_held(peer, status)}")
         return UP
+
+    def _silence(self, peer: PeerStatus) -> str:
+        """Return what is known of a member that does not answer."""
+        is_connected = peer.peer in self._connected
+        if peer.last_contact is not None:
+            closed = "" if is_connected else "is not connected, and "
+            return f"{closed}was last heard from {peer.last_contact:.1f} s ago"
+        # A node sends nothing before its term is on its disk.
+        causes = " (it may hang or be cut off, or its disk may be full)" if is_connected else ""
+        return f"was not heard from in this term{causes}"
 
     def _overdue(self) -> int:
         """Return the last log index as it was one longest election timeout ago, or when this node was elected.

@@ -63,6 +63,17 @@ def test_a_leader_hands_over_as_soon_as_its_disk_is_full() -> None:
     assert "No space left on device" in str(begun.data["reason"])
 
 
+def test_the_next_leader_allows_for_a_member_that_has_no_room_for_its_term() -> None:
+    """Such a member must not answer, so the leader cannot tell it from one that hangs."""
+    cluster = Cluster()
+    client, old = cluster.client(), cluster.leader()
+    fill(cluster, old)
+    client.send(old, put(client, b"unlucky", b"x" * 1000))
+    cluster.run_for(3 * SETTINGS.election_timeout_max)
+    (impaired,) = cluster.replica(cluster.leader(but=[old])).events.after("", "member.impaired")[0]
+    assert "its disk may be full" in str(impaired.data["reason"])
+
+
 def test_a_leader_without_room_goes_on_if_no_other_voter_has_any() -> None:
     """It serves reads. The first one that has room takes over."""
     cluster = Cluster()
