@@ -24,7 +24,7 @@ from raftnode.daemon.controls import Controls
 from raftnode.daemon.details import SelfDescription, encodable
 from raftnode.daemon.host import Host, SettingsSource
 from raftnode.daemon.http import HttpServer
-from raftnode.daemon.listener import check_own_address, check_ports, listen_problem
+from raftnode.daemon.listener import check_free, check_own_address, check_ports, listen_problem
 from raftnode.daemon.log import LogWriter, background_stderr, failure_cause
 from raftnode.daemon.loop import Runtime, new_event_loop
 from raftnode.daemon.new_address import NewAddress
@@ -219,6 +219,10 @@ async def _serve(
     )
     if security.inherited:
         keep_past(tls_files.past, listen, log)
+    # Check before this start is counted: a node that cannot listen has not run.
+    await check_free(listen)
+    if settings.http_listen is not None:
+        await check_free(settings.http_listen, "http")
     wal, snapshots, boot = open_storage(data_dir, settings)
     opened.callback(wal.abandon)
     log.line(

@@ -21,7 +21,7 @@ from raftnode.core.types import EntryKind, LogEntry
 from raftnode.daemon.run import open_data_dir
 from raftnode.daemon.start_check import lost_while_running
 from raftnode.main import main
-from raftnode.storage.data_dir import DataDir, read_identity
+from raftnode.storage.data_dir import DataDir, read_boots, read_identity
 from raftnode.storage.presence import DataDirLost
 from raftnode.storage.wal import Wal
 from raftnode.testing.nodes import reserved_ports
@@ -381,6 +381,7 @@ def test_run_names_a_port_that_is_in_use(raftnode: Command, cluster_file: Path, 
         assert raftnode("run", "--data-dir", tmp_path / "d") == 8
     assert f"error: cannot listen at {address}  [E_ADDRESS_IN_USE, exit 8]" in raftnode.err
     assert "as after a recovery, leave it running" in raftnode.err
+    assert read_boots(tmp_path / "d") == 0, "the next start is still the first"
 
 
 def test_one_port_for_members_and_for_http_is_refused(raftnode: Command, cluster_file: Path, tmp_path: Path) -> None:
