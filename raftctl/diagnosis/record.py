@@ -3,7 +3,6 @@
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from datetime import datetime
 from itertools import pairwise
 from typing import Final
 
@@ -77,14 +76,13 @@ def _cause(incident: Incident) -> str:
 
 
 def _has_ended(facts: Facts, lost: Sequence[Incident]) -> bool:
-    """Return whether there has been no incident for longer than between any two of these."""
-    times = [(_seconds(incident.start), _seconds(incident.end)) for incident in lost]
-    longest = max((begin - end for (_, end), (begin, _) in pairwise(times)), default=0.0)
-    return facts.now - max(end for _, end in times) > max(longest, QUIET_S)
+    """Return whether there has been no election for longer than between any two of these.
 
-
-def _seconds(time: str) -> float:
-    return datetime.fromisoformat(time).timestamp()
+    The end of an incident does not count, because it moves when the lost node comes back.
+    """
+    times = sorted(at for incident in lost for at in incident.unplanned_at)
+    longest = max((later - at for at, later in pairwise(times)), default=0.0)
+    return facts.now - times[-1] > max(longest, QUIET_S)
 
 
 def find_refused_nodes(facts: Facts) -> Iterator[Finding]:

@@ -463,6 +463,14 @@ def test_elections_that_have_ended_are_no_trouble() -> None:
     assert (found.code, found.severity) == ("leader.flapping", "note")
 
 
+def test_a_lost_leader_that_comes_back_does_not_renew_the_warning(monkeypatch: pytest.MonkeyPatch) -> None:
+    facts = flapping()
+    later = facts.now + 600.0
+    lost = [replace(incident, end=rfc3339(later)) for incident in record.find_incidents(facts.events)]
+    monkeypatch.setattr(record, "find_incidents", lambda _: lost)
+    assert [found.severity for found in record.find_flapping(replace(facts, now=later))] == ["note"]
+
+
 def test_elections_that_go_on_say_what_ends_the_warning() -> None:
     """The evidence has only the causes, because the effects may contradict the findings about the present."""
     (found,) = diagnose(flapping())
