@@ -289,7 +289,9 @@ def _without(activity: NodeSpans, unseen: Mapping[Doing, Sequence[tuple[float, f
 
 def _add_start(own: NodeSpans, runs: Runs, event: EventRecord) -> None:
     """Add the start of a node, and that it was absent before."""
-    (ended, started, _), last = runs.gaps(own.node)[-1], runs.ran_until(own.node)
+    (ended, started, _, mute_since), last = runs.gaps(own.node)[-1], runs.ran_until(own.node)
+    if mute_since + MOMENT_S < ended:
+        own.note(mute_since + MOMENT_S, Doing.UNKNOWN)
     if ended < started:
         own.note(ended, Doing.ABSENT)
     elif event.data.get("after") == "crash" and last > -INF:
@@ -304,7 +306,8 @@ def _end_untold(own: NodeSpans, runs: Runs) -> None:
     untold, own.untold[:] = list(own.untold), []
     for time in untold:
         noticed, unknown = runs.noticed(own.node, time.leader, time.begun, time.ended), time.begun + MOMENT_S
-        if noticed < INF:
+        could_record = all(gap.mute_since == INF for gap in runs.gaps(own.node) if gap.started == time.ended)
+        if noticed < INF and could_record:
             own.spans[:] = [Span(noticed, Doing.ABSENT) if span.begun == unknown else span for span in own.spans]
         else:
             own.untold.append(time)

@@ -164,22 +164,32 @@ def _killed(node: str) -> str:
 
 def _about_cluster(case: Case, starts: Sequence[EventRecord]) -> Story:
     """Return which nodes were started before the first leader."""
-    nodes = sorted({event.node for event in starts})
-    names, were = _names(nodes), "were" if len(nodes) > 1 else "was"
-    after = {event.data.get("after") for event in starts}
-    if after != {"first"}:
-        how = _AFTER.get(str(*after), "") if len(after) == 1 else ""
+    first = [event for event in starts if event.data.get("after") == "first"]
+    again = [event for event in starts if event not in first]
+    nodes, texts = {event.node for event in starts}, []
+    if again:
+        after = {str(event.data.get("after")) for event in again}
+        how = _AFTER.get(after.pop(), "") if len(after) == 1 else ""
         away = f"away for {'up to ' * (len(nodes) > 1)}{lasting(case.away)}, and " if case.away else ""
         # The incident has the time at which writes ended.
-        last = max(starts, key=seconds_of)
+        last = max(again, key=seconds_of)
         by = f"by {last.ts} " if not away and min(map(seconds_of, starts)) - case.begun >= LOOK_S else ""
-        text = f"{names} {were} {away}started again {by}{how}".rstrip()
+        texts.append(f"{_were(again)} {away}started again {by}{how}".rstrip())
+    if first:
+        entries = {str(event.data["snapshot_index"]) for event in first if event.data.get("snapshot_index")}
+        origin = f", with a snapshot of entry {_names(sorted(entries))}" if entries else ""
+        where = " with this data directory" if again or case.ran_before else ""
+        texts.append(f"{_were(first)} started for the first time{where}{origin}")
+    if again:
         # A node that was started after the election has a separate incident.
-        later = Others(down=[node for node in case.others.down if node not in nodes])
-        return Story("cluster.started", "; ".join([text, *later.texts(either=" either")]))
-    entries = {str(event.data["snapshot_index"]) for event in starts if event.data.get("snapshot_index")}
-    origin = f", with a snapshot of entry {_names(sorted(entries))}" if entries else ""
-    return Story("cluster.started", f"{names} {were} started for the first time{origin}")
+        texts += Others(down=[node for node in case.others.down if node not in nodes]).texts(either=" either")
+    return Story("cluster.started", "; ".join(texts))
+
+
+def _were(events: Iterable[EventRecord]) -> str:
+    """Return the nodes of these events, followed by "was" or "were"."""
+    nodes = sorted({event.node for event in events})
+    return f"{_names(nodes)} {'were' if len(nodes) > 1 else 'was'}"
 
 
 def _about_stall(case: Case) -> Story | None:

@@ -600,6 +600,7 @@ def _together(cases: Sequence[Case]) -> Case:
     for case in cases:
         whole.events += case.events
         whole.open |= case.open
+        whole.ran_before |= case.ran_before
     return whole
 
 

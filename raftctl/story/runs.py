@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from raftctl.story.outages import INF, time_of
-from raftctl.story.timeline import CLOCKS_BEAR_S, number_of
+from raftctl.story.timeline import CLOCKS_BEAR_S, RECONNECTS_S, number_of
 from raftnode.wire.client import EventRecord
 
 SILENT_S: Final = 0.3
@@ -21,6 +21,8 @@ SILENT_S: Final = 0.3
 
 _CONFIRMED_S: Final = 2.0
 """How long a new leader may need to report the members that do not answer."""
+
+_ENDS: Final = ("node.stopped", "node.failed")
 
 _HEARD: Final = re.compile(r"last heard from ([0-9.]+) s ago")
 
@@ -32,11 +34,13 @@ class Downtime(NamedTuple):
         ended: When the last process ended, or `started` if no event shows that.
         started: When the next one was started.
         is_least: Whether the last process may have ended earlier, because the others could not notice it at once.
+        mute_since: Since when the last process could not save its events; infinity: no event shows that.
     """
 
     ended: float
     started: float
     is_least: bool = False
+    mute_since: float = INF
 
 
 class Runs:
@@ -66,6 +70,10 @@ class Runs:
         """When another node's connection to a node broke, and until when it was broken."""
         self._full: dict[str, list[tuple[float, float]]] = {}
         """When each node's disk was full, according to its own events."""
+        self._unsaved: dict[str, float] = {}
+        """Since when the others' events show that a node has not saved its own."""
+        self._transfers: set[tuple[str, int]] = set()
+        """The leaders that have recorded a handover, each with its term."""
         self._missed: dict[str, set[str]] = {}
         """The members that each leader has reported, or has lost its connection to."""
 
@@ -81,6 +89,7 @@ class Runs:
         self._own[node] = at, event.type
         self._note_members(event)
         self._note_disk(event, at)
+        self._note_unsaved(event, at)
         if event.type == "leader.changed":
             self._leaders[node] = str(data.get("to") or "")
         if event.type != "peer.disconnected":
@@ -149,6 +158,26 @@ class Runs:
         elif event.type in ("storage.recovered", "node.started") and is_full:
             full[-1] = full[-1][0], at
 
+    def _note_unsaved(self, event: EventRecord, at: float) -> None:
+        data = event.data
+        self._unsaved.pop(event.node, None)
+        match event.type:
+            case "transfer.begun":
+                self._transfers.add((event.node, event.term))
+            case "transfer.requested" if (str(data.get("leader")), event.term) not in self._transfers:
+                self._unsaved.setdefault(str(data.get("leader")), at)
+            case "member.impaired" if data.get("state") == "full":
+                self._unsaved.setdefault(str(data.get("member")), at)
+            case "member.recovered" if self._own.get(str(data.get("member")), (at, ""))[1] not in _ENDS:
+                self._unsaved.pop(str(data.get("member")), None)
+            case "peer.disconnected":
+                peer = str(data.get("peer"))
+                own_at, own_type = self._own.get(peer, (INF, ""))
+                connected = self._broken.get((event.node, peer), (INF, INF))[1]
+                if own_type in _ENDS and own_at < connected < INF:
+                    # A whole run of the peer has left no events.
+                    self._unsaved[peer] = min(connected, self._unsaved.get(peer, INF))
+
     def is_full(self, node: str, at: float) -> bool:
         """Return whether a node's disk was full at this time, according to its events so far."""
         full = self._full.get(node, [])
@@ -170,7 +199,7 @@ class Runs:
 
     def ran_until(self, node: str) -> float:
         """Return until when events show that a node ran before its latest start; -infinity: none does."""
-        ended, started, _ = self._gaps[node][-1]
+        ended, started, *_ = self._gaps[node][-1]
         return ended if ended < started else self._before.get(node, -INF)
 
     def gaps(self, node: str) -> list[Downtime]:
@@ -191,7 +220,8 @@ class Runs:
         """Return the time without a process before this start."""
         node = start.node
         own_at, own_type = self._own.get(node, (-INF, ""))
-        if own_type in ("node.stopped", "node.failed"):
+        has_run_since = own_type in _ENDS and own_at + RECONNECTS_S < self._unsaved.get(node, -INF)
+        if own_type in _ENDS and not has_run_since:
             return Downtime(own_at, at)
         found, late = list[float](), list[float]()
         for (other, about), times in self._broken.items():
@@ -210,6 +240,14 @@ class Runs:
         is_alone = bool(missed) and 2 * len(missed) >= len(missed | self._own.keys())
         alive = [] if alive_until is None or now is None or is_alone else [at - max(0.0, now - alive_until)]
         since, until = self._silences.get(node, (at, -INF))
+        mute_since = own_at if self.is_full(node, at) and not has_run_since else self._unsaved.get(node, INF)
+        if mute_since < INF and node in self._own:
+            # With a full disk, a running node may record nothing and answer no leader. Only its connections tell.
+            ended = [time for time in found + late if max(own_at, mute_since) - SILENT_S <= time < at]
+            end = max(min(ended, default=at), own_at, *alive)
+            silent = min(self._unheard.get(node, INF), since if until >= end - _CONFIRMED_S else INF)
+            is_least = bool(ended) and (min(ended) in late or node in self._apart or silent < end - SILENT_S)
+            return Downtime(end, at, is_least or has_run_since, mute_since)
         if found and until >= min(found) - _CONFIRMED_S:
             # The process may have been paused before it was killed.
             found.append(since)

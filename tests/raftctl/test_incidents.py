@@ -12,6 +12,7 @@ from itertools import pairwise
 import msgspec
 import pytest
 
+from raftctl.story.activity import Doing, find_activities
 from raftctl.story.clocks import clock_offsets, with_right_times
 from raftctl.story.incidents import REPEATS_MIN, find_incidents
 from raftctl.story.outages import time_of
@@ -613,3 +614,70 @@ def test_an_election_after_a_kill_is_unplanned_whichever_events_are_missing() ->
     for missing in ("n1", "n2", "n3"):
         _, *found = find_incidents([event for event in events if event.node != missing])
         assert sum(len(incident.unplanned_at) for incident in found) == 1, missing
+
+
+@functools.cache
+def killed_with_a_full_disk() -> tuple[list[EventRecord], float, float]:
+    """Return the events of a leader that ran with a full disk, and when it was killed and started again."""
+    cluster, leader = quiet_cluster()
+    disk_full(cluster, leader)
+    cluster.kill(leader)
+    cluster.run_for(0.6)
+    cluster.restart(leader)
+    cluster.run_for(5.0)
+    events = timeline(cluster)
+    started = max(seconds_of(event) for event in events if event.type == "node.started")
+    return events, started - 0.6, started
+
+
+@pytest.mark.parametrize("state", ["down", "full"])
+@pytest.mark.parametrize("saved", [True, False])
+def test_a_node_with_a_full_disk_is_not_away_before_it_is_killed(state: str, saved: bool) -> None:
+    """Whatever the next leader reported, and whether or not the disk took the node's last events."""
+    events, ended, started = killed_with_a_full_disk()
+    report = {"member": "n2", "state": state, "reason": "n2 does not answer: it was not heard from in this term"}
+    events = [
+        msgspec.structs.replace(event, data=report) if event.type == "member.impaired" else event
+        for event in events
+        if saved or event.node != "n2" or not ended - 11.0 < seconds_of(event) < started
+    ]
+    (crash,) = [incident for incident in find_incidents(events) if incident.code == "node.crashed"]
+    assert crash.away_seconds == pytest.approx(0.6, abs=0.1)
+    spans = find_activities(events)[1].spans
+    assert [span.begun for span in spans if span.doing is Doing.ABSENT] == [pytest.approx(ended, abs=0.1)]
+    assert [span.doing for span in spans if span.begun < ended - 5.0][-1] is not Doing.LEADS
+
+
+def test_a_run_that_could_record_nothing_is_no_absence() -> None:
+    cluster, leader = quiet_cluster()
+    node = cluster.followers(leader)[0]
+    for seconds in (3.0, 0.6):
+        cluster.kill(node)
+        cluster.run_for(seconds)
+        cluster.restart(node)
+        cluster.run_for(8.0)
+    events = timeline(cluster)
+    _, lost, last = (event for event in events if event.type == "node.started" and event.node == f"n{node}")
+    stop = msgspec.structs.replace(shifted(lost, -3.0), type="node.stopped", data={})
+    events = [e for e in events if e.node != lost.node or not seconds_of(lost) <= seconds_of(e) < seconds_of(last)]
+    events = [msgspec.structs.replace(e, data={"after": "stop"}) if e is last else e for e in events]
+    events.insert(next(i for i, e in enumerate(events) if seconds_of(e) >= seconds_of(stop)), stop)
+    (found,) = [incident for incident in find_incidents(events) if incident.code == "node.restarted"]
+    assert found.text.endswith(" was away for at least 0.6s")
+    spans = find_activities(events)[node - 1].spans
+    assert [span.doing for span in spans if span.begun < seconds_of(lost) + 4.0][-1] is Doing.UNKNOWN
+
+
+def test_first_starts_are_told_apart_from_others_in_one_start_of_the_cluster() -> None:
+    events = [
+        msgspec.structs.replace(
+            e, data=e.data | {"snapshot_index": 7} | ({"after": "unknown"} if e.node == "n2" else {})
+        )
+        if e.type == "node.started"
+        else e
+        for e in timeline(morning_after(nothing))
+    ]
+    assert find_incidents(events)[0].text == (
+        "n2 was started again; n1 and n3 were started for the first time with this data directory, "
+        "with a snapshot of entry 7; n2 was elected"
+    )
