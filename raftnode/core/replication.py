@@ -67,11 +67,15 @@ def collect(state: RaftState, ready: Ready) -> None:
         state.commit_broadcast_deadline = None
         for progress in state.progress.values():
             progress.must_send = progress.must_send or progress.sent_commit < state.commit_index
-    last = state.log.last_index
+    last, all_know_commit = state.log.last_index, True
     for progress in state.progress.values():
         if progress.must_send or progress.next_index <= last or progress.state is _SNAPSHOT:
             _collect_for(state, progress, now, ready)
-    reads.confirm(state)
+        all_know_commit &= progress.sent_commit >= state.commit_index
+    if all_know_commit:
+        state.commit_broadcast_deadline = None
+    if state.reads:
+        reads.confirm(state)
 
 
 def append(state: RaftState, entries: list[LogEntry]) -> None:

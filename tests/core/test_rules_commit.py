@@ -203,6 +203,21 @@ def test_followers_learn_a_new_commit_index_at_once() -> None:
     assert {(peer, m.leader_commit, len(m.entries)) for peer, m in quiet.ready().messages} == {(2, 2, 0), (3, 2, 0)}
 
 
+def test_no_message_is_due_for_a_commit_index_that_an_entry_has_carried() -> None:
+    """The delay begins again with the next commit. So writes that follow each other need no message of this kind."""
+    bench = Bench(term=1, commit_broadcast_delay=0.01)
+    bench.lead()
+    for index in range(2, 8):
+        bench.node.propose(b"x")
+        assert [len(message.entries) for _, message in bench.ready().messages] == [1, 1]
+        bench.clock.advance(0.004)
+        for peer in (2, 3):
+            bench.ack(peer, index)
+        assert bench.ready().messages == []
+    bench.clock.advance(0.01)
+    assert {(peer, m.leader_commit, len(m.entries)) for peer, m in bench.ready().messages} == {(2, 7, 0), (3, 7, 0)}
+
+
 def test_the_slower_followers_answer_can_wait() -> None:
     """The entry is committed without it: a turn for it alone would only delay what comes next."""
     bench = Bench(term=1)
