@@ -161,8 +161,22 @@ class FramedConnection(asyncio.Protocol):
             self.close()
 
     def _write(self, data: bytes) -> None:
-        self._bytes_given += len(data)
-        self._transport.write(data)
+        """Give `data` to the kernel at once, as far as it has room. The transport keeps the rest.
+
+        An event loop may delay its own writes until the turn has ended, and so after the fsync. uvloop does.
+        """
+        if not self.is_open:
+            return
+        try:
+            written = 0 if self._transport.get_write_buffer_size() else os.write(self._fd, data)
+        except BlockingIOError:
+            written = 0
+        except OSError:
+            self.abort()
+            return
+        if written < len(data):
+            self._bytes_given += len(data) - written
+            self._transport.write(memoryview(data)[written:])
 
     def _on_end(self) -> None:
         """Close, because the other side has ended TLS."""
@@ -191,28 +205,11 @@ class FramedConnection(asyncio.Protocol):
         self._frames_bytes += len(frame)
 
     def send_now(self, message: msgspec.Struct) -> None:
-        """Give `message` to the kernel at once, so that the other side works on it while this turn writes to disk.
-
-        If nothing is queued before it, it is written directly to the socket, because an event loop may delay a write
-        until the end of the turn (uvloop does).
-        """
+        """Write `message` at once, so that the other side works on it while this turn writes to disk."""
         frame = encode_frame(message)
         self.flush()
-        if not self.is_open:
-            return
-        if self.tls is not None:
-            frame = self._protect(frame)
-        written = 0
-        if self._transport.get_write_buffer_size() == 0:
-            try:
-                written = os.write(self._fd, frame)
-            except BlockingIOError:
-                written = 0
-            except OSError:
-                self._transport.abort()
-                return
-        if written < len(frame):
-            self._write(frame[written:] if written else frame)
+        if self.is_open:
+            self._write(frame if self.tls is None else self._protect(frame))
 
     def flush(self) -> None:
         """Write the frames of this turn together."""
@@ -228,10 +225,7 @@ class FramedConnection(asyncio.Protocol):
         try:
             # Do not join large frames, because that copies them.
             for data in frames if size > PAUSE_BYTES else (b"".join(frames),):
-                if self.tls is not None:
-                    data = self._protect(data)
-                self._bytes_given += len(data)
-                self._transport.write(data)
+                self._write(data if self.tls is None else self._protect(data))
         except MemoryError:
             self.fail("memory_short", "no memory is left for what is sent")
 

@@ -2,7 +2,7 @@
 
     data_received -> receive_peer / receive_client  (queues)
     one turn()    -> handles, writes and answers everything that arrived
-    after it      -> one write for each connection that has output
+    flush()       -> one write for each connection that has output: before the turn's fsync, and after the turn
 
 One port serves peers and clients. Each node dials every other member and sends its requests there. On connections that
 it accepted, it sends only answers. If the replica raises an exception, its disk has failed or it has found a bug: the
@@ -246,7 +246,7 @@ class Runtime:
         except Exception as error:
             self.on_fatal(error)
             return
-        self._flush()
+        self._end_turn()
         self.turn_times.add(self._clock() - begun)
         if done:
             self._finish(None)
@@ -255,11 +255,8 @@ class Runtime:
         else:
             self._arm_timer(min(delay, CHECK_SECONDS))
 
-    def _flush(self) -> None:
-        connections, self._with_output = self._with_output, []
-        for connection in connections:
-            connection.flush()
-            self._replica.keep_followers()
+    def _end_turn(self) -> None:
+        self.flush()
 
     def _arm_timer(self, delay: float) -> None:
         """Run a turn in `delay` seconds, unless one begins earlier."""
@@ -325,6 +322,13 @@ class Runtime:
         if connection is not None:
             # Send it now, so that the leader can commit while this turn applies entries.
             connection.send_now(message)
+
+    def flush(self) -> None:
+        """Write to each connection that has output."""
+        connections, self._with_output = self._with_output, []
+        for connection in connections:
+            connection.flush()
+            self._replica.keep_followers()
 
     # A client is represented by its connection, which saves one or two calls for each request.
     answer: Callable[[Any, Answer], None] = staticmethod(Accepted.answer)

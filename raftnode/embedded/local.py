@@ -132,7 +132,7 @@ class LocalRuntime(Runtime):
     def _has_room(self, client: Any) -> bool:
         return type(client) is LocalCall or bool(client.has_room())
 
-    def _flush(self) -> None:
-        super()._flush()
+    def _end_turn(self) -> None:
+        super()._end_turn()
         answered, self._answered = self._answered, []
         self._call(lambda: self.after_turn(answered))

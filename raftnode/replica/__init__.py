@@ -11,6 +11,8 @@ Everything that arrives is queued. One turn (`replica.py`) handles it in the ord
     committed entries           the state machine, then the answers: requests/writes.py, reads.py, polls.py
     new role, leader, members   transitions.py adapts the other parts
 
+A leader applies and answers before the fsync, if the committed entries are on its disk already.
+
 A request that cannot be answered at once waits as a ticket (requests/tickets.py), unless it is a write or a read.
 
 The parts share one `Home` (`part.py`) and do not refer to the replica. These parts are not in the list above:

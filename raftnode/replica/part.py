@@ -31,6 +31,9 @@ class Transport(Protocol):
     def answer(self, client: Hashable, answer: Answer) -> None:
         """Answer a client; dropped if it is gone."""
 
+    def flush(self) -> None:
+        """Send the answers now, and not at the end of the turn."""
+
     def has_room(self, client: Hashable) -> bool:
         """Return whether `client` has read enough for another answer. If not, a turn follows as soon as it has."""
 

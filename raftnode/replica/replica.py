@@ -115,6 +115,9 @@ class Replica:
         self._responses: list[tuple[NodeId, PeerResponse]] = []
         """Responses to peers that wait until the data that they acknowledge is durable."""
 
+        self._tick_at = float("-inf")
+        """When the core needs its next tick."""
+
         self._admission = Admission(identity, known_instances, remember_instance)
         self.node = node = RaftNode(core_config(identity, settings), storage, clock=clock, rng=rng)
         self._timers = timers = Timers()
@@ -354,7 +357,7 @@ class Replica:
             self.snapshots.busy = True
         if rest := self.requests.handle(inbox):
             self._client_inbox[:0] = rest
-        if may_judge:
+        if may_judge and self._pauses.turn_at >= self._tick_at:
             self.node.tick(as_of=self._pauses.turn_at)
         more = self._work_off_readies()
         self._transitions.notice()
@@ -365,9 +368,10 @@ class Replica:
             self._evidence.watch(now)
         if self.snapshots.has_work:
             more = self.snapshots.advance_taking() or more
+        self._tick_at = self.node.next_deadline()
         if more or self.requests.has_work or self._peer_inbox or self._client_inbox:
             return self._pauses.turn_ends(0.0)
-        core_due = self.node.next_deadline() if may_judge else min(self._pauses.judges_at, self._heartbeats.due)
+        core_due = self._tick_at if may_judge else min(self._pauses.judges_at, self._heartbeats.due)
         due = min(core_due, self._timers.next_deadline())
         return self._pauses.turn_ends(max(0.0, due - self.clock()))
 
@@ -377,14 +381,15 @@ class Replica:
             ready = self.node.take_ready()
             if ready.is_empty() and not self._responses and not self.durability.wants_sync:
                 return False
-            self._act(ready)
+            if not self._act(ready):
+                return False
             if len(ready.committed_entries) > APPLIED_AT_ONCE and self._pauses.turn_seconds > APPLYING_SECONDS:
                 # While a node applies a long log, it still has to answer a Hello in time.
                 break
         return True
 
-    def _act(self, ready: Ready) -> None:
-        """Send, write, send, apply: durability requires this order."""
+    def _act(self, ready: Ready) -> bool:
+        """Send, write, send: durability requires this order. Return whether this may have given the core more to do."""
         send, durability = self._transport.send_request, self.durability
         requests: list[tuple[NodeId, PeerRequest]] = [*ready.vote_requests, *ready.pre_vote_requests]
         if ready.hard_state is not None:
@@ -400,9 +405,14 @@ class Replica:
                 self._heartbeats.sent(entries)
         else:
             requests[:0] = messages
-        if durability.wants_sync:
+        # A leader answers before the fsync of later entries, so that its clients and its disk work at the same time.
+        has_answers = ready.committed_entries or ready.reads or self.requests.reads.wait_for_entries
+        answers_first = has_answers and not self._responses and self._is_durable(ready.committed_entries)
+        if answers_first:
+            self._answer(ready)
+        if syncs := durability.wants_sync:
             durability.sync()
-        if not self._storage.has_unsynced:
+        if requests and not self._storage.has_unsynced:
             for peer, request in requests:
                 send(peer, request)
         responses, self._responses = self._responses, []
@@ -411,17 +421,27 @@ class Replica:
             # Entries that did not fit on the disk are not acknowledged. The sender repeats them.
             if durability.may_leave(response):
                 self._transport.send_response(peer, response)
-        if ready.committed_entries:
-            self._apply(ready.committed_entries)
-        reads = self.requests.reads
-        if ready.reads or reads.wait_for_entries:
-            reads.confirmed(ready.reads)
+        if has_answers and not answers_first:
+            self._answer(ready)
         if ready.reads_aborted:
-            reads.aborted(ready.reads_aborted)
+            self.requests.reads.aborted(ready.reads_aborted)
         if ready.transfers:
             self._transfers.ended(ready.transfers)
         for peer in ready.snapshots_needed:
             self.snapshots.start_sending(peer)
+        # Serving a renewal may have proposed an entry.
+        return syncs or any((ready.committed_entries, ready.transfers, ready.snapshots_needed)) or durability.wants_sync
+
+    def _is_durable(self, entries: list[LogEntry]) -> bool:
+        """Return whether these entries, and this node's term, are on its own disk."""
+        return self._storage.hard_state_durable and (not entries or entries[-1].index <= self._storage.stable_index)
+
+    def _answer(self, ready: Ready) -> None:
+        """Apply the committed entries, serve the confirmed reads, and send the answers."""
+        if ready.committed_entries:
+            self._apply(ready.committed_entries)
+        self.requests.reads.confirmed(ready.reads)
+        self._transport.flush()
 
     def _apply(self, entries: list[LogEntry]) -> None:
         last, snapshots, every = entries[-1].index, self.snapshots, self.snapshots.period

@@ -47,6 +47,9 @@ class NoPeers:
     def answer(self, client: Hashable, answer: Answer) -> None:
         self.answers.append(answer)
 
+    def flush(self) -> None:
+        """Answers are not buffered here."""
+
     def has_room(self, client: Hashable) -> bool:
         return True
 

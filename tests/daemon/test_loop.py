@@ -5,6 +5,7 @@ import contextlib
 import gc
 import os
 import random
+import select
 import signal
 import socket
 import struct
@@ -563,6 +564,31 @@ def test_a_request_leaves_before_the_turn_that_made_it_ends(run: Run) -> None:
             one.runtime._schedule_turn()
             await until(lambda: arrived)
             assert decode_message(arrived[0][4:]) == RequestVoteRequest(1, 1, 0, 0)
+            await wire.close()
+
+    run(main())
+
+
+def test_flushed_answers_leave_before_their_turn_ends(run: Run) -> None:
+    """The client goes on while the turn waits for the disk."""
+
+    async def main() -> None:
+        async with running() as node:
+            wire = await client(node)
+            endpoint = wire.writer.get_extra_info("socket")
+            arrived = []
+
+            def answer_and_look() -> None:
+                for handle, request in node.replica.requests:
+                    node.runtime.answer(handle, ReadResult(request.id, 0, b"x"))
+                    node.runtime.flush()
+                    arrived.append(select.select([endpoint], [], [], 5)[0] == [endpoint])
+                node.replica.requests.clear()
+
+            node.replica.on_turn = answer_and_look
+            wire.writer.write(encode_frame(GetStatus(7)))
+            assert decode_answer(await wire.body() or b"").id == 7
+            assert arrived == [True]
             await wire.close()
 
     run(main())

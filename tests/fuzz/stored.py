@@ -120,6 +120,9 @@ class _Deaf:
     def answer(self, client: object, answer: object) -> None:
         return
 
+    def flush(self) -> None:
+        """Answers are not buffered here."""
+
     def has_room(self, client: object) -> bool:
         return True
 

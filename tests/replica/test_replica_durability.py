@@ -53,6 +53,25 @@ def test_a_leaders_entries_leave_before_its_own_fsync() -> None:
     assert words.index("AppendEntriesRequest") < words.index("sync")
 
 
+def test_a_committed_write_is_answered_before_the_fsync_of_a_later_one() -> None:
+    """Otherwise, under load, each write would wait for two fsyncs of the leader."""
+    cluster = Cluster()
+    leader = cluster.leader()
+    node, client = cluster.nodes[leader], cluster.client()
+    cluster.settle()
+    first = client.send(leader, put(client, b"first"))
+    node.turn()
+    stop_the_others(cluster, leader)
+    core = node.replica.node
+    acknowledgement = AppendEntriesResponse(core.current_term, True, core.last_log_index)
+    node.replica.receive_peer(cluster.followers(leader)[0], acknowledgement)
+    client.send(leader, put(client, b"second"))
+    at = len(node.journal)
+    node.turn()
+    assert journal_after(node, at) == ["AppendEntriesRequest", "AppendEntriesRequest", "Written", "sync"]
+    assert list(client.answers) == [first]
+
+
 def test_an_acknowledgement_leaves_after_the_fsync_of_its_entries() -> None:
     """A follower promises with it that the entries survive a crash."""
     cluster = Cluster()

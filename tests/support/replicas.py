@@ -443,6 +443,9 @@ class _Transport:
         else:
             client.client.take(client, body)
 
+    def flush(self) -> None:
+        """Answers are not buffered here."""
+
     def has_room(self, client: Hashable) -> bool:
         return True
 

@@ -42,6 +42,9 @@ class Desk:
     def answer(self, client: Hashable, answer: Answer) -> None:
         self.answers.append((client, answer))
 
+    def flush(self) -> None:
+        """Answers are not buffered here."""
+
     def has_room(self, client: Hashable) -> bool:
         return client not in self.slow
 
