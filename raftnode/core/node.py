@@ -5,7 +5,7 @@ import random
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from itertools import count, repeat
-from typing import Concatenate, ParamSpec, TypeVar
+from typing import Concatenate, Final, ParamSpec, TypeVar
 
 from raftnode.core import (
     commit,
@@ -74,6 +74,9 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 _LEADER = NodeRole.LEADER
+_BATCHES: Final = (tuple, list, Sequence)
+"""The usual types come first, because the test for a Sequence is slow."""
+_NO_BATCHES: Final = (bytes, bytearray, memoryview, str)
 
 
 def _guarded(
@@ -564,7 +567,7 @@ class RaftNode:
         An empty batch appends nothing, and the index is that of the next entry. Raises as `propose()` does; TypeError
         if the batch is not a sequence of commands.
         """
-        if isinstance(batch, bytes | bytearray | memoryview | str) or not isinstance(batch, Sequence):
+        if isinstance(batch, _NO_BATCHES) or not isinstance(batch, _BATCHES):
             raise InvalidArgumentType(f"a batch is a sequence of commands, not {type(batch).__name__}")
         state = self._state
         commands = [data if type(data) is bytes else command_bytes(data) for data in batch]

@@ -50,5 +50,5 @@ def joint_vote_result(votes: Mapping[NodeId, bool], configuration: Configuration
 
 
 def _majority_value(of: Callable[[NodeId], float], voters: Collection[NodeId]) -> float:
-    values = sorted([of(voter) for voter in voters])
+    values = sorted(map(of, voters))
     return values[(len(values) - 1) // 2]

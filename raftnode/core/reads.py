@@ -1,10 +1,14 @@
 """Linearizable reads: a barrier that a quorum confirms after the read arrived (thesis 6.4)."""
 
+from operator import attrgetter
+
 from raftnode.core.errors import NotLeader
 from raftnode.core.progress import Progress
 from raftnode.core.quorum import quorum_value
 from raftnode.core.state import RaftState
 from raftnode.core.types import NodeId, NodeRole
+
+_acked_round_of = attrgetter("acked_round")
 
 
 def request(state: RaftState) -> int:
@@ -49,7 +53,11 @@ def confirm(state: RaftState) -> None:
     """
     if not state.reads or state.commit_index < state.term_start_index:
         return
-    if state.configuration.voters == (state.node_id,) and not state.configuration.joint:
+    configuration, answered = state.configuration, max(map(_acked_round_of, state.progress.values()), default=0)
+    if answered < state.reads[0][1] and len(configuration.voters) > 1:
+        # No other member has answered yet. This takes less time than to count a quorum.
+        return
+    if configuration.voters == (state.node_id,) and not configuration.joint:
         confirmed = state.round + 1
     else:
         confirmed = _confirmed_round(state)

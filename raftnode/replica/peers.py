@@ -79,6 +79,8 @@ class Peers(Part):
                 return self._take_entries(message)
             case AppendEntriesResponse():
                 self._reach.take_report(peer, message.cannot_dial)
+                self._node.handle_append_entries_response(peer, message)
+                return None
             case InstallSnapshotRequest():
                 return None if self._durability.full else self._snapshots.handle_chunk(message)
             case InstallSnapshotResponse():
@@ -97,7 +99,7 @@ class Peers(Part):
                 f"node {request.leader_id} would replace committed entries from {entries[0].index} on by others of "
                 f"term {entries[0].term}"
             )
-        level = self._levels.in_entries(entries)
+        level = self._levels.in_entries(entries) if entries else 0
         if entries and self._durability.full:
             # The disk is full: follow the leader, but take no entries now.
             request = replace(request, entries=[])

@@ -257,18 +257,12 @@ class Snapshots(Part):
 
         `take_at` misses a snapshot while another is being taken. After a failure, the next try waits for no index.
         """
-        if not self._may_take():
-            return False
-        if self._newest_damaged:
-            return True
-        bytes_max = self._settings.snapshot_bytes
+        period, bytes_max = self.period, self._settings.snapshot_bytes
         covered, size = (0, 0) if self.newest is None else (self.newest.index, self.newest.size_bytes)
         entries = self._node.last_applied - covered
         periods = 1 if self._not_before else 2
-        return bool(
-            (self.period and entries >= periods * self.period)
-            or (bytes_max and self.bytes_since >= max(bytes_max, 2 * size))
-        )
+        has_grown = 0 < periods * period <= entries or (bytes_max > 0 and self.bytes_since >= max(bytes_max, 2 * size))
+        return (has_grown or self._newest_damaged) and self._may_take()
 
     def stop_taking(self) -> None:
         """Give up the snapshot that is being taken, if any."""

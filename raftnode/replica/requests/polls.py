@@ -125,7 +125,7 @@ class Polls(Tickets[Poll]):
         replies = self._replies
         for _ in range(min(TRIED_AT_ONCE, len(self._untried))):
             poll = self._untried.pop()
-            if poll not in self._tickets or (answer := replies.made(poll.request_id, poll.attempt)) is None:
+            if poll not in self.alarms or (answer := replies.made(poll.request_id, poll.attempt)) is None:
                 continue
             if replies.has_room(poll.client):
                 self._answer(poll, answer)

@@ -37,7 +37,8 @@ class Replies(Part):
         self._followed: dict[tuple[Hashable, int], OnAnswer] = {}
         self._on_unreadable = on_unreadable
         self._slice_end = NEVER
-        self._late = False
+        self.has_work = False
+        """Whether some answers wait only for the next slice of time."""
 
     def who_is(self, client: Hashable) -> dict[str, str]:
         """Return how events describe a client: its address, and its name if it proved one."""
@@ -46,11 +47,6 @@ class Replies(Part):
 
     def __len__(self) -> int:
         return sum(map(len, self._held.values()))
-
-    @property
-    def has_work(self) -> bool:
-        """Whether some answers wait only for the next slice of time."""
-        return self._late
 
     def begin_slice(self, seconds: float = SLICE_SECONDS) -> None:
         """Begin a slice of time, in which answers may be made."""
@@ -71,14 +67,14 @@ class Replies(Part):
     def answer_next_turn(self, client: Hashable, request_id: int, make: Make) -> None:
         """Answer with what `make` returns in the next turn, or later if there is no time or room for it."""
         self.hold(client, request_id, make)
-        self._late = True
+        self.has_work = True
 
     def may_make(self, client: Hashable) -> bool:
         """Return whether another answer to `client` may be made now. If not, call `hold()`."""
         if client in self._held:
             return False
         if self._clock() > self._slice_end:
-            self._late = True
+            self.has_work = True
             return False
         return self._transport.has_room(client)
 
@@ -91,14 +87,15 @@ class Replies(Part):
         return client not in self._held and self._transport.has_room(client)
 
     def resume(self) -> None:
-        """Make the held answers for which there is room now. The clients take turns."""
-        self._late = False
+        """Begin a turn's first slice, and make the held answers for which there is room. The clients take turns."""
+        self._slice_end = self._clock() + SLICE_SECONDS
+        self.has_work = False
         if not self._held:
             return
         clients = deque(self._held)
         while clients:
             if self.slice_is_over:
-                self._late = True
+                self.has_work = True
                 return
             client = clients.popleft()
             if self._transport.has_room(client):

@@ -123,9 +123,8 @@ class Router(Part):
             self._parked,
             self._early,
         )
-        """All waiting requests, the most frequent kinds first."""
-        self._is_idle = False
-        """Whether this turn has no requests: none arrived, and none waits."""
+        self._tickets = [part.alarms for part in (*self._dropped, self.members, self._parked, self._early)]
+        """The requests that wait as tickets. Most turns have none, and one `any()` finds that out."""
 
     def __len__(self) -> int:
         return sum(map(len, self._unanswered))
@@ -151,15 +150,16 @@ class Router(Part):
     @property
     def has_work(self) -> bool:
         """Whether some requests can go on in the next turn."""
-        if self.expiry.has_work:
+        if self.expiry.has_work or self.replies.has_work:
             return True
-        if self._is_idle:
-            return False
-        if self.replies.has_work or self.polls.has_work or self.digests.has_work:
-            return True
-        if self._early and self._node.last_applied >= self._complete_at:
-            return True
-        return (bool(self._parked) or self.reads.wait_for_leader) and (self._closed or self._node.leader_id is not None)
+        wait_for_leader = self.reads.wait_for_leader
+        if any(self._tickets):
+            if self.polls.has_work or self.digests.has_work:
+                return True
+            if self._early and self._node.last_applied >= self._complete_at:
+                return True
+            wait_for_leader |= bool(self._parked)
+        return wait_for_leader and (self._closed or self._node.leader_id is not None)
 
     def restored(self, commit_index: int) -> None:
         """Note the commit index at the start. Local reads and snapshots wait until it is applied."""
@@ -172,32 +172,34 @@ class Router(Part):
         Writes become one batch of proposals, and reads share one barrier.
         """
         self.expiry.advance()
-        self._is_idle = not inbox and (self._is_idle or (self._complete and not any(self._unanswered)))
-        if self._is_idle:
-            # This also discards old results, which is necessary even if no client writes any more.
-            self.writes.propose()
-            self.expiry.end_keys()
-            return inbox
-        self.replies.begin_slice()
         self.replies.resume()
+        if any(self._tickets) or not self._complete:
+            self._go_on()
+        if inbox:
+            self._dispatch_in_time(inbox)
+        if any(self._tickets):
+            # Here, not at the end of the turn, so that their proposals are saved and sent in this turn.
+            self._retry()
+        # This also discards old results, which is necessary even if no client writes any more.
+        self.writes.propose()
+        self.expiry.end_keys(requests_wait=bool(inbox))
+        self.reads.open_barrier()
+        return inbox
+
+    def _go_on(self) -> None:
+        """Go on with the requests that came before those of this turn."""
         self.digests.go_on()
         if not self._complete and self._node.last_applied >= self._complete_at:
             self._complete = True
             self._go_on_with(self._early.take_all())
         if self._parked and (self._node.leader_id is not None or self._closed):
             self._go_on_with(self._parked.take_all())
-        if inbox:
-            self._dispatch_in_time(inbox)
+
+    def _retry(self) -> None:
         if self._held and self._node.role is NodeRole.LEADER:
-            # Here, not at the end of the turn, so that its proposals are saved and sent in this turn.
             self._held.retry()
         if self.statuses:
             self.statuses.retry()
-        self.writes.propose()
-        self.expiry.end_keys(requests_wait=bool(inbox))
-        if self.reads.wait_for_leader:
-            self.reads.open_barrier()
-        return inbox
 
     def _go_on_with(self, waited: list[Parked]) -> None:
         """Handle requests that had to wait. Check their clients again, because they may have been revoked."""
@@ -321,7 +323,7 @@ class Router(Part):
 
     def end_turn(self) -> None:
         """Answer the polls that this turn made possible."""
-        if self.polls:
+        if self.polls.alarms:
             self.polls.retry()
 
     def forget(self, client: Hashable) -> None:

@@ -41,7 +41,7 @@ class Statuses(Tickets[_Probe]):
             self._replies.answer_when_room(client, request.id, lambda: StatusResult(request.id, self._status(None)))
             return
         question = self._evidence.ask(STATUS_PROBE_S)
-        latest = next(reversed(self._tickets), None)
+        latest = next(reversed(self.alarms), None)
         if latest is not None and latest.question.round == question.round:
             question = latest.question
         self._wait(_Probe(client, request.id, question), question.until)

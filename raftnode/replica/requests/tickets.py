@@ -38,16 +38,17 @@ class Tickets(Part, Generic[TicketT]):
         super().__init__(home)
         self._replies = replies
         self._timers = home.timers
-        self._tickets: dict[TicketT, Alarm] = {}
+        self.alarms: dict[TicketT, Alarm] = {}
+        """The requests that wait, each with the alarm for its deadline."""
         self._of_client: dict[Hashable, dict[TicketT, None]] = {}
 
     def __len__(self) -> int:
-        return len(self._tickets)
+        return len(self.alarms)
 
     @property
     def waiting(self) -> list[TicketT]:
         """The requests that wait, the oldest first."""
-        return list(self._tickets)
+        return list(self.alarms)
 
     def take_all(self) -> list[TicketT]:
         """Remove and return every request, the oldest first. The caller answers them."""
@@ -63,7 +64,7 @@ class Tickets(Part, Generic[TicketT]):
 
     def cap_deadlines(self, deadline: float) -> None:
         """Let no request wait longer than until `deadline`."""
-        for alarm in self._tickets.values():
+        for alarm in self.alarms.values():
             alarm.set(deadline)
 
     def close(self) -> None:
@@ -73,7 +74,7 @@ class Tickets(Part, Generic[TicketT]):
 
     def _wait(self, ticket: TicketT, deadline: float = NEVER) -> None:
         """Let a request wait until it is answered or removed; at the deadline, call `_expired()`."""
-        self._tickets[ticket] = alarm = self._timers.alarm(lambda now: self._expired(ticket))
+        self.alarms[ticket] = alarm = self._timers.alarm(lambda now: self._expired(ticket))
         alarm.set(deadline)
         self._of_client.setdefault(ticket.client, {})[ticket] = None
 
@@ -87,7 +88,7 @@ class Tickets(Part, Generic[TicketT]):
 
     def _remove(self, ticket: TicketT) -> None:
         """Remove a waiting request. Raises KeyError if it does not wait, because it was already answered."""
-        self._tickets.pop(ticket).cancel()
+        self.alarms.pop(ticket).cancel()
         others = self._of_client[ticket.client]
         del others[ticket]
         if not others:
