@@ -132,14 +132,16 @@ def listen_problem(listen: str, error: OSError, section: str = "node") -> Comman
     )
 
 
-async def check_free(listen: str, section: str = "node") -> None:
-    """Raise the error of `listen_problem()` if a node could not listen at `listen`. No connection is accepted."""
-    listener = Listener(listen)
-    try:
-        await listener.bind(asyncio.Protocol)
-    except OSError as error:
-        raise listen_problem(listen, error, section) from error
-    listener.close()
+async def check_free(listen: str, http_listen: str | None) -> None:
+    """Raise the error of `listen_problem()` if a node could not listen at these addresses. Nothing is accepted."""
+    for section, address in (("node", listen), ("http", http_listen)):
+        if address is not None:
+            listener = Listener(address)
+            try:
+                await listener.bind(asyncio.Protocol)
+            except OSError as error:
+                raise listen_problem(address, error, section) from error
+            listener.close()
 
 
 def check_ports(listen: str, http_listen: str | None) -> None:

@@ -220,9 +220,7 @@ async def _serve(
     if security.inherited:
         keep_past(tls_files.past, listen, log)
     # Check before this start is counted: a node that cannot listen has not run.
-    await check_free(listen)
-    if settings.http_listen is not None:
-        await check_free(settings.http_listen, "http")
+    await check_free(listen, settings.http_listen)
     wal, snapshots, boot = open_storage(data_dir, settings)
     opened.callback(wal.abandon)
     log.line(

@@ -40,9 +40,7 @@ def check_start(data_path: Path, settings: NodeSettings) -> None:
     """
 
     async def check() -> None:
-        await check_free(await _check_security(data_path, settings))
-        if settings.http_listen is not None:
-            await check_free(settings.http_listen, "http")
+        await check_free(await _check_security(data_path, settings), settings.http_listen)
 
     asyncio.run(check())
 
