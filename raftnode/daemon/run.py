@@ -22,6 +22,7 @@ from raftnode.core.errors import StorageError
 from raftnode.core.types import FEATURE_LEVEL
 from raftnode.daemon.controls import Controls
 from raftnode.daemon.details import SelfDescription, encodable
+from raftnode.daemon.freeing import FreeingFilesystem
 from raftnode.daemon.host import Host, SettingsSource
 from raftnode.daemon.http import HttpServer
 from raftnode.daemon.listener import check_free, check_own_address, check_ports, listen_problem
@@ -381,10 +382,11 @@ def keep_past(past: PlainPast, listen: str, log: LogWriter) -> None:
 def open_storage(data_dir: DataDir, settings: NodeSettings) -> tuple[Wal, SnapshotStore, int]:
     """Open the log and the snapshots, and count this start. Raises CommandError."""
     try:
-        wal = Wal.open(data_dir.wal_path, segment_bytes=settings.segment_bytes)
+        fs = FreeingFilesystem()
+        wal = Wal.open(data_dir.wal_path, fs, segment_bytes=settings.segment_bytes)
         try:
             snapshots = SnapshotStore(
-                data_dir.snapshots_path, keep=settings.snapshot_keep, cluster_id=data_dir.identity.cluster_id
+                data_dir.snapshots_path, fs, keep=settings.snapshot_keep, cluster_id=data_dir.identity.cluster_id
             )
             data_dir.admit_snapshot(wal, snapshots)
             return wal, snapshots, data_dir.next_boot()

@@ -1,0 +1,36 @@
+"""Removes old segments and snapshots without holding up the node.
+
+A file system may need 100 ms to free 64 MiB, and all nodes remove their files after the same entry. The work begins
+when a file has neither a name nor a descriptor. So the name is removed at once, and a thread closes the descriptor.
+"""
+
+import threading
+
+from raftnode.core.errors import StorageError
+from raftnode.storage.filesystem import PART_SUFFIX, RealFilesystem
+
+
+class FreeingFilesystem(RealFilesystem):
+    """The operating system's files. A removed file's space becomes free a moment after `remove()` has returned."""
+
+    def remove(self, path: str) -> None:
+        if path.endswith(PART_SUFFIX):
+            # The disk may be full, and then the next write needs this space.
+            super().remove(path)
+            return
+        try:
+            file = self.open(path)
+        except StorageError:
+            # An unreadable file can still be removed.
+            super().remove(path)
+            return
+        try:
+            super().remove(path)
+        except StorageError:
+            file.close()
+            raise
+        try:
+            threading.Thread(target=file.close, name="raftnode-freeing", daemon=True).start()
+        except RuntimeError:
+            # The system allows no further thread.
+            file.close()

@@ -1,0 +1,70 @@
+"""Old files lose their names at once, and a thread waits until their space is free."""
+
+import os
+import threading
+from pathlib import Path
+from queue import SimpleQueue
+
+import pytest
+
+from raftnode.core.errors import StorageError
+from raftnode.daemon.freeing import FreeingFilesystem
+from raftnode.storage.filesystem import PART_SUFFIX, RealFile
+
+Closed = SimpleQueue[tuple[threading.Thread, int]]
+
+
+@pytest.fixture
+def closed(monkeypatch: pytest.MonkeyPatch) -> Closed:
+    """For each file that is closed: the thread that did it, and how many names the file had."""
+    found: Closed = SimpleQueue()
+    close = RealFile.close
+
+    def note(file: RealFile) -> None:
+        names = os.fstat(file._descriptor).st_nlink
+        close(file)
+        found.put((threading.current_thread(), names))
+
+    monkeypatch.setattr(RealFile, "close", note)
+    return found
+
+
+def remove_new_file(path: Path) -> None:
+    path.write_bytes(b"data")
+    FreeingFilesystem().remove(str(path))
+    assert not path.exists()
+
+
+def test_another_thread_frees_the_space(tmp_path: Path, closed: Closed) -> None:
+    remove_new_file(tmp_path / "segment")
+    thread, names = closed.get(timeout=10)
+    assert (thread is threading.current_thread(), names) == (False, 0)
+
+
+def test_the_space_is_freed_at_once_if_no_thread_can_start(
+    tmp_path: Path, closed: Closed, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(thread: threading.Thread) -> None:
+        raise RuntimeError("can't start new thread")
+
+    monkeypatch.setattr(threading.Thread, "start", refuse)
+    remove_new_file(tmp_path / "segment")
+    assert closed.get_nowait() == (threading.current_thread(), 0)
+
+
+def test_an_unfinished_file_is_not_held_open(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """It may have filled the disk."""
+    monkeypatch.setattr(FreeingFilesystem, "open", lambda *_: pytest.fail("it was opened"))
+    remove_new_file(tmp_path / f"snapshot{PART_SUFFIX}")
+
+
+def test_a_name_that_cannot_be_opened_is_removed(tmp_path: Path) -> None:
+    (tmp_path / "link").symlink_to("missing")
+    FreeingFilesystem().remove(str(tmp_path / "link"))
+    assert not list(tmp_path.iterdir())
+
+
+def test_a_failed_removal_is_reported_and_leaves_nothing_open(tmp_path: Path, closed: Closed) -> None:
+    with pytest.raises(StorageError, match="remove"):
+        FreeingFilesystem().remove(str(tmp_path))
+    assert closed.get_nowait()[0] is threading.current_thread()
