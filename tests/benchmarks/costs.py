@@ -157,7 +157,12 @@ def memory_after_puts() -> float:
 
 def resident(cluster: ProcessCluster) -> float:
     """Return the megabytes that the leader holds."""
-    status = Path(f"/proc/{cluster.pid(cluster.wait_leader())}/status").read_text()
+    return resident_mb(cluster.pid(cluster.wait_leader()))
+
+
+def resident_mb(pid: int) -> float:
+    """Return the megabytes that a process holds."""
+    status = Path(f"/proc/{pid}/status").read_text()
     (resident,) = (int(line.split()[1]) for line in status.splitlines() if line.startswith("VmRSS"))
     return resident / 1024
 
