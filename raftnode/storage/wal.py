@@ -398,8 +398,10 @@ class Wal(LogStorage):
         no room for: then call this before `SnapshotWriter.finish()` too.
         """
         self._check()
-        if index <= self._commit and not self.has_unsynced:
-            # Its entries were applied here, and are durable.
+        # A staged compaction counts its entries as stable, even if they were never written.
+        is_written = index <= self._stable and (self._staged_snapshot is None or index > self._snapshot.index)
+        if index <= self._commit and is_written and self.hard_state_durable:
+            # Its entries were applied here, and are durable. Later ones may be staged.
             return
         self._watermark.expect_snapshot(index)
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from raftnode.core.errors import StorageError
-from raftnode.core.types import HardState
+from raftnode.core.types import HardState, LogEntry
 from raftnode.storage.filesystem import NoSpaceError
 from raftnode.storage.wal import Wal, WalDamaged
 from raftnode.storage.watermark import FILE_BYTES, FILE_NAME, NOTHING, Watermark, read_watermark
@@ -175,6 +175,32 @@ def test_a_snapshot_proves_what_the_log_had_unless_a_leader_sent_it() -> None:
     again.check_snapshot(20, 4)
     with pytest.raises(WalDamaged):
         again.check_snapshot(21, 4)
+
+
+def test_staged_entries_after_a_snapshot_do_not_let_the_log_end_before_it() -> None:
+    """A busy leader begins its snapshots while later entries wait for their fsync."""
+    fs, _ = stopped_log()
+    wal = Wal.open(WAL, fs, 1500)
+    wal.note_commit(12)
+    wal.append([LogEntry(3, 13, b"later")])
+    wal.expect_snapshot(12)
+    assert read_watermark(WAL, fs).ahead == 0
+
+
+@pytest.mark.parametrize(
+    "stage",
+    [
+        lambda wal: wal.append([LogEntry(3, 13, b"committed by the others")]),
+        lambda wal: wal.compact(13, 3),
+    ],
+)
+def test_the_log_may_end_before_a_snapshot_whose_last_entry_is_only_staged(stage: Callable[[Wal], None]) -> None:
+    fs, _ = stopped_log()
+    wal = Wal.open(WAL, fs, 1500)
+    stage(wal)
+    wal.note_commit(13)
+    wal.expect_snapshot(13)
+    Wal.open(WAL, fs.crash(), 1500).check_snapshot(13, 3)
 
 
 def test_a_log_of_0_1_0_may_end_before_its_snapshot_once() -> None:
