@@ -4,18 +4,24 @@ A file system may need 100 ms to free 64 MiB, and all nodes remove their files a
 when a file has neither a name nor a descriptor. So the name is removed at once, and a thread closes the descriptor.
 """
 
+import posixpath
 import threading
+from typing import Final
 
 from raftnode.core.errors import StorageError
 from raftnode.storage.filesystem import PART_SUFFIX, RealFilesystem
+
+ROOM_BYTES_MIN: Final = 256 << 20
+"""With less free space than this, the node waits until a file's space is free."""
 
 
 class FreeingFilesystem(RealFilesystem):
     """The operating system's files. A removed file's space becomes free a moment after `remove()` has returned."""
 
     def remove(self, path: str) -> None:
-        if path.endswith(PART_SUFFIX):
-            # The disk may be full, and then the next write needs this space.
+        free = self.free_bytes(posixpath.dirname(path))
+        if path.endswith(PART_SUFFIX) or free is None or free < ROOM_BYTES_MIN:
+            # The next write may need this space. An unfinished file may have reached a quota, which `free` omits.
             super().remove(path)
             return
         try:

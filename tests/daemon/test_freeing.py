@@ -8,7 +8,7 @@ from queue import SimpleQueue
 import pytest
 
 from raftnode.core.errors import StorageError
-from raftnode.daemon.freeing import FreeingFilesystem
+from raftnode.daemon.freeing import ROOM_BYTES_MIN, FreeingFilesystem
 from raftnode.storage.filesystem import PART_SUFFIX, RealFile
 
 Closed = SimpleQueue[tuple[threading.Thread, int]]
@@ -27,6 +27,11 @@ def closed(monkeypatch: pytest.MonkeyPatch) -> Closed:
 
     monkeypatch.setattr(RealFile, "close", note)
     return found
+
+
+@pytest.fixture(autouse=True)
+def much_room(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(FreeingFilesystem, "free_bytes", lambda *_: ROOM_BYTES_MIN)
 
 
 def remove_new_file(path: Path) -> None:
@@ -52,10 +57,15 @@ def test_the_space_is_freed_at_once_if_no_thread_can_start(
     assert closed.get_nowait() == (threading.current_thread(), 0)
 
 
-def test_an_unfinished_file_is_not_held_open(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """It may have filled the disk."""
+@pytest.mark.parametrize(
+    ("name", "free"), [(f"snapshot{PART_SUFFIX}", ROOM_BYTES_MIN), ("segment", ROOM_BYTES_MIN - 1), ("segment", None)]
+)
+def test_no_file_is_held_open_if_the_disk_may_be_full(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, free: int | None
+) -> None:
+    monkeypatch.setattr(FreeingFilesystem, "free_bytes", lambda *_: free)
     monkeypatch.setattr(FreeingFilesystem, "open", lambda *_: pytest.fail("it was opened"))
-    remove_new_file(tmp_path / f"snapshot{PART_SUFFIX}")
+    remove_new_file(tmp_path / name)
 
 
 def test_a_name_that_cannot_be_opened_is_removed(tmp_path: Path) -> None:
