@@ -340,7 +340,7 @@ class Accepted(FramedConnection):
         return True
 
     def flush(self) -> None:
-        """Write the frames of this turn together, and go on with work that waited for this."""
+        """Write the waiting frames together, and go on with work that waited for this."""
         self._write_frames()
         if self._write_full and self.is_open and not self.is_member:
             self.handler.backlog.note_answers(self, self.unsent_bytes)

@@ -35,7 +35,7 @@ class ConnectionHandler(Protocol):
 
     def peer_messages(self, peer: int, messages: list[PeerMessage]) -> None: ...
     def has_output(self, connection: "FramedConnection") -> None:
-        """The connection has frames to write: call its `flush()` when this turn is over."""
+        """The connection has frames to write: call its `flush()` by the end of this turn."""
 
     def connection_failed(self, connection: "FramedConnection", counter: str, reason: str) -> None:
         """Count and log that the connection is closed because of `reason`."""
@@ -45,7 +45,7 @@ class ConnectionHandler(Protocol):
 
 
 class FramedConnection(asyncio.Protocol):
-    """The common part of both kinds of connections: framing, one write in each turn, and limits for the buffers."""
+    """The common part of both kinds of connections: framing, joined writes, and limits for the buffers."""
 
     _transport: asyncio.Transport
 
@@ -195,7 +195,7 @@ class FramedConnection(asyncio.Protocol):
             return b""
 
     def send(self, message: msgspec.Struct) -> None:
-        """Write `message` at the end of this turn, together with the connection's other messages."""
+        """Write `message` with the next `flush()`, together with the connection's other messages."""
         if not self.is_open:
             return
         frame = encode_frame(message)
@@ -212,7 +212,7 @@ class FramedConnection(asyncio.Protocol):
             self._write(frame if self.tls is None else self._protect(frame))
 
     def flush(self) -> None:
-        """Write the frames of this turn together."""
+        """Write the waiting frames together."""
         self._write_frames()
 
     def _write_frames(self) -> None:

@@ -32,7 +32,7 @@ class Transport(Protocol):
         """Answer a client; dropped if it is gone."""
 
     def flush(self) -> None:
-        """Send the answers now, and not at the end of the turn."""
+        """Send the answers now. The program of an embedded node still gets its own at the end of the turn."""
 
     def has_room(self, client: Hashable) -> bool:
         """Return whether `client` has read enough for another answer. If not, a turn follows as soon as it has."""

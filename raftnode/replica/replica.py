@@ -467,7 +467,7 @@ class Replica:
 
     def _apply_part(self, entries: list[LogEntry]) -> None:
         apply, members, writes = self.machine.apply, self.requests.members, self.requests.writes
-        # No request arrives during a turn, so these values hold until its end.
+        # No request is handled while entries are applied, so these values hold for all of them.
         changing, answer = bool(members), writes.applied if writes else None
         for entry in entries:
             if changing:
