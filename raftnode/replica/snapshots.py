@@ -70,8 +70,7 @@ class Snapshots(Part):
         self._on_failed = on_failed
         self._on_installed = on_installed
         self._send_alarm = home.timers.alarm(self._send_due)
-        self._retry_alarm = home.timers.alarm(self._resume)
-        self._rest_alarm = home.timers.alarm(self._resume)
+        self._resume_alarm = home.timers.alarm(self._resume)
         self._closed = False
         self.has_work = True
         """Whether `advance_taking()` may have something to do."""
@@ -235,19 +234,23 @@ class Snapshots(Part):
         # A longer step waited for the disk or for the processor, so that time does not count.
         seconds = min(now - began, STEP_SECONDS)
         self._rests_until = now + seconds * (1 / BUSY_SHARE - 1)
-        self._rest_alarm.set(self._rests_until)
+        self._resume_alarm.set(self._rests_until)
         return self._rests_until > now
 
     def _taking_failed(self, error: StorageError) -> None:
         """Give up a snapshot that could not be stored. Keep the log, and try again later."""
         self.stop_taking()
         self._not_before = self._clock() + RETRY_SECONDS
-        self._retry_alarm.set(self._not_before)
+        self._resume_alarm.set(self._not_before)
         self._emit("snapshot.failed", reason=str(error))
         self._on_failed(error)
 
     def _resume(self, now: float) -> None:
+        """Go on after a rest or a failure. An alarm keeps only its earliest time, so set it again for a later one."""
         self.has_work = True
+        for until in (self._rests_until, self._not_before):
+            if until > now:
+                self._resume_alarm.set(until)
 
     def _may_take(self) -> bool:
         return not self._closed and self._clock() >= self._not_before

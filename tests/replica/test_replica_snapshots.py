@@ -276,6 +276,32 @@ def test_a_snapshot_keeps_pace_with_writes_in_steps_of_limited_length(
     assert ((writes - 2) * value_bytes <= 40 * 60_000 / snapshots.PACE) == keeps_pace
 
 
+def test_a_snapshot_is_finished_if_the_writes_end_while_it_rests(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A step that catches up with a write prolongs the rest. The alarm of the shorter rest then rings too early."""
+    cluster = Cluster(1)
+    leader = cluster.leader()
+    client = cluster.client()
+    for number in range(40):
+        client.ask(leader, put(client, b"k%d" % number, bytes(60_000)))
+    now, real, steps = cluster.nodes[1].clock, transfers.SnapshotTaking.step, 0
+
+    def step(taking: transfers.SnapshotTaking, clock: Callable[[], float]) -> StoredSnapshot | None:
+        nonlocal steps
+        steps += 1
+        return real(taking, clock)
+
+    monkeypatch.setattr(transfers, "STEP_SECONDS", 0.0)
+    monkeypatch.setattr(transfers.SnapshotTaking, "step", step)
+    monkeypatch.setattr(snapshots, "BUSY_SHARE", 1e-6)
+    monkeypatch.setattr(cluster.replica(1).snapshots, "_clock", lambda: now() + steps / 1e6)
+    at = client.send(1, wire.TriggerSnapshot(client.next_id()))
+    cluster.run_for(0.5)
+    assert steps == 1
+    client.ask(leader, put(client, b"k0", bytes(100)))
+    cluster.run_for(10)
+    assert isinstance(client.answer(at), wire.SnapshotTaken)
+
+
 @pytest.mark.usefixtures("small_chunks")
 def test_a_follower_behind_the_log_gets_a_snapshot_in_chunks() -> None:
     """Then the log goes on from it."""
