@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from raftnode.core.membership import Configuration
-from raftnode.replica.members import drained_voters
+from raftnode.replica.members import drained_voters, member_context
 from raftnode.replica.replica import Replica
 from raftnode.wire import client as wire
 from raftnode.wire.client import Answer, MemberAction, MemberOperation
@@ -204,6 +204,14 @@ class Operator:
         """Set up the members that have no machine, whatever change is under way meanwhile."""
         for member in status.members:
             if member.kind in CAPACITIES.values() and member.id not in self.world.cluster.nodes:
+                if not self._is_added(member):
+                    # `raftnode join` waits too: if the addition is rolled back, another member gets this id.
+                    continue
                 self.world.happened["joined later"] += 1
                 self.world.happened["joined in a joint phase"] += status.joint
                 self.world.cluster.join(member.id, status.members, member.kind)
+
+    def _is_added(self, member: wire.MemberStatus) -> bool:
+        """Return whether a node has applied the addition of this member."""
+        applied = (self.world.cluster.replica(node).members.configuration for node in self.world.running())
+        return any(member_context(configuration, member.id).name == member.name for configuration in applied)
