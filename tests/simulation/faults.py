@@ -92,7 +92,8 @@ def partial_partition(world: World) -> bool:
 
 def one_way(world: World) -> bool:
     """Nothing passes from one node to another, or to all others; the other direction works."""
-    source = world.some_node()
+    # Half of the cuts begin at the leader, because followers send each other nothing.
+    source = (world.rng.random() < 0.5 and world.cluster.leading()) or world.some_node()
     everyone = [node for node in world.cluster.nodes if node != source]
     for target in everyone if world.rng.random() < 0.4 else [world.some_node()]:
         world.cluster.network.cut_one_way(source, target)
