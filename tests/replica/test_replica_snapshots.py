@@ -202,6 +202,20 @@ def test_writes_go_on_while_a_snapshot_is_taken(monkeypatch: pytest.MonkeyPatch)
     assert local_value(cluster, 1, b"k102") == b"v102"
 
 
+def take_small_steps(cluster: Cluster, monkeypatch: pytest.MonkeyPatch, *, seconds_each: float) -> list[float]:
+    """Let node 1 write one chunk of a snapshot in each step. Return a list that gets the duration of each step."""
+    now, real, steps = cluster.nodes[1].clock, transfers.SnapshotTaking.step, []
+
+    def step(taking: transfers.SnapshotTaking, clock: Callable[[], float]) -> StoredSnapshot | None:
+        steps.append(seconds_each)
+        return real(taking, clock)
+
+    monkeypatch.setattr(transfers, "STEP_SECONDS", 0.0)
+    monkeypatch.setattr(transfers.SnapshotTaking, "step", step)
+    monkeypatch.setattr(cluster.replica(1).snapshots, "_clock", lambda: now() + sum(steps))
+    return steps
+
+
 @pytest.mark.parametrize("busy", [False, True])
 def test_a_busy_node_spends_a_small_share_of_its_time_on_a_snapshot(
     busy: bool, monkeypatch: pytest.MonkeyPatch
@@ -213,16 +227,7 @@ def test_a_busy_node_spends_a_small_share_of_its_time_on_a_snapshot(
     for number in range(40):
         client.ask(leader, put(client, b"k%d" % number, bytes(20_000)))
     cluster.nodes[1].sync_seconds = 0.0005
-    now, real, steps = cluster.nodes[1].clock, transfers.SnapshotTaking.step, 0
-
-    def step(taking: transfers.SnapshotTaking, clock: Callable[[], float]) -> StoredSnapshot | None:
-        nonlocal steps
-        steps += 1
-        return real(taking, clock)
-
-    monkeypatch.setattr(transfers, "STEP_SECONDS", 0.0)
-    monkeypatch.setattr(transfers.SnapshotTaking, "step", step)
-    monkeypatch.setattr(cluster.replica(1).snapshots, "_clock", lambda: now() + steps / 1000)
+    now, steps = cluster.nodes[1].clock, take_small_steps(cluster, monkeypatch, seconds_each=0.001)
     began = now()
     at = client.send(1, wire.TriggerSnapshot(client.next_id()))
     while client.answer(at) is None:
@@ -230,8 +235,8 @@ def test_a_busy_node_spends_a_small_share_of_its_time_on_a_snapshot(
             client.ask(leader, put(client, b"k0", b"new"))
         else:
             cluster.run_for(0.0001)
-    assert steps > 10
-    assert now() - began > steps / 1000 / 0.2 if busy else now() - began < steps / 1000
+    assert len(steps) > 10
+    assert now() - began > sum(steps) / 0.2 if busy else now() - began < sum(steps)
 
 
 @pytest.mark.parametrize(("value_bytes", "keeps_pace"), [(20_000, True), (100_000, False)])
@@ -283,20 +288,11 @@ def test_a_snapshot_is_finished_if_the_writes_end_while_it_rests(monkeypatch: py
     client = cluster.client()
     for number in range(40):
         client.ask(leader, put(client, b"k%d" % number, bytes(60_000)))
-    now, real, steps = cluster.nodes[1].clock, transfers.SnapshotTaking.step, 0
-
-    def step(taking: transfers.SnapshotTaking, clock: Callable[[], float]) -> StoredSnapshot | None:
-        nonlocal steps
-        steps += 1
-        return real(taking, clock)
-
-    monkeypatch.setattr(transfers, "STEP_SECONDS", 0.0)
-    monkeypatch.setattr(transfers.SnapshotTaking, "step", step)
+    steps = take_small_steps(cluster, monkeypatch, seconds_each=1e-6)
     monkeypatch.setattr(snapshots, "BUSY_SHARE", 1e-6)
-    monkeypatch.setattr(cluster.replica(1).snapshots, "_clock", lambda: now() + steps / 1e6)
     at = client.send(1, wire.TriggerSnapshot(client.next_id()))
     cluster.run_for(0.5)
-    assert steps == 1
+    assert len(steps) == 1
     client.ask(leader, put(client, b"k0", bytes(100)))
     cluster.run_for(10)
     assert isinstance(client.answer(at), wire.SnapshotTaken)
