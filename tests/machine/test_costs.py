@@ -63,7 +63,7 @@ def test_results_that_are_encoded_from_tuples_have_the_bytes_of_their_structs() 
 
 
 def test_a_key_takes_few_bytes_besides_its_name_and_value() -> None:
-    """Two bytes objects, the three numbers, and a slot in a dict."""
+    """One bytes object, the three numbers, and a slot in a list."""
     count, machine = 3000, KvMachine(changes_max=16)
     commands = [encode(Put(b"key/%06d" % number, bytes(256))) for number in range(count)]
     tracemalloc.start()
@@ -73,4 +73,4 @@ def test_a_key_takes_few_bytes_besides_its_name_and_value() -> None:
         size = tracemalloc.get_traced_memory()[0]
     finally:
         tracemalloc.stop()
-    assert size / count - 10 - 256 < 130
+    assert size / count - 10 - 256 < 80

@@ -164,10 +164,11 @@ def test_an_open_snapshot_copies_a_page_once_and_none_after_it_is_closed() -> No
     """However many writes come, the extra memory is at most the size of the old state, and closing frees it."""
     machine = filled(50)
     snapshot = machine.snapshot()
-    before = machine._records.page_of(b"key/000001")
+    apply(machine, 999, Put(b"key/000001", b"x"))
+    (before,) = machine._records._pages
     for index in range(1000, 2000):
         apply(machine, index, Put(b"key/%06d" % (1 + index % 50), b"x"))
-    assert machine._records.page_of(b"key/000001") is before
+    assert machine._records._pages == [before]
     snapshot.close()
     assert not snapshot.pages
 

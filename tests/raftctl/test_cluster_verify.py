@@ -63,7 +63,7 @@ def other_keys(change: Callable[[Keys], Keys]) -> Alter:
     def alter(cluster: FakeCluster, request: Any) -> Reply:
         keys = change(dict(page_of(cluster.machine, 0).items))
         machine = KvMachine()
-        records = Pages((key, pack(item)) for key, item in sorted(keys.items()))
+        records = Pages(pack(item) for _, item in sorted(keys.items()))
         machine.restore(KvSnapshot(cluster.machine.revision, records))
         return wire.ReadResult(0, len(cluster.log), machine.query(request.query))
 

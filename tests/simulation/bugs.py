@@ -377,14 +377,16 @@ def an_increment_lost_in_a_snapshot(patch: Patch) -> None:
         records = dict(self._records.items_from(b""))
         if (counter := self.record(b"n0")) is not None:
             records[b"n0"] = pack(msgspec.structs.replace(counter, value=b"%d" % (int(counter.value) - 1)))
-        return KvSnapshot(self._revision, Pages(records.items()))
+        return KvSnapshot(self._revision, Pages(records.values()))
 
     patch.setattr(KvMachine, "snapshot", snapshot)
 
 
 @noticed_by(r"has the revision 0 at \d+|revision fell")
 def a_revision_left_out_of_a_snapshot(patch: Patch) -> None:
-    patch.setattr(KvMachine, "snapshot", lambda self: KvSnapshot(0, Pages(self._records.items_from(b""))))
+    patch.setattr(
+        KvMachine, "snapshot", lambda self: KvSnapshot(0, Pages(dict(self._records.items_from(b"")).values()))
+    )
 
 
 @noticed_by(r"snapshot at \d+ has the members .*, which were")

@@ -178,7 +178,7 @@ def _apply(command: bytes, found: one_key.GetResult) -> bytes:
     from raftnode.machine.kv.record import pack
     from raftnode.machine.kv.snapshot import KvSnapshot
 
-    records = Pages([] if found.item is None else [(found.item.key, pack(found.item))])
+    records = Pages([] if found.item is None else [pack(found.item)])
     machine = KvMachine()
     machine.restore(KvSnapshot(found.revision, records))
     return machine.apply(found.revision, command)

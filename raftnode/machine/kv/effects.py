@@ -48,7 +48,7 @@ def effect_of(command: BasicCommand | PutExpiring, packed: bytes | None) -> byte
 
     `packed` is the key's present record. The command is within the limits.
     """
-    record = None if packed is None else unpack(command.key, packed)
+    record = None if packed is None else unpack(packed)
     match command:
         case Put(value=value, expected_revision=expected) | PutExpiring(value=value, expected_revision=expected):
             return _revision_conflict(record, expected) or value

@@ -13,9 +13,9 @@ from collections.abc import Callable, Sequence
 from itertools import islice
 from typing import Final
 
-from raftnode.machine.kv.record import NUMBERS_BYTES, mod_revision, pack_numbers, unpack
+from raftnode.machine.kv.record import NAME_END, NUMBERS_BYTES, key_of, mod_revision, name_of, pack, unpack
 from raftnode.machine.kv.waiting import Waiting
-from raftnode.wire.kv import ANSWER_BYTES_MAX, LIST_ITEMS_MAX, Change, Changes, ChangesResult, encode
+from raftnode.wire.kv import ANSWER_BYTES_MAX, LIST_ITEMS_MAX, Change, Changes, ChangesResult, KeyValue, encode
 
 CHANGES_MAX: Final = 32_768
 CHANGES_BYTES_MAX: Final = 16 * 1024 * 1024
@@ -25,12 +25,12 @@ CHANGE_OVERHEAD_BYTES: Final = 128
 SCANNED_MAX: Final = 4096
 """How many changes one query scans at most: this bounds its time even if no key matches."""
 
-_PACKED_OVERHEAD_BYTES: Final = CHANGE_OVERHEAD_BYTES - NUMBERS_BYTES
+_PACKED_OVERHEAD_BYTES: Final = CHANGE_OVERHEAD_BYTES - NUMBERS_BYTES - len(NAME_END)
 
 
-def deletion(revision: int) -> bytes:
+def deletion(key: bytes, revision: int) -> bytes:
     """Return the packed record of a deleted key in the history. Only these have version 0."""
-    return pack_numbers(0, revision, 0)
+    return pack(KeyValue(key, b"", 0, revision, 0))
 
 
 class ChangeHistory:
@@ -46,7 +46,6 @@ class ChangeHistory:
         self._bytes_max = bytes_max
         # Many are forgotten at once, which is faster than one for each write.
         self._changes_full, self._bytes_full = (limit + limit // 16 for limit in (changes_max, bytes_max))
-        self._keys: list[bytes] = []
         self._records: list[bytes] = []
         """Each key's state after a change: the machine's own packed records, which take no further memory."""
         self._bytes = 0
@@ -56,31 +55,27 @@ class ChangeHistory:
     def __len__(self) -> int:
         return len(self._records)
 
-    def append(self, key: bytes, packed: bytes) -> None:
-        """Keep the change of `key` to a packed record, the only one of its revision, which is above all others."""
-        self._keys.append(key)
+    def append(self, packed: bytes) -> None:
+        """Keep the change of a key to this record, the only one of its revision, which is above all others."""
         self._records.append(packed)
-        self._bytes += len(key) + len(packed) + _PACKED_OVERHEAD_BYTES
+        self._bytes += len(packed) + _PACKED_OVERHEAD_BYTES
         if self._bytes > self._bytes_full or len(self._records) > self._changes_full:
             self._forget()
         if self.waiting.lengths:
-            self.waiting.wake(key, mod_revision(packed))
+            self.waiting.wake(key_of(packed), mod_revision(packed))
 
-    def extend(self, changes: Sequence[tuple[bytes, bytes]]) -> None:
-        """Keep all changes of one revision, which is above all others: keys with their packed records."""
-        for key, packed in changes:
-            self._keys.append(key)
-            self._records.append(packed)
-            self._bytes += len(key) + len(packed) + _PACKED_OVERHEAD_BYTES
+    def extend(self, changes: Sequence[bytes]) -> None:
+        """Keep all changes of one revision, which is above all others."""
+        self._records += changes
+        self._bytes += _size(changes)
         if self._bytes > self._bytes_full or len(self._records) > self._changes_full:
             self._forget()
         if self.waiting.lengths:
-            for key, packed in changes:
-                self.waiting.wake(key, mod_revision(packed))
+            for packed in changes:
+                self.waiting.wake(key_of(packed), mod_revision(packed))
 
     def restart(self, revision: int) -> None:
         """Forget everything: the state was replaced by that of `revision`."""
-        self._keys.clear()
         self._records.clear()
         self._bytes = 0
         self.lost_before = revision
@@ -104,7 +99,7 @@ class ChangeHistory:
         The end is a revision up to which all changes were scanned, or None if there are no later ones. The limits never
         cut within a revision: the first one that has matching changes is returned with all of them.
         """
-        keys, records = self._keys, self._records
+        records, name = self._records, name_of(prefix)
         start = bisect_right(records, after_revision, key=mod_revision)
         end = min(len(records), start + SCANNED_MAX)
         if end < len(records):
@@ -113,45 +108,48 @@ class ChangeHistory:
         size = 0
         earlier = 0
         """How many of the changes found belong to revisions before that of the last one."""
-        for position in range(start, end):
-            key = keys[position]
-            if not key.startswith(prefix):
+        for packed in records[start:end]:
+            if not packed.startswith(name):
                 continue
-            record = unpack(key, records[position])
+            record = unpack(packed)
             revision = record.mod_revision
             if found and found[-1].revision < revision:
                 earlier = len(found)
-            size += len(key) + len(records[position]) + _PACKED_OVERHEAD_BYTES
+            size += len(packed) + _PACKED_OVERHEAD_BYTES
             if earlier and (len(found) >= limit or size > bytes_max):
                 return found[:earlier], revision - 1
-            found.append(Change(revision, key, record.value if record.version else None))
+            found.append(Change(revision, record.key, record.value if record.version else None))
         return found, None if end == len(records) else mod_revision(records[end - 1])
 
     def may_concern(self, prefix: bytes, after_revision: int) -> bool:
         """Return whether `since()` may find something. Fast if little is new."""
         if self.lost_before > after_revision:
             return True
-        for key, packed in islice(zip(reversed(self._keys), reversed(self._records), strict=True), SCANNED_MAX):
+        name = name_of(prefix)
+        for packed in islice(reversed(self._records), SCANNED_MAX):
             if mod_revision(packed) <= after_revision:
                 return False
-            if key.startswith(prefix):
+            if packed.startswith(name):
                 return True
         return len(self) > SCANNED_MAX
 
     def _forget(self) -> None:
         """Forget the oldest revisions, down to the limits."""
-        keys, records = self._keys, self._records
+        records = self._records
         forgotten = max(0, len(records) - self._changes_max)
-        self._bytes -= sum(map(len, keys[:forgotten])) + sum(map(len, records[:forgotten]))
-        self._bytes -= forgotten * _PACKED_OVERHEAD_BYTES
+        self._bytes -= _size(records[:forgotten])
         while forgotten < len(records) and self._bytes > self._bytes_max:
-            self._bytes -= len(keys[forgotten]) + len(records[forgotten]) + _PACKED_OVERHEAD_BYTES
+            self._bytes -= len(records[forgotten]) + _PACKED_OVERHEAD_BYTES
             forgotten += 1
         self.lost_before = mod_revision(records[forgotten - 1])
         while forgotten < len(records) and mod_revision(records[forgotten]) == self.lost_before:
-            self._bytes -= len(keys[forgotten]) + len(records[forgotten]) + _PACKED_OVERHEAD_BYTES
+            self._bytes -= len(records[forgotten]) + _PACKED_OVERHEAD_BYTES
             forgotten += 1
-        del keys[:forgotten], records[:forgotten]
+        del records[:forgotten]
+
+
+def _size(records: Sequence[bytes]) -> int:
+    return sum(map(len, records)) + len(records) * _PACKED_OVERHEAD_BYTES
 
 
 class KvWatch:

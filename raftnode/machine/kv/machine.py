@@ -10,10 +10,10 @@ import msgspec
 from raftnode.core.errors import SerializationError
 from raftnode.machine.kv.effects import effect_of, key_over_limit, over_limit
 from raftnode.machine.kv.history import CHANGES_BYTES_MAX, CHANGES_MAX, ChangeHistory, KvWatch, deletion
-from raftnode.machine.kv.pages import PAGE_KEYS_MAX, Pages
+from raftnode.machine.kv.pages import Pages
 from raftnode.machine.kv.past import Past
 from raftnode.machine.kv.plans import KeyChange, State, check_least_ttl, check_limits, plan, read_bytes
-from raftnode.machine.kv.record import NUMBERS_AT, NUMBERS_BYTES, mod_revision, numbers_at, pack_numbers, unpack
+from raftnode.machine.kv.record import NAME_END, NUMBERS_AT, mod_revision, numbers_at, unpack, value_bytes
 from raftnode.machine.kv.snapshot import (
     RECORD_OVERHEAD_BYTES,
     KvLoader,
@@ -119,7 +119,7 @@ class KvMachine:
     def record(self, key: bytes) -> KeyValue | None:
         """Return the present state of `key`; None if it does not exist."""
         packed = self._records.get(key)
-        return None if packed is None else unpack(key, packed)
+        return None if packed is None else unpack(packed)
 
     def check(self, command: bytes) -> int:
         """Return the size of what a conflict or a transaction would return; 0 if that is little.
@@ -138,8 +138,11 @@ class KvMachine:
         # Not isinstance(), which is slow if the type is another one: every write comes through here.
         if type(parsed) is not CompareAndSet and (type(parsed) is Increment or parsed.expected_revision is None):
             return 0
-        packed = self._records.get(parsed.key)
-        return 0 if packed is None else len(packed) - NUMBERS_BYTES
+        return self._value_bytes(parsed.key)
+
+    def _value_bytes(self, key: bytes) -> int:
+        packed = self._records.get(key)
+        return 0 if packed is None else value_bytes(packed)
 
     def _check_later(self, command: bytes) -> int:
         parsed = _decoded(command)
@@ -159,10 +162,7 @@ class KvMachine:
             return min(size, TRANSACT_READ_BYTES_MAX) if size >= LARGE_READ_BYTES else 0
         if isinstance(parsed, DeletePrefix):
             return SLOW_COMMAND
-        if parsed.expected_revision is None:
-            return 0
-        packed = self._records.get(parsed.key)
-        return 0 if packed is None else len(packed) - NUMBERS_BYTES
+        return 0 if parsed.expected_revision is None else self._value_bytes(parsed.key)
 
     def apply(self, index: int, command: bytes) -> bytes:
         """Apply the command of log entry `index` and return its result: an encoded KvResult."""
@@ -175,24 +175,17 @@ class KvMachine:
         # A short command can break only one limit: its key may be empty.
         if (len(command) > KEY_BYTES_MAX or not key) and (reason := over_limit(parsed)):
             return encode(BadCommand(reason))
-        page = self._records.page_of(key)
-        old = page.get(key)
         if type(parsed) is Put and parsed.expected_revision is None:
             value = parsed.value
         else:
+            old = self._records.get(key)
             effect = effect_of(parsed, old)
             if not isinstance(effect, bytes):
                 return self._delete(index, key, old) if effect is None else self._encode_refusal(effect)
             value = effect
-        if old is None:
-            created, previous, version = index, 0, 0
-        else:
-            created, previous, version = numbers_at(old, NUMBERS_AT)
-        page[key] = stored = value + pack_numbers(created, index, version + 1)
-        if old is None and len(page) > PAGE_KEYS_MAX:
-            self._records.split(key)
+        stored, old, previous = self._records.write(key, value, index)
         self._revision = index
-        self._history.append(key, stored)
+        self._history.append(stored)
         if self._past is not None and not self._past.append(index, key, old):
             self._past = None
         if self.times.count and old is not None and self.times.pages.get(key) is not None:
@@ -206,7 +199,7 @@ class KvMachine:
             return encode(DeleteResult(self._revision, False))
         self._records.delete(key)
         self._revision = index
-        self._history.append(key, deletion(index))
+        self._history.append(deletion(key, index))
         if self._past is not None and not self._past.append(index, key, old):
             self._past = None
         self.times.forget(key)
@@ -249,22 +242,19 @@ class KvMachine:
 
     def _change(self, index: int, changes: list[KeyChange]) -> None:
         """Change several keys at one revision, each once."""
-        changed: list[tuple[bytes, bytes]] = []
+        changed: list[bytes] = []
         for key, value, ttl_ms in changes:
-            old = self._records.get(key)
             if value is None:
-                stored = deletion(index)
+                stored, old = deletion(key, index), self._records.get(key)
                 self._records.delete(key)
                 self.times.forget(key)
             else:
-                created, _, version = (index, 0, 0) if old is None else numbers_at(old, NUMBERS_AT)
-                stored = value + pack_numbers(created, index, version + 1)
-                self._records.put(key, stored)
+                stored, old, _ = self._records.write(key, value, index)
                 if ttl_ms is not None:
                     self.times.set(key, ttl_ms)
                 else:
                     self.times.restart(key)
-            changed.append((key, stored))
+            changed.append(stored)
             if self._past is not None and not self._past.append(index, key, old):
                 self._past = None
         self._revision = index
@@ -313,10 +303,11 @@ class KvMachine:
             key = parsed.key
             if (packed := self._records.get(key)) is None:
                 # A key that exists is within the limits.
-                _check_query(parsed)
+                if not 0 < len(key) <= KEY_BYTES_MAX:
+                    raise _key_refused(key)
                 return _encode_fields((_GET_RESULT_TAG, None, self._revision))
             created, modified, version = numbers_at(packed, NUMBERS_AT)
-            item = key, packed[:NUMBERS_AT], created, modified, version
+            item = key, packed[packed.index(NAME_END) + 2 : NUMBERS_AT], created, modified, version
             return _encode_fields((_GET_RESULT_TAG, item, self._revision))
         _check_query(parsed)
         inner = parsed.query if isinstance(parsed, WithTtls) else parsed
@@ -422,7 +413,7 @@ class KvMachine:
         for key, packed in records:
             if not key.startswith(query.prefix):
                 break
-            record = unpack(key, packed)
+            record = unpack(packed)
             if query.keys_only:
                 record = KeyValue(key, b"", record.create_revision, record.mod_revision, record.version)
             size += len(key) + len(record.value) + RECORD_OVERHEAD_BYTES
@@ -450,9 +441,13 @@ def _checked_query(data: bytes) -> KvQuery:
     return query
 
 
+def _key_refused(key: bytes) -> CommandRefused:
+    return CommandRefused(key_over_limit(key), too_large=bool(key))
+
+
 def _check_query(query: KvQuery) -> None:
     if isinstance(query, Get):
         if not 0 < len(query.key) <= KEY_BYTES_MAX:
-            raise CommandRefused(key_over_limit(query.key), too_large=bool(query.key))
+            raise _key_refused(query.key)
     elif (limit := (query.query if isinstance(query, WithTtls) else query).limit) < 1:
         raise CommandRefused(f"the limit is {limit}; the least is 1")

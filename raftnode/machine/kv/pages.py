@@ -1,10 +1,7 @@
-"""The packed records of a store, found by key and read in the order of the keys: a list of small dicts.
+"""The packed records of a store, found by key and read in the order of the keys: a list of short sorted lists.
 
-    starts     b""            b"f"           b"r"
-    pages      {b, a, d}      {k, f, h}      {z, r}        each holds the keys from its start to the next one's
-
-A page is sorted when it is read. One large dict with a sorted list of its keys takes longer for a new key, and twice
-as long to read in order, because neighboring keys are far apart in memory.
+    starts                    b"f"           b"r"
+    pages      [a, b, d]      [f, h, k]      [r, z]        each holds the keys up to the next one's start
 
 While a snapshot or a digest is under way, a page that it has not read yet is copied before it changes. This happens
 once for a page, and costs far less than to keep the former record of each key that is written.
@@ -14,8 +11,19 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-PAGE_KEYS_MAX: Final = 340
-"""A dict with 512 slots holds one more, and a dict with 256 slots holds 170: half a page takes half the memory."""
+from raftnode.machine.kv.record import (
+    ABOVE,
+    ESCAPED_ZERO,
+    NAME_END,
+    NUMBERS_AT,
+    ZERO,
+    key_of,
+    name_of,
+    numbers_at,
+    pack_numbers,
+)
+
+PAGE_KEYS_MAX: Final = 256
 
 
 class PagesLeft:
@@ -23,18 +31,19 @@ class PagesLeft:
 
     __slots__ = ("_pages", "ids")
 
-    def __init__(self, pages: list[dict[bytes, bytes]]) -> None:
+    def __init__(self, pages: list[list[bytes]]) -> None:
         self._pages = pages[::-1]
         self.ids = set(map(id, pages))
 
     def __len__(self) -> int:
         return len(self._pages)
 
-    def pop(self) -> dict[bytes, bytes]:
-        """Give the next page, which may change from now on: read it at once."""
+    def pop(self) -> list[bytes]:
+        """Give the records of the next page."""
         page = self._pages.pop()
         self.ids.remove(id(page))
-        return page
+        # From now on, the store may change the page itself.
+        return page.copy()
 
     def clear(self) -> None:
         """Give up the rest."""
@@ -43,14 +52,15 @@ class PagesLeft:
 
 
 class Pages:
-    """Packed records by key."""
+    """Packed records by key. Every read and every write comes through here: fewer calls count more than short lines."""
 
     __slots__ = ("_pages", "_protected", "_starts")
 
-    def __init__(self, records: Iterable[tuple[bytes, bytes]] = ()) -> None:
-        """Keys and records in the order of the keys."""
-        self._starts = [b""]
-        self._pages: list[dict[bytes, bytes]] = [{}]
+    def __init__(self, records: Iterable[bytes] = ()) -> None:
+        """`records` are in the order of their keys."""
+        self._starts: list[bytes] = []
+        """The name at which each page begins, except the first."""
+        self._pages: list[list[bytes]] = [[]]
         self._protected: list[set[int]] = []
         """The ids of the pages that are copied before they change: a set for each reader, empty when that is done."""
         self.extend(records)
@@ -64,71 +74,75 @@ class Pages:
         self._protected = [ids for ids in self._protected if ids] + [pages.ids]
         return pages
 
-    def page_of(self, key: bytes) -> dict[bytes, bytes]:
-        """Return the page in which to add or remove `key`. `split()` it if it then has over PAGE_KEYS_MAX keys."""
-        at = bisect_right(self._starts, key) - 1
-        if self._protected:
-            self._unshare(at)
-        return self._pages[at]
-
-    def _unshare(self, at: int) -> None:
-        """Replace a page by a copy if a reader still needs it, and forget the readers that are done."""
-        for ids in self._protected:
-            if id(self._pages[at]) in ids:
-                self._pages[at] = self._pages[at].copy()
-            elif not ids:
-                self._protected = [ids for ids in self._protected if ids]
-
     def get(self, key: bytes) -> bytes | None:
         """Return the record of `key`, if there is one."""
-        return self._pages[bisect_right(self._starts, key) - 1].get(key)
+        name = key.replace(ZERO, ESCAPED_ZERO)
+        page = self._pages[bisect_right(self._starts, name)]
+        end = bisect_left(page, name + ABOVE)
+        return packed if end and (packed := page[end - 1]) > name else None
 
-    def put(self, key: bytes, packed: bytes) -> None:
-        """Add or replace the record of `key`."""
-        page = self.page_of(key)
-        page[key] = packed
+    def write(self, key: bytes, value: bytes, revision: int) -> tuple[bytes, bytes | None, int]:
+        """Give `key` a value. Return its new record, its former one, and that one's revision (0: there was none)."""
+        name = key.replace(ZERO, ESCAPED_ZERO)
+        number = bisect_right(self._starts, name)
+        page = self._own(number) if self._protected else self._pages[number]
+        end = bisect_left(page, name + ABOVE)
+        if end and (old := page[end - 1]) > name:
+            created, previous, version = numbers_at(old, NUMBERS_AT)
+            page[end - 1] = new = b"".join((name, NAME_END, value, pack_numbers(created, revision, version + 1)))
+            return new, old, previous
+        page.insert(end, new := b"".join((name, NAME_END, value, pack_numbers(revision, revision, 1))))
         if len(page) > PAGE_KEYS_MAX:
-            self.split(key)
+            self._split(number)
+        return new, None, 0
 
-    def split(self, key: bytes) -> None:
-        """Make two pages of the one that `key` is in."""
-        at = bisect_right(self._starts, key) - 1
-        page = self._pages[at]
-        keys = sorted(page)
-        middle = len(keys) // 2
-        self._pages[at : at + 1] = [{k: page[k] for k in keys[:middle]}, {k: page[k] for k in keys[middle:]}]
-        self._starts.insert(at + 1, keys[middle])
+    def put(self, key: bytes, packed: bytes | None) -> None:
+        """Add or replace the record of `key`. None: remove it, if there is one."""
+        name = name_of(key)
+        number = bisect_right(self._starts, name)
+        page = self._own(number)
+        page[bisect_left(page, name) : bisect_left(page, name + ABOVE)] = () if packed is None else (packed,)
+        if len(page) > PAGE_KEYS_MAX:
+            self._split(number)
+        elif not page and self._starts:
+            del self._pages[number], self._starts[max(number - 1, 0)]
 
     def delete(self, key: bytes) -> None:
-        """Remove `key`, which is there."""
-        page = self.page_of(key)
-        del page[key]
-        if not page and len(self._pages) > 1:
-            at = bisect_right(self._starts, key) - 1
-            del self._pages[at], self._starts[at]
-            self._starts[0] = b""
+        """Remove `key`, if it is there."""
+        self.put(key, None)
 
-    def extend(self, records: Iterable[tuple[bytes, bytes]]) -> None:
+    def _own(self, number: int) -> list[bytes]:
+        """Return a page that may change: a copy, if a reader still needs it. Forget the readers that are done."""
+        page = self._pages[number]
+        for ids in self._protected:
+            if id(page) in ids:
+                page = self._pages[number] = page.copy()
+            elif not ids:
+                self._protected = [ids for ids in self._protected if ids]
+        return page
+
+    def _split(self, number: int) -> None:
+        """Make two pages of one that may change."""
+        page = self._pages[number]
+        middle = len(page) // 2
+        self._pages.insert(number + 1, page[middle:])
+        self._starts.insert(number, name_of(key_of(page[middle])))
+        del page[middle:]
+
+    def extend(self, records: Iterable[bytes]) -> None:
         """Add records whose keys are above all that are there, in their order."""
-        page = self._pages[-1]
-        for key, packed in records:
+        page = self._own(-1)
+        for packed in records:
             if len(page) >= PAGE_KEYS_MAX:
-                page = {}
+                page = []
                 self._pages.append(page)
-                self._starts.append(key)
-            page[key] = packed
-
-    def read_from(self, start: bytes) -> tuple[dict[bytes, bytes], list[bytes], bytes | None]:
-        """Return the page that `start` lies in, its keys from there on in order, and where the next page begins."""
-        at = bisect_right(self._starts, start) - 1
-        keys = sorted(self._pages[at])
-        following = self._starts[at + 1] if at + 1 < len(self._starts) else None
-        return self._pages[at], keys[bisect_left(keys, start) :], following
+                self._starts.append(name_of(key_of(packed)))
+            page.append(packed)
 
     def items_from(self, start: bytes) -> Iterator[tuple[bytes, bytes]]:
         """Give the keys from `start` on with their records, in order. Nothing may change until the last is read."""
-        following: bytes | None = start
-        while following is not None:
-            page, keys, following = self.read_from(following)
-            for key in keys:
-                yield key, page[key]
+        name = name_of(start)
+        for number in range(bisect_right(self._starts, name), len(self._pages)):
+            page = self._pages[number]
+            for at in range(bisect_left(page, name), len(page)):
+                yield key_of(page[at]), page[at]

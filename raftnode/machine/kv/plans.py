@@ -6,11 +6,11 @@ completely changes nothing, and a command can be evaluated without being applied
 
 from collections.abc import Iterable, Iterator
 from itertools import takewhile
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from raftnode.machine.kv.effects import effect_of, key_over_limit, over_limit
 from raftnode.machine.kv.pages import Pages
-from raftnode.machine.kv.record import NUMBERS_BYTES, mod_revision, numbers_at, unpack
+from raftnode.machine.kv.record import NUMBERS_AT, mod_revision, numbers_at, unpack, value_bytes
 from raftnode.machine.kv.times import Times
 from raftnode.machine.protocol import CommandRefused
 from raftnode.wire.kv import (
@@ -43,6 +43,9 @@ from raftnode.wire.kv import (
     ValueIs,
     operations_of,
 )
+
+READ_OVERHEAD_BYTES: Final = 24
+"""What a key that a transaction reads counts besides its name and value. It decides results, so it never changes."""
 
 
 class KeyChange(NamedTuple):
@@ -184,8 +187,8 @@ def _transaction(command: Transact, state: State, index: int) -> Plan:
     for operation in operations:
         old = records.get(operation.key)
         match operation:
-            case GetKey(key=key):
-                results.append(GetResult(None if old is None else unpack(key, old), state.revision))
+            case GetKey():
+                results.append(GetResult(None if old is None else unpack(old), state.revision))
             case Delete():
                 results.append(DeleteResult(revision, old is not None))
             case Increment(key=key):
@@ -197,10 +200,10 @@ def _transaction(command: Transact, state: State, index: int) -> Plan:
 
 def _holds(condition: Condition, packed: bytes | None) -> bool:
     if isinstance(condition, ValueIs):
-        return condition.value == (None if packed is None else packed[:-NUMBERS_BYTES])
+        return condition.value == (None if packed is None else unpack(packed).value)
     if isinstance(condition, ModRevisionIs):
         return condition.revision == _revision_of(packed)
-    return condition.revision == (0 if packed is None else numbers_at(packed, len(packed) - NUMBERS_BYTES)[0])
+    return condition.revision == (0 if packed is None else numbers_at(packed, NUMBERS_AT)[0])
 
 
 def _revision_of(packed: bytes | None) -> int:
@@ -210,4 +213,5 @@ def _revision_of(packed: bytes | None) -> int:
 def read_bytes(operations: Iterable[Operation], records: Pages) -> int:
     """Return how many bytes of keys and values these operations read."""
     read = (operation.key for operation in operations if isinstance(operation, GetKey))
-    return sum(len(key) + len(packed) for key in read if (packed := records.get(key)) is not None)
+    found = ((key, packed) for key in read if (packed := records.get(key)) is not None)
+    return sum(len(key) + value_bytes(packed) + READ_OVERHEAD_BYTES for key, packed in found)

@@ -1,14 +1,22 @@
-"""How the key-value machine stores a key's record: as one bytes object, with the numbers after the value.
+"""How the key-value machine stores a key: as one bytes object. Such records sort as their keys do.
 
-    value ... | create_revision | mod_revision | version        each number takes 8 bytes
+    name ... | 0 0 | value ... | create_revision | mod_revision | version        each number takes 8 bytes
 
-A KeyValue with its numbers as objects takes 100 bytes more for each key, and more time to read them all.
+The name is the key with a 2 after each byte 0, so the first two zeros end it. Separate objects for the key and the
+value would take 75 bytes more, and a KeyValue with its numbers as objects another 100.
 """
 
 import struct
 from typing import Final
 
+from raftnode.wire.digests import KeyFields
 from raftnode.wire.kv import KeyValue
+
+ZERO: Final = b"\0"
+ESCAPED_ZERO: Final = b"\0\2"
+NAME_END: Final = b"\0\0"
+ABOVE: Final = b"\0\1"
+"""A name with this ending sorts after the record of its key, and before those of all higher keys."""
 
 _NUMBERS: Final = struct.Struct("<QQQ")
 NUMBERS_BYTES: Final = _NUMBERS.size
@@ -18,15 +26,37 @@ pack_numbers: Final = _NUMBERS.pack
 numbers_at: Final = _NUMBERS.unpack_from
 
 
+def name_of(key: bytes) -> bytes:
+    """Return what a key's record begins with. For a prefix: what the records of just its keys begin with."""
+    return key.replace(ZERO, ESCAPED_ZERO)
+
+
 def pack(record: KeyValue) -> bytes:
-    """Return `record` without its key. Raises struct.error for a negative number, which no record has."""
-    return record.value + pack_numbers(record.create_revision, record.mod_revision, record.version)
+    """Return `record` as it is stored. Raises struct.error for a negative number, which no record has."""
+    numbers = pack_numbers(record.create_revision, record.mod_revision, record.version)
+    return b"".join((name_of(record.key), NAME_END, record.value, numbers))
 
 
-def unpack(key: bytes, packed: bytes) -> KeyValue:
-    """Return the record of `key`."""
+def unpack(packed: bytes) -> KeyValue:
+    """Return what `pack()` was given."""
+    return KeyValue(*fields_of(packed))
+
+
+def fields_of(packed: bytes) -> KeyFields:
+    """Return the fields of a record as a tuple, which is made faster than a KeyValue."""
+    end = packed.index(NAME_END)
     created, modified, version = numbers_at(packed, NUMBERS_AT)
-    return KeyValue(key, packed[:NUMBERS_AT], created, modified, version)
+    return packed[:end].replace(ESCAPED_ZERO, ZERO), packed[end + 2 : NUMBERS_AT], created, modified, version
+
+
+def key_of(packed: bytes) -> bytes:
+    """Return the key of a record."""
+    return packed[: packed.index(NAME_END)].replace(ESCAPED_ZERO, ZERO)
+
+
+def value_bytes(packed: bytes) -> int:
+    """Return the length of a record's value."""
+    return len(packed) - packed.index(NAME_END) - len(NAME_END) - NUMBERS_BYTES
 
 
 def mod_revision(packed: bytes) -> int:

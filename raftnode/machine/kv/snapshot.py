@@ -12,7 +12,7 @@ from typing import Final, NamedTuple, cast
 from raftnode.core.errors import SerializationError
 from raftnode.core.types import FEATURE_LEVEL, INDEX_MAX
 from raftnode.machine.kv.pages import Pages, PagesLeft
-from raftnode.machine.kv.record import NUMBERS_AT, numbers_at, pack
+from raftnode.machine.kv.record import fields_of, key_of, pack
 from raftnode.machine.kv.times import Times, pack_time, unpack_time
 from raftnode.machine.stream import CHUNK_BYTES, FrameLoader, frame_chunks
 from raftnode.wire.digests import KeyFields
@@ -77,9 +77,9 @@ def read_times(pages: PagesLeft) -> Iterator[list[tuple[bytes, int, int]]]:
     batch: list[tuple[bytes, int, int]] = []
     size = 0
     while pages:
-        for key, packed in sorted(pages.pop().items()):
-            ttl_ms, deadline = unpack_time(packed)
-            batch.append((key, ttl_ms, deadline))
+        for packed in pages.pop():
+            key = key_of(packed)
+            batch.append((key, *unpack_time(packed)))
             size += len(key) + RECORD_OVERHEAD_BYTES
             if size >= CHUNK_BYTES:
                 yield batch
@@ -97,12 +97,9 @@ def read_in_batches(pages: PagesLeft) -> Iterator[list[KeyFields]]:
     size = 0
     while pages:
         given = False
-        page = pages.pop()
-        for key, packed in sorted(page.items()):
-            created, modified, version = numbers_at(packed, NUMBERS_AT)
-            value = packed[:NUMBERS_AT]
-            batch.append((key, value, created, modified, version))
-            size += len(key) + len(value) + RECORD_OVERHEAD_BYTES
+        for fields in map(fields_of, pages.pop()):
+            batch.append(fields)
+            size += len(fields[0]) + len(fields[1]) + RECORD_OVERHEAD_BYTES
             if size >= CHUNK_BYTES:
                 yield batch
                 batch, size, given = [], 0, True
@@ -153,7 +150,7 @@ class KvLoader(FrameLoader):
     def _add(self, records: list[KeyValue]) -> None:
         self._last_key = _check_order(self._last_key, [record.key for record in records])
         try:
-            self._records.extend([(record.key, pack(record)) for record in records])
+            self._records.extend(map(pack, records))
         except struct.error as error:
             raise SerializationError(f"a key-value snapshot has impossible numbers: {error}") from error
         self._count += len(records)
@@ -166,7 +163,7 @@ class KvLoader(FrameLoader):
                 raise SerializationError(f"a key-value snapshot has an impossible TTL: {ttl_ms} ms until {deadline}")
             if self._records.get(key) is None:
                 raise SerializationError("a key-value snapshot has a TTL without its key")
-        self._times.extend([(key, pack_time(ttl_ms, deadline)) for key, ttl_ms, deadline in times])
+        self._times.extend(pack_time(*time) for time in times)
         self._expiring += len(times)
 
 

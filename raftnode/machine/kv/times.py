@@ -14,12 +14,20 @@ import struct
 from typing import Final
 
 from raftnode.machine.kv.pages import Pages
+from raftnode.machine.kv.record import NAME_END, name_of
 from raftnode.wire.kv import CLOCK_STEP_MS_MAX, SHORT_TTL_MS_MAX
 
 _NUMBERS: Final = struct.Struct("<QQ")
-pack_time: Final = _NUMBERS.pack
-"""Return a key's TTL and deadline as `Times.pages` has them."""
-unpack_time: Final = _NUMBERS.unpack
+
+
+def pack_time(key: bytes, ttl_ms: int, deadline: int) -> bytes:
+    """Return a record of `Times.pages`: the name of a key, its TTL and its deadline."""
+    return name_of(key) + NAME_END + _NUMBERS.pack(ttl_ms, deadline)
+
+
+def unpack_time(packed: bytes) -> tuple[int, int]:
+    """Return the TTL and the deadline in a record of `Times.pages`."""
+    return _NUMBERS.unpack_from(packed, -_NUMBERS.size)
 
 
 class Times:
@@ -48,7 +56,7 @@ class Times:
             return
         self.count += self.pages.get(key) is None
         deadline = self.clock_ms + ttl_ms + CLOCK_STEP_MS_MAX if ttl_ms > SHORT_TTL_MS_MAX else 0
-        self.pages.put(key, pack_time(ttl_ms, deadline))
+        self.pages.put(key, pack_time(key, ttl_ms, deadline))
         if self.started is not None:
             self.started.append(key)
 

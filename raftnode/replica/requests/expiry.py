@@ -24,6 +24,7 @@ from raftnode.core.errors import NotLeader, ProposalRejected
 from raftnode.core.types import NodeRole
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.kv.pages import PagesLeft
+from raftnode.machine.kv.record import key_of
 from raftnode.machine.sessions.machine import NO_SESSION, SessionMachine, encode_write
 from raftnode.replica.durability import Durability
 from raftnode.replica.part import Home, Part
@@ -266,8 +267,8 @@ class Expiry(Part):
         if self._unread:
             for _ in range(min(PAGES_AT_ONCE, len(self._unread))):
                 # These are the pages of the beginning, so only their keys are of use.
-                for key in self._unread.pop():
-                    self._start(key)
+                for packed in self._unread.pop():
+                    self._start(key_of(packed))
         if self._machine.times.count:
             self._alarm.set(self._seen_at + EXACT_SECONDS)
         if self._durability.full or (requests_wait and self._now - self._looked_at <= STEP_MAX):
