@@ -199,6 +199,9 @@ class Operator:
                 continue
             if self.rng.random() >= JOINED_LATER:
                 self.world.cluster.join(own, answer.members, capacity)
+            elif len(operations) == 1:
+                # It may then be set up in a joint phase.
+                self.replace()
 
     def _join_later(self, status: wire.NodeStatus) -> None:
         """Set up the members that have no machine, whatever change is under way meanwhile."""
