@@ -257,7 +257,7 @@ class NodeSettings:
         "storage.log_cache_bytes",
         _Size(LOG_CACHE_BYTES_MIN),
         16 << 20,
-        "How many bytes of the newest entries stay in memory; older ones are read from the disk.",
+        "The most bytes of entries that stay in memory for members that are behind; older ones are read from the disk.",
     )
     segment_bytes: int = setting(
         "storage.segment_bytes",

@@ -8,10 +8,13 @@ from raftnode.core import reads, transfer
 from raftnode.core.causes import RoleCause, RoleReason
 from raftnode.core.errors import InvariantError
 from raftnode.core.membership import Configuration, leave_joint
+from raftnode.core.progress import ProgressState
 from raftnode.core.quorum import quorum_value
 from raftnode.core.roles import become_follower, settle_passive_role, sync_progress
 from raftnode.core.state import RaftState
 from raftnode.core.types import EntryKind, LogEntry, NodeId, NodeRole
+
+_REPLICATE = ProgressState.REPLICATE
 
 
 def update_commit(state: RaftState) -> None:
@@ -29,6 +32,9 @@ def update_commit(state: RaftState) -> None:
     index = int(quorum_value(match, state.configuration))
     if index > state.commit_index and log.term_at(index) == state.current_term:
         advance_commit(state, index)
+        if state.config.spare_batch_delay:
+            for member in progress.values():
+                member.is_spare = member.match_index < index and member.state is _REPLICATE
         if state.commit_broadcast_deadline is None:
             state.commit_broadcast_deadline = state.clock() + state.config.commit_broadcast_delay
         reads.confirm(state)
@@ -81,6 +87,9 @@ def on_changed(state: RaftState) -> None:
     """Update the role, the progress and the commit index to the members now in force."""
     if state.role is NodeRole.LEADER:
         sync_progress(state)
+        for member in state.progress.values():
+            # The new quorum may need it.
+            member.is_spare = False
         update_commit(state)
     else:
         settle_passive_role(state)

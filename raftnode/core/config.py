@@ -59,6 +59,12 @@ class RaftConfig:
         clock_drift_max: How far clocks may drift apart in an election timeout, as a fraction of it, in [0, 1).
         read_hedge_delay: A read asks only the fastest voters that make a quorum, and all members if it is not confirmed
             after this long. So a slow voter delays a read by at most this time. 0: it asks all members at once.
+        spare_batch_delay: A member that the latest commit did not need is a spare, and gets entries at most once in
+            this time. A few milliseconds save it most messages and fsyncs of a busy leader. If a needed voter becomes
+            slow, a commit takes at most this much longer. 0: all members get each entry at once. It helps only
+            with a `commit_broadcast_delay` of the same length.
+        log_cache_bytes_min: If this is not None, only about this many bytes of applied entries stay in memory, unless a
+            member that answers still needs more.
     """
 
     node_id: NodeId
@@ -90,6 +96,8 @@ class RaftConfig:
     lease_reads: bool = False
     clock_drift_max: float = 0.1
     read_hedge_delay: float = 0.0
+    spare_batch_delay: float = 0.0
+    log_cache_bytes_min: int | None = None
 
     def __post_init__(self) -> None:
         self.validate()
@@ -120,6 +128,7 @@ class RaftConfig:
             "catch_up_timeout",
             "clock_drift_max",
             "read_hedge_delay",
+            "spare_batch_delay",
         ):
             _require(math.isfinite(check_seconds(name, getattr(self, name))), f"{name} is infinite")
         everyone = [self.node_id, *self.peers, *self.learners, *self.observers]
@@ -158,8 +167,11 @@ class RaftConfig:
             "log_cache_bytes_max",
         ):
             _require(check_index(name, getattr(self, name)) > 0, f"{name} is {getattr(self, name)}; it must be above 0")
-        for name in ("commit_broadcast_delay", "read_hedge_delay"):
+        for name in ("commit_broadcast_delay", "read_hedge_delay", "spare_batch_delay"):
             _require(getattr(self, name) >= 0, f"{name} is {getattr(self, name)}; it may not be negative")
+        if self.log_cache_bytes_min is not None:
+            least = check_index("log_cache_bytes_min", self.log_cache_bytes_min)
+            _require(least >= 0, f"log_cache_bytes_min is {least}; it may not be negative")
         check_priority(self.priority)
         _require(
             self.catch_up_timeout > self.heartbeat_interval,

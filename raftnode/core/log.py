@@ -62,6 +62,11 @@ class RaftLog:
         return self.snapshot_index + 1
 
     @property
+    def cached_bytes(self) -> int:
+        """How many bytes of data are in memory."""
+        return self._ends[-1] - self._ends[0]
+
+    @property
     def stored_commit_index(self) -> int:
         """The commit index that the storage has kept; 0 if it keeps none."""
         return min(self._commits.commit_index, self.last_index) if self._commits is not None else 0
@@ -103,7 +108,7 @@ class RaftLog:
             batch.append(entry)
             if len(batch) == 1024:
                 self._remember(batch)
-                self._evict(self.last_index)
+                self.shrink(self._cache_bytes_max * 3 // 4, self.last_index)
                 batch = []
         self._remember(batch)
         return configurations
@@ -226,8 +231,18 @@ class RaftLog:
 
     def evict(self, applied_index: int) -> None:
         """Drop applied entries from memory if the cache is over its budget; they stay in the storage."""
-        if self._ends[-1] - self._ends[0] > self._cache_bytes_max:
-            self._evict(min(applied_index, self.stable_index))
+        if self.cached_bytes > self._cache_bytes_max:
+            self.shrink(self._cache_bytes_max * 3 // 4, min(applied_index, self.stable_index))
+
+    def shrink(self, size_bytes: int, up_to: int) -> None:
+        """Drop the oldest entries from memory until `size_bytes` are left, but none after `up_to`.
+
+        Do this in large steps, because each one moves the rest of the list.
+        """
+        enough = bisect_left(self._ends, self._ends[-1] - size_bytes)
+        count = max(0, min(enough, up_to - self._cache_first + 1))
+        del self._cache[:count], self._ends[:count]
+        self._cache_first += count
 
     def _remember(self, entries: Sequence[LogEntry]) -> None:
         if not entries:
@@ -246,14 +261,6 @@ class RaftLog:
         if entry.term != self._run_term[-1]:
             self._run_first.append(entry.index)
             self._run_term.append(entry.term)
-
-    def _evict(self, up_to: int) -> None:
-        """Evict from the front, down to three quarters of the budget: in large steps, because each one moves
-        the rest of the list."""
-        enough = bisect_left(self._ends, self._ends[-1] - self._cache_bytes_max * 3 // 4)
-        count = max(0, min(enough, up_to - self._cache_first + 1))
-        del self._cache[:count], self._ends[:count]
-        self._cache_first += count
 
     def _reset(self, index: int, term: int) -> None:
         self.snapshot_index, self.snapshot_term = index, term

@@ -458,7 +458,7 @@ class RaftNode:
         state = self._state
         if state.role is _LEADER:
             due = state.heartbeat_deadline
-            for deadline in (state.commit_broadcast_deadline, state.hedge_deadline):
+            for deadline in (state.commit_broadcast_deadline, state.hedge_deadline, state.spare_deadline):
                 if deadline is not None and deadline < due:
                     due = deadline
             return due
@@ -526,7 +526,7 @@ class RaftNode:
                 f"({state.commit_index})"
             )
         state.applied_index = index
-        state.log.evict(index)
+        replication.trim_cache(state)
 
     @_guarded
     def on_storage_progress(self) -> None:

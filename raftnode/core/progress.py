@@ -29,6 +29,7 @@ class Progress:
 
     __slots__ = (
         "acked_round",
+        "batch_due",
         "cannot_store",
         "catch_up_started",
         "catch_up_target",
@@ -37,6 +38,7 @@ class Progress:
         "inflight_bytes",
         "inflight_bytes_max",
         "inflight_messages_max",
+        "is_spare",
         "last_contact",
         "log_end",
         "match_index",
@@ -72,6 +74,10 @@ class Progress:
         self.must_send = True
         """Send a request even if it is empty: a heartbeat, a read's round, a commit index."""
         self.sent_commit = 0
+        self.is_spare = False
+        """It is in REPLICATE, and the latest commit did not need its answer."""
+        self.batch_due = now
+        """As a spare, it gets no further entries before this time, except with a request that must be sent."""
         self.probe: tuple[int, int] | None = None
         """In PROBE: (last index, bytes) of the one request in flight."""
         self.unanswered = False
@@ -216,6 +222,7 @@ class Progress:
             self.catch_up_target, self.catch_up_started = last_index, now
 
     def _clear_window(self) -> None:
+        self.is_spare = False
         self.inflight.clear()
         self.inflight_bytes = 0
 

@@ -56,6 +56,8 @@ def excuse_silence(state: RaftState, seconds: float) -> None:
 def collect(state: RaftState, ready: Ready) -> None:
     """Put into `ready` what may be sent to each member now."""
     now = state.clock()
+    if state.outgoing_entries:
+        ready.messages, state.outgoing_entries = state.outgoing_entries, []
     if state.round_wanted or (state.hedge_deadline is not None and now >= state.hedge_deadline):
         state.round_wanted, state.hedge_deadline = False, None
         _begin_round(state, now, state.progress.values())
@@ -67,15 +69,40 @@ def collect(state: RaftState, ready: Ready) -> None:
         state.commit_broadcast_deadline = None
         for progress in state.progress.values():
             progress.must_send = progress.must_send or progress.sent_commit < state.commit_index
-    last, all_know_commit = state.log.last_index, True
+    last, all_know_commit, state.spare_deadline = state.log.last_index, True, None
     for progress in state.progress.values():
-        if progress.must_send or progress.next_index <= last or progress.state is _SNAPSHOT:
+        if progress.must_send or progress.state is _SNAPSHOT:
+            _collect_for(state, progress, now, ready)
+        elif progress.next_index <= last:
+            if progress.is_spare and now < progress.batch_due and state.transfer_target is None:
+                if state.spare_deadline is None or progress.batch_due < state.spare_deadline:
+                    state.spare_deadline = progress.batch_due
+                # Its batch will carry the commit index.
+                continue
             _collect_for(state, progress, now, ready)
         all_know_commit &= progress.sent_commit >= state.commit_index
     if all_know_commit:
         state.commit_broadcast_deadline = None
     if state.reads:
         reads.confirm(state)
+
+
+def release_spares(state: RaftState, index: int) -> None:
+    """Send the entries that are held back, before those up to `index` are discarded: a spare must need no snapshot."""
+    ready = Ready(messages=state.outgoing_entries)
+    for progress in state.progress.values():
+        if progress.is_spare and state.log.snapshot_index < progress.next_index <= index:
+            _collect_for(state, progress, state.clock(), ready)
+
+
+def trim_cache(state: RaftState) -> None:
+    """Drop applied entries from memory: those over the budget, and those that no answering member still needs."""
+    log, config = state.log, state.config
+    if config.log_cache_bytes_min is not None and log.cached_bytes > 2 * config.log_cache_bytes_min:
+        now, within = state.clock(), 2 * config.heartbeat_interval
+        sent = [progress.next_index - 1 for progress in state.progress.values() if progress.answers(now, within)]
+        log.shrink(config.log_cache_bytes_min, min(state.applied_index, log.stable_index, *sent))
+    log.evict(state.applied_index)
 
 
 def append(state: RaftState, entries: list[LogEntry]) -> None:
@@ -155,13 +182,13 @@ def handle_append_entries_response(state: RaftState, peer: NodeId, response: App
 
 
 def can_wait(state: RaftState, peer: NodeId, response: AppendEntriesResponse) -> bool:
-    """Whether nothing waits for this answer: no commit, read, transfer or promotion, and no entries to send."""
+    """Whether nothing waits for this answer: no commit, read, transfer or promotion, and no entries to send now."""
     progress = state.progress.get(peer)
     return (
         progress is not None
         and response.success
         and response.last_log_index <= state.commit_index
-        and progress.next_index > state.log.last_index
+        and (progress.next_index > state.log.last_index or (progress.is_spare and state.spare_deadline is not None))
         and not state.reads
         and progress.acked_round >= state.probed_round
         and progress.state is ProgressState.REPLICATE
@@ -299,6 +326,7 @@ def _collect_for(state: RaftState, progress: Progress, now: float, ready: Ready)
         if waiting:
             last = min(log.last_index, progress.next_index + min(config.append_entries_max, ENTRIES_MAX) - 1)
             entries = log.entries(progress.next_index, last, config.append_bytes_max)
+            progress.batch_due = now + config.spare_batch_delay
         prev = progress.next_index - 1
         _send(state, progress, prev, _known_term(state, prev), entries, ready)
         if entries or probing:

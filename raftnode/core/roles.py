@@ -151,11 +151,12 @@ def _leave_role(state: RaftState) -> None:
     """Clear the state of the role that ends, and abort the reads that wait for confirmation."""
     state.progress = {}
     state.ballot = {}
+    state.outgoing_entries = []
     state.outgoing_votes = []
     state.outgoing_pre_votes = []
     state.transfer_campaign = False
     state.round_wanted = False
-    state.commit_broadcast_deadline = None
+    state.commit_broadcast_deadline = state.spare_deadline = None
     if state.transfer_target is not None:
         # The outcome of the transfer is reported when the next leader is known.
         state.transfer_awaited, state.transfer_target, state.transfer_sent = state.transfer_target, None, False

@@ -108,6 +108,7 @@ def compact(state: RaftState, index: int) -> None:
     """
     if index > state.applied_index:
         raise InvalidArgument(f"compact at {index}: only entries up to {state.applied_index} are applied")
+    replication.release_spares(state, index)
     state.log.compact(index, state.configuration_at(index) if state.knows_configuration_at(index) else None)
     commit.on_compact(state, index)
 

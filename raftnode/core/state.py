@@ -9,6 +9,7 @@ from raftnode.core.config import RaftConfig
 from raftnode.core.log import RaftLog
 from raftnode.core.membership import Configuration
 from raftnode.core.messages import (
+    AppendEntriesRequest,
     InstallSnapshotRequest,
     PreVoteRequest,
     RequestVoteRequest,
@@ -48,6 +49,7 @@ class RaftState:
         "log",
         "members_replaced",
         "node_id",
+        "outgoing_entries",
         "outgoing_pre_votes",
         "outgoing_timeout_now",
         "outgoing_votes",
@@ -68,6 +70,7 @@ class RaftState:
         "round",
         "round_times",
         "round_wanted",
+        "spare_deadline",
         "stable_at",
         "stable_counted",
         "stable_seen",
@@ -141,6 +144,8 @@ class RaftState:
         self.heartbeat_deadline = now
         self.commit_broadcast_deadline: float | None = None
         """When to send the members a commit index that no entry has carried to them."""
+        self.spare_deadline: float | None = None
+        """When to send the entries that are held back for a spare."""
         self.round = 0
         self.round_wanted = False
         self.probed_round = 0
@@ -172,6 +177,7 @@ class RaftState:
         # Waiting for the next Ready.
         self.transfer_outcomes: list[TransferOutcome] = []
         self.promotion_outcomes: list[PromotionOutcome] = []
+        self.outgoing_entries: list[tuple[NodeId, AppendEntriesRequest]] = []
         self.outgoing_votes: list[tuple[NodeId, RequestVoteRequest]] = []
         self.outgoing_pre_votes: list[tuple[NodeId, PreVoteRequest]] = []
         self.outgoing_timeout_now: list[tuple[NodeId, TimeoutNowRequest]] = []

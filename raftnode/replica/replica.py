@@ -65,6 +65,9 @@ COMMIT_BROADCAST_DELAY: Final = 0.005
 READ_HEDGE_DELAY: Final = 0.002
 """Seconds: a read asks only the fastest quorum, and all members after this long."""
 
+SPARE_BATCH_DELAY: Final = 0.005
+"""Seconds: a member that the latest commit did not need gets entries at most this often."""
+
 
 class Replica:
     """A node: its parts, which do not refer to it, and the turn in which they work together.
@@ -128,6 +131,8 @@ class Replica:
 
         self._pauses = pauses = Pauses(home, stood_still=stood_still)
         self._heartbeats = Heartbeats(home)
+        self.keep_followers = self._heartbeats.repeat
+        """Sends heartbeats if they are due. Call it during any other work that delays the next turn."""
         self.durability = durability = Durability(home, storage=storage, pauses=pauses, keep_level=keep_level)
         self._levels = levels = Levels(home, machine=machine, admission=self._admission, durability=durability)
         self._removals = removals = Removals(home)
@@ -335,10 +340,6 @@ class Replica:
         """Note why a member did not accept this node."""
         self._removals.refused(refusal)
 
-    def keep_followers(self) -> None:
-        """Send heartbeats if they are due. Call this during any other work that delays the next turn."""
-        self._heartbeats.repeat()
-
     def count(self, name: str) -> None:
         """Increment one of COUNTERS."""
         self.counters[name] += 1
@@ -508,5 +509,7 @@ def core_config(identity: NodeIdentity, settings: NodeSettings) -> RaftConfig:
         ready_bytes_max=READY_BYTES_MAX,
         commit_broadcast_delay=COMMIT_BROADCAST_DELAY,
         read_hedge_delay=READ_HEDGE_DELAY,
+        spare_batch_delay=SPARE_BATCH_DELAY,
         log_cache_bytes_max=settings.log_cache_bytes,
+        log_cache_bytes_min=settings.log_cache_bytes // 32,
     )

@@ -251,7 +251,7 @@ def settle_times(state: RaftState, now: float, *, keep_rounds: bool) -> None:
     if not keep_rounds:
         state.round = 0
     for progress in state.progress.values():
-        progress.last_contact = progress.catch_up_started = NOW
+        progress.last_contact = progress.catch_up_started = progress.batch_due = NOW
         progress.snapshot_due = FAR if progress.state is ProgressState.SNAPSHOT else NOW
         if not keep_rounds:
             progress.acked_round = 0

@@ -183,6 +183,8 @@ class Simulator:
             commit_broadcast_delay=rng.choice([0.0, 0.005]),
             priority=rng.choice([1.0, 1.0, 1.0, 0.6]),
             read_hedge_delay=0.01 if self.seed % 5 < 3 else 0.0,
+            spare_batch_delay=0.02 if self.seed % 7 < 3 else 0.0,
+            log_cache_bytes_min=10 if self.seed % 2 else None,
         )
         # A lease trusts clocks to drift by less than a tenth; without one they may jump as well.
         return Host(self, config, rate=rng.uniform(0.96, 1.04))

@@ -104,6 +104,35 @@ def test_entries_that_left_the_memory_are_delivered_from_the_storage() -> None:
     assert got == list(range(1, 3001))
 
 
+@pytest.mark.parametrize(("least", "cached"), [(None, range(1000, 1100)), (100, range(100, 201))])
+def test_entries_that_nobody_needs_leave_the_memory_early(least: int | None, cached: range) -> None:
+    bench = Bench([1], log_cache_bytes_min=least, peers=())
+    bench.lead()
+    for _ in range(100):
+        bench.node.propose(bytes(10))
+        bench.ready()
+    assert bench.node._state.log.cached_bytes in cached
+
+
+def test_entries_stay_in_memory_for_a_member_that_is_behind_while_it_answers() -> None:
+    """A member that is down must not cost its leader the whole cache."""
+    bench = Bench(term=1, log_cache_bytes_min=100, inflight_messages_max=1)
+    bench.lead()
+    bench.ack(3, 1, round_=1)
+
+    def write() -> int:
+        index = bench.node.propose(bytes(10))
+        bench.ready()
+        bench.ack(2, index)
+        bench.ready()
+        return bench.node._state.log.cached_bytes
+
+    # Node 3 was sent the first of these entries, and no more.
+    assert [write() for _ in range(100)][-1] == 990
+    bench.clock.advance(2.1 * bench.config.heartbeat_interval)
+    assert write() == 100
+
+
 def test_the_hard_state_is_told_when_it_changes_and_only_then() -> None:
     """Ready.hard_state: None where nothing is to be persisted."""
     bench = Bench([1])

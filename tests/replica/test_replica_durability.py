@@ -68,7 +68,8 @@ def test_a_committed_write_is_answered_before_the_fsync_of_a_later_one() -> None
     client.send(leader, put(client, b"second"))
     at = len(node.journal)
     node.turn()
-    assert journal_after(node, at) == ["AppendEntriesRequest", "AppendEntriesRequest", "Written", "sync"]
+    # The other follower is a spare now, and gets the entry later.
+    assert journal_after(node, at) == ["AppendEntriesRequest", "Written", "sync"]
     assert list(client.answers) == [first]
 
 
