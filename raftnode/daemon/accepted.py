@@ -59,6 +59,9 @@ Other answers are made when the client has read enough, but a write's result exi
 
 LARGE_RESULT_BYTES: Final = 4096
 
+SHORT_BYTES: Final = 16 * 1024
+"""Up to this size, what a client sends and gets is handled together with that of other clients: see `output.py`."""
+
 RETIRE_SECONDS: Final = 5.0
 """How long a connection that must close may still wait for its answers."""
 
@@ -89,6 +92,9 @@ class AcceptedHandler(ConnectionHandler, Protocol):
         """Count and log that the caller was refused."""
 
     def accepted_closed(self, connection: "Accepted") -> None: ...
+    def has_input(self, connection: "Accepted") -> None:
+        """Data has arrived: call its `take_input()` before the event loop reads again."""
+
     def client_requests(self, connection: "Accepted", requests: list[AnyRequest]) -> None: ...
     def has_room_again(self) -> None:
         """Called when a client has read enough for the answers that were held back."""
@@ -96,6 +102,12 @@ class AcceptedHandler(ConnectionHandler, Protocol):
 
 class Accepted(FramedConnection):
     """A connection with the requests of a peer or a client."""
+
+    __slots__ = (
+        "_asked_at", "_handshake_data", "_has_turn", "_intake", "_is_retired", "_loop", "_node_name", "_reading",
+        "_room_wanted", "_stall_check", "_trust", "_unread", "_waits_for_room", "_write_full", "caller", "data_dir",
+        "is_expected", "is_member", "peer", "run",
+    )  # fmt: skip
 
     handler: AcceptedHandler
 
@@ -121,6 +133,8 @@ class Accepted(FramedConnection):
         """The node's `Security.trust` when the handshake began."""
         self._is_retired = False
         self._loop = loop
+        self._unread = b""
+        """What has arrived from a client and waits for `take_input()`."""
         self._intake = Intake()
         self._node_name = ""
         """This node's name, as sent in its Welcome."""
@@ -145,6 +159,21 @@ class Accepted(FramedConnection):
             self._stall_check.cancel()
         self._intake.clear()
         self.handler.accepted_closed(self)
+
+    def data_received(self, data: bytes) -> None:
+        if self._unread:
+            self.take_input()
+        if self.peer == 0 and len(data) <= SHORT_BYTES:
+            self._unread = data
+            self.handler.has_input(self)
+        else:
+            self._take(data)
+
+    def take_input(self) -> None:
+        """Handle the data that has waited for this call."""
+        if data := self._unread:
+            self._unread = b""
+            self._take(data)
 
     def on_partial(self, size: int, *, begun: bool) -> None:
         if self.is_open and not self.is_member:
@@ -192,7 +221,7 @@ class Accepted(FramedConnection):
         """Go on with the handshake, because its turn has come."""
         data, self._handshake_data = self._handshake_data, b""
         self._has_turn = True
-        self.data_received(data)
+        self._take(data)
         self._has_turn = False
         self._apply_backpressure()
 
@@ -251,6 +280,13 @@ class Accepted(FramedConnection):
     # Frames.
 
     def on_frames(self, bodies: list[bytes]) -> None:
+        if self.peer == 0 and self.is_open and self._reading and self._frames_bytes < PAUSE_BYTES:
+            # Nearly all requests take this way, which has half the steps of `_take_requests()`.
+            requests = self._intake.take_few(bodies, self.handler.requests_in_flight_max)
+            if requests is not None:
+                self._asked_at = self._loop.time()
+                self.handler.client_requests(self, requests)
+                return
         if self.peer is None:
             self._take_hello(bodies.pop(0))
         if not self.is_open or not bodies:
@@ -339,13 +375,29 @@ class Accepted(FramedConnection):
             return False
         return True
 
+    def take_short_output(self) -> bytes:
+        if self._frames_bytes > SHORT_BYTES or self._bytes_given or self._room_wanted or not self._reading:
+            return b""
+        if not (self.is_open and self._frames):
+            return b""
+        try:
+            data = b"".join(self._frames)
+            self._frames, self._frames_bytes = [], 0
+            return data if self.tls is None else self.tls.protect(data)
+        except TlsError as error:
+            self.fail("frames_bad", error.reason)
+        except MemoryError:
+            self.fail("memory_short", "no memory is left for what is sent")
+        return b""
+
     def flush(self) -> None:
         """Write the waiting frames together, and go on with work that waited for this."""
         self._write_frames()
-        if self._write_full and self.is_open and not self.is_member:
-            self.handler.backlog.note_answers(self, self.unsent_bytes)
-        if self.is_open and self._stall_check is None and (waiting := self._transport.get_write_buffer_size()):
-            self._check_progress_later(self._bytes_given - waiting)
+        if self._bytes_given and self.is_open:
+            if self._write_full and not self.is_member:
+                self.handler.backlog.note_answers(self, self.unsent_bytes)
+            if self.is_open and self._stall_check is None and (waiting := self._transport.get_write_buffer_size()):
+                self._check_progress_later(self._bytes_given - waiting)
         if self._room_wanted or not self._reading:
             self._go_on()
 

@@ -34,7 +34,7 @@ class ConnectionHandler(Protocol):
     security: Security
 
     def peer_messages(self, peer: int, messages: list[PeerMessage]) -> None: ...
-    def has_output(self, connection: "FramedConnection") -> None:
+    def has_output(self, connection: "FramedConnection", /) -> None:
         """The connection has frames to write: call its `flush()` by the end of this turn."""
 
     def connection_failed(self, connection: "FramedConnection", counter: str, reason: str) -> None:
@@ -47,7 +47,15 @@ class ConnectionHandler(Protocol):
 class FramedConnection(asyncio.Protocol):
     """The common part of both kinds of connections: framing, joined writes, and limits for the buffers."""
 
+    # With over 30 attributes in a dict, Python 3.11 takes a slow way to each attribute and method.
+    __slots__ = (
+        "_bytes_given", "_deadline", "_decoder", "_frames", "_frames_bytes", "_is_opening", "_is_partial", "_transport",
+        "fd", "handler", "is_open", "remote", "tls", "version",
+    )  # fmt: skip
+
     _transport: asyncio.Transport
+    _deadline: asyncio.TimerHandle
+    """Closes the connection if the other side does not introduce itself in time."""
 
     def __init__(self, handler: ConnectionHandler) -> None:
         self.handler = handler
@@ -66,7 +74,7 @@ class FramedConnection(asyncio.Protocol):
         """Whether the last frame has arrived only in part."""
         self._frames: list[bytes] = []
         self._frames_bytes = 0
-        self._fd = -1
+        self.fd = -1
 
     def __str__(self) -> str:
         return self.remote
@@ -76,8 +84,8 @@ class FramedConnection(asyncio.Protocol):
         self._transport.set_write_buffer_limits(high=PAUSE_BYTES)
         self.is_open = True
         endpoint = transport.get_extra_info("socket")
-        self._fd = endpoint.fileno()
-        keep_from_children(self._fd)
+        self.fd = endpoint.fileno()
+        keep_from_children(self.fd)
         self.remote = address_text(transport.get_extra_info("peername"))
         _set_tcp(endpoint, TCP_NODELAY=1, TCP_KEEPIDLE=60, TCP_KEEPINTVL=10, TCP_KEEPCNT=3)
 
@@ -92,6 +100,9 @@ class FramedConnection(asyncio.Protocol):
         _set_tcp(endpoint, TCP_KEEPIDLE=5, TCP_KEEPINTVL=2, TCP_KEEPCNT=3, TCP_USER_TIMEOUT=10_000)
 
     def data_received(self, data: bytes) -> None:
+        self._take(data)
+
+    def _take(self, data: bytes) -> None:
         if not self.is_open:
             return
         try:
@@ -140,7 +151,7 @@ class FramedConnection(asyncio.Protocol):
             self.on_secured()
         # TLS may have data to send even after the handshake, because the other side may ask for new keys.
         if said := tls.data_to_send():
-            self._write(said)
+            self.write(said)
         if tls.has_ended:
             asyncio.get_running_loop().call_soon(self._on_end)
         return plain
@@ -160,7 +171,7 @@ class FramedConnection(asyncio.Protocol):
             self._frames.clear()
             self.close()
 
-    def _write(self, data: bytes) -> None:
+    def write(self, data: bytes) -> None:
         """Give `data` to the kernel at once, as far as it has room. The transport keeps the rest.
 
         An event loop may delay its own writes until the turn has ended, and so after the fsync. uvloop does.
@@ -168,7 +179,8 @@ class FramedConnection(asyncio.Protocol):
         if not self.is_open:
             return
         try:
-            written = 0 if self._transport.get_write_buffer_size() else os.write(self._fd, data)
+            is_behind = self._bytes_given and self._transport.get_write_buffer_size()
+            written = 0 if is_behind else os.write(self.fd, data)
         except BlockingIOError:
             written = 0
         except OSError:
@@ -207,25 +219,28 @@ class FramedConnection(asyncio.Protocol):
     def send_now(self, message: msgspec.Struct) -> None:
         """Write `message` at once, so that the other side works on it while this turn writes to disk."""
         frame = encode_frame(message)
-        self.flush()
+        if self._frames:
+            self.flush()
         if self.is_open:
-            self._write(frame if self.tls is None else self._protect(frame))
+            self.write(frame if self.tls is None else self._protect(frame))
 
     def flush(self) -> None:
         """Write the waiting frames together."""
         self._write_frames()
 
+    def take_short_output(self) -> bytes:
+        """Return the waiting frames as bytes that the caller must write next; empty: `flush()` has to do it."""
+        return b""
+
     def _write_frames(self) -> None:
-        if not self._frames:
-            return
-        frames, self._frames = self._frames, []
-        size, self._frames_bytes = self._frames_bytes, 0
-        if not self.is_open:
+        frames, size = self._frames, self._frames_bytes
+        self._frames, self._frames_bytes = [], 0
+        if not frames or not self.is_open:
             return
         try:
             # Do not join large frames, because that copies them.
             for data in frames if size > PAUSE_BYTES else (b"".join(frames),):
-                self._write(data if self.tls is None else self._protect(data))
+                self.write(data if self.tls is None else self._protect(data))
         except MemoryError:
             self.fail("memory_short", "no memory is left for what is sent")
 
@@ -244,7 +259,7 @@ class FramedConnection(asyncio.Protocol):
     def abort(self) -> None:
         """Close at once. Data that was not written is lost."""
         self.is_open = False
-        if self._fd >= 0:
+        if self.fd >= 0:
             self._transport.abort()
 
     def close(self) -> None:
@@ -253,7 +268,7 @@ class FramedConnection(asyncio.Protocol):
             self.flush()
         if self.is_open:
             if self.tls is not None:
-                self._write(self.tls.end())
+                self.write(self.tls.end())
             self.is_open = False
             self._transport.close()
 

@@ -73,6 +73,8 @@ class DialedHandler(ConnectionHandler, Protocol):
 class Dialed(FramedConnection):
     """A connection that this node opened to a peer, for its requests and the peer's responses."""
 
+    __slots__ = ("_hello", "is_silent", "peer", "ready", "rejected")
+
     handler: DialedHandler
 
     def __init__(self, handler: DialedHandler, peer: int, hello: Hello, credentials: Credentials | None = None) -> None:

@@ -1,6 +1,6 @@
 """The daemon around one replica: sockets and timers.
 
-    data_received -> receive_peer / receive_client  (queues)
+    data_received -> receive_peer / receive_client  (queues; short requests of clients wait until the turn begins)
     one turn()    -> handles, writes and answers everything that arrived
     flush()       -> one write for each connection that has output: before the turn's fsync, and after the turn
 
@@ -27,6 +27,7 @@ from raftnode.daemon.handshakes import Handshakes
 from raftnode.daemon.links import PeerLink
 from raftnode.daemon.listener import Listener
 from raftnode.daemon.log import LogWriter, RepeatedLog, log_failure
+from raftnode.daemon.output import Output
 from raftnode.daemon.places import Callers
 from raftnode.daemon.security import Security
 from raftnode.wire.client import Answer, AnyRequest, ErrorCode, Failed, TlsStatus
@@ -100,7 +101,7 @@ class Runtime:
         self._callers = Callers(clock, settings)
         self.copies = Copies(clock)
         self.backlog = Backlog(clock)
-        self.handshakes = Handshakes(lambda: self._replica.keep_followers())
+        self.handshakes = Handshakes(self._keep_followers)
         self.set_limits(settings)
         self.turn_times = Durations.none()
         self._rng = rng
@@ -110,7 +111,9 @@ class Runtime:
         self._loop: asyncio.AbstractEventLoop
         self._finished: asyncio.Future[None]
         self._links: dict[int, PeerLink] = {}
-        self._with_output: list[FramedConnection] = []
+        self._with_input: list[Accepted] = []
+        self._output = Output(self._keep_followers)
+        self.has_output, self.flush = self._output.add, self._output.flush
         self._turn_soon = False
         self._timer: asyncio.TimerHandle | None = None
         self._turn_at = 0.0
@@ -232,6 +235,10 @@ class Runtime:
             self._loop.call_soon(self._turn)
 
     def _turn(self) -> None:
+        if self._with_input:
+            connections, self._with_input = self._with_input, []
+            for connection in connections:
+                connection.take_input()
         self._turn_soon = False
         if self._stopped:
             return
@@ -254,6 +261,9 @@ class Runtime:
             self._schedule_turn()
         else:
             self._arm_timer(min(delay, CHECK_SECONDS))
+
+    def _keep_followers(self) -> None:
+        self._replica.keep_followers()
 
     def _end_turn(self) -> None:
         self.flush()
@@ -322,13 +332,6 @@ class Runtime:
         if connection is not None:
             # Send it now, so that the leader can commit while this turn applies entries.
             connection.send_now(message)
-
-    def flush(self) -> None:
-        """Write to each connection that has output."""
-        connections, self._with_output = self._with_output, []
-        for connection in connections:
-            connection.flush()
-            self._replica.keep_followers()
 
     # A client is represented by its connection, which saves one or two calls for each request.
     answer: Callable[[Any, Answer], None] = staticmethod(Accepted.answer)
@@ -430,17 +433,21 @@ class Runtime:
             if self._replica.receive_peer(peer, message):
                 self._schedule_turn()
 
+    def has_input(self, connection: Accepted) -> None:
+        if not self._with_input:
+            self._schedule_turn()
+        self._with_input.append(connection)
+
     def client_requests(self, connection: Accepted, requests: list[AnyRequest]) -> None:
         if self._stopped:
             return
-        places = self._callers.places
-        if not places.holds(connection):
-            requests = [request for request in requests if self._may_ask(connection, request)]
-        receive = self._replica.receive_client
+        replica, has_place = self._replica, self._callers.places.holds(connection)
         for request in requests:
-            receive(connection, request)
-        self._replica.keep_followers()
-        self._schedule_turn()
+            if has_place or self._may_ask(connection, request):
+                replica.receive_client(connection, request)
+        replica.keep_followers()
+        if not self._turn_soon:
+            self._schedule_turn()
 
     def _may_ask(self, connection: Accepted, request: AnyRequest) -> bool:
         """Return whether to serve a client beyond the limit. If not, answer it."""
@@ -493,9 +500,6 @@ class Runtime:
         if connection.ready and not self._stopped:
             self._call(lambda: self._replica.peer_disconnected(connection.peer, is_alive=is_alive))
             self._schedule_turn()
-
-    def has_output(self, connection: FramedConnection) -> None:
-        self._with_output.append(connection)
 
     def has_room_again(self) -> None:
         self._schedule_turn()

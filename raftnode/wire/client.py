@@ -505,8 +505,8 @@ _answers: msgspec.msgpack.Decoder[Answer] = msgspec.msgpack.Decoder(Answer)
 
 
 @cache
-def _requests() -> "msgspec.msgpack.Decoder[AnyRequest]":
-    # Clients never need it, and must start fast.
+def request_decoder() -> "msgspec.msgpack.Decoder[AnyRequest]":
+    """Return the decoder of requests. It is made at the first call: clients never need it, and must start fast."""
     return msgspec.msgpack.Decoder(AnyRequest)
 
 
@@ -520,9 +520,8 @@ class UnknownRequest(FrameError):
 
 def decode_request(body: bytes) -> AnyRequest:
     """Return the request in a frame's body. Raises FrameError; UnknownRequest if it has the form of a request."""
-    # Like decode_as(), without the cost of another call.
     try:
-        return _requests().decode(body)
+        return request_decoder().decode(body)
     except UNREADABLE as error:
         beginning = beginning_of(body)
         if beginning is None:

@@ -23,7 +23,7 @@ from raftnode.core.messages import (
     RequestVoteRequest,
     TimeoutNowRequest,
 )
-from raftnode.daemon import accepted, connections, copies, intake, links, loop
+from raftnode.daemon import accepted, connections, copies, intake, links, loop, output
 from raftnode.daemon.connections import address_text
 from raftnode.daemon.controls import Controls
 from raftnode.daemon.listener import Listener
@@ -209,6 +209,59 @@ def test_a_frame_may_arrive_byte_by_byte(run: Run) -> None:
                 await asyncio.sleep(0)
             assert decode_answer(await wire.body() or b"").id == 3
             await wire.close()
+
+    run(main())
+
+
+@pytest.mark.parametrize("size", [10, 2 * accepted.SHORT_BYTES])
+def test_bytes_that_wait_for_the_turn_come_before_later_ones(run: Run, size: int) -> None:
+    """An event loop may read from a connection several times before a turn begins."""
+
+    async def main() -> None:
+        async with running() as node:
+            wire = await client(node)
+            (connection,) = node.runtime._callers
+            data = encode_frame(GetStatus(1)) + encode_frame(Write(2, 0, 0, 0, bytes(size)))
+            connection.data_received(data[:9])
+            connection.data_received(data[9:])
+            await until(lambda: len(node.replica.requests) == 2)
+            assert [request.id for _, request in node.replica.requests] == [1, 2]
+            await wire.close()
+
+    run(main())
+
+
+def test_short_answers_that_the_kernel_takes_only_in_part_arrive_whole(
+    run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Also for more connections than are written together. One that was reset does not hold up the others."""
+    monkeypatch.setattr(output, "CONNECTIONS_AT_ONCE", 2)
+    write = os.write
+
+    async def main() -> None:
+        async with running() as node:
+            wires = [await client(node) for _ in range(5)]
+            for number, wire in enumerate(wires):
+                wire.writer.write(encode_frame(GetStatus(number)))
+            await until(lambda: len(node.replica.requests) == len(wires))
+            fds = {handle.fd: request.id for handle, request in node.replica.requests}
+
+            def write_little(fd: int, data: bytes) -> int:
+                if fds.get(fd) == 0:
+                    raise ConnectionResetError
+                if fds.get(fd) == 1:
+                    raise BlockingIOError
+                return write(fd, data[:3] if fd in fds else data)
+
+            monkeypatch.setattr(os, "write", write_little)
+            for handle, request in node.replica.requests:
+                node.runtime.answer(handle, ReadResult(request.id, 0, b"x"))
+            node.runtime.flush()
+            assert await wires[0].body() is None
+            for number, wire in enumerate(wires[1:], start=1):
+                assert decode_answer(await wire.body()) == ReadResult(number, 0, b"x")
+            for wire in wires:
+                await wire.close()
 
     run(main())
 

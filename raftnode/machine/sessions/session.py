@@ -36,12 +36,10 @@ class Session:
         """Close the sequences up to `sequence`, and return by how many bytes the session shrank."""
         results = self.results
         # A client may acknowledge any number at once: the cost is bounded by the remembered results.
-        if sequence - self.acknowledged < len(results):
-            closed = [s for s in range(self.acknowledged + 1, sequence + 1) if s in results]
-        else:
-            closed = [s for s in results if s <= sequence]
+        is_near = sequence - self.acknowledged <= len(results)
         size = 0
-        for s in closed:
-            size += len(results.pop(s)) + RESULT_OVERHEAD_BYTES
+        for s in range(self.acknowledged + 1, sequence + 1) if is_near else [s for s in results if s <= sequence]:
+            if (result := results.pop(s, None)) is not None:
+                size += len(result) + RESULT_OVERHEAD_BYTES
         self.acknowledged = sequence
         return size

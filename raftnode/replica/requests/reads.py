@@ -191,18 +191,25 @@ class Reads(Part):
         yield self._waiting
 
     def _serve_confirmed(self) -> None:
-        applied = self._node.last_applied
-        self._replies.begin_slice()
+        applied, replies, query = self._node.last_applied, self._replies, self._machine.query
+        replies.begin_slice()
         waiting: list[tuple[int, list[WaitingRead]]] = []
         for index, reads in self._confirmed:
             if index <= applied:
                 self._counters["reads"] += len(reads)
                 for read in reads:
-                    if type(read.request) is KeepAlive:
-                        if later := self._settle(read, read.request):
-                            waiting.append((later, [read]))
-                    else:
-                        self.serve(read.client, read.request)
+                    client, request = read.client, read.request
+                    if type(request) is Read and replies.may_make(client):
+                        # Like `serve()`, with three calls less for each get.
+                        try:
+                            answer: Answer = ReadResult(request.id, applied, query(request.query))
+                        except (CommandRefused, MemoryError):
+                            answer = self._answer_to(request, False)
+                        replies.answer(client, answer)
+                    elif type(request) is not KeepAlive:
+                        self.serve(client, request)
+                    elif later := self._settle(read, request):
+                        waiting.append((later, [read]))
             else:
                 waiting.append((index, reads))
         self._confirmed = waiting

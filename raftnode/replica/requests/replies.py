@@ -88,7 +88,7 @@ class Replies(Part):
 
     def resume(self) -> None:
         """Begin a turn's first slice, and make the held answers for which there is room. The clients take turns."""
-        self._slice_end = self._clock() + SLICE_SECONDS
+        self.begin_slice()
         self.has_work = False
         if not self._held:
             return
