@@ -457,14 +457,18 @@ class RaftNode:
         """Return when `tick()` must be called at the latest, as a time on the node's clock."""
         state = self._state
         if state.role is _LEADER:
-            due = state.heartbeat_deadline
-            for deadline in (state.commit_broadcast_deadline, state.hedge_deadline, state.spare_deadline):
-                if deadline is not None and deadline < due:
-                    due = deadline
-            return due
+            return replication.send_deadline(state, state.heartbeat_deadline)
         if state.role in (NodeRole.CANDIDATE, NodeRole.PRE_CANDIDATE):
             return min(state.election_deadline, state.heartbeat_deadline)
         return state.election_deadline
+
+    @_after_restore
+    def next_send_deadline(self) -> float:
+        """Return when `take_ready()` gives messages that a leader holds back now; infinity: it holds none.
+
+        They need no `tick()`. `next_deadline()` is never later than this.
+        """
+        return replication.send_deadline(self._state, float("inf"))
 
     @_guarded
     def set_priority(self, priority: float) -> None:

@@ -87,11 +87,19 @@ def collect(state: RaftState, ready: Ready) -> None:
         reads.confirm(state)
 
 
+def send_deadline(state: RaftState, latest: float) -> float:
+    """Return when `collect()` gives the first of the messages that it holds back, or `latest` if that is earlier."""
+    for deadline in (state.commit_broadcast_deadline, state.hedge_deadline, state.spare_deadline):
+        if deadline is not None and deadline < latest:
+            latest = deadline
+    return latest
+
+
 def release_spares(state: RaftState, index: int) -> None:
     """Send the entries that are held back, before those up to `index` are discarded: a spare must need no snapshot."""
     ready = Ready(messages=state.outgoing_entries)
     for progress in state.progress.values():
-        if progress.is_spare and state.log.snapshot_index < progress.next_index <= index:
+        if progress.state is ProgressState.REPLICATE and state.log.snapshot_index < progress.next_index <= index:
             _collect_for(state, progress, state.clock(), ready)
 
 

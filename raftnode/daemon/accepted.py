@@ -271,6 +271,7 @@ class Accepted(FramedConnection):
         """
         if refusal.code == REJECT_DENIED and self.caller is not None:
             self.caller = replace(self.caller, refusal=refusal.reason)
+        self.take_input()
         self.handler.backlog.forget(self)
         self.wait_for_room(True)
         self._is_retired = True
@@ -376,9 +377,9 @@ class Accepted(FramedConnection):
         return True
 
     def take_short_output(self) -> bytes:
-        if self._frames_bytes > SHORT_BYTES or self._bytes_given or self._room_wanted or not self._reading:
+        if self._frames_bytes > SHORT_BYTES or self._room_wanted or not self._reading:
             return b""
-        if not (self.is_open and self._frames):
+        if not (self.is_open and self._frames) or (self._bytes_given and self._transport.get_write_buffer_size()):
             return b""
         try:
             data = b"".join(self._frames)
@@ -436,7 +437,7 @@ class Accepted(FramedConnection):
     @property
     def idle_since(self) -> float | None:
         """The time of its last request; None while a request is unanswered, or a handshake waits for its turn."""
-        return None if self._intake or self._handshake_data else self._asked_at
+        return None if self._intake or self._unread or self._handshake_data else self._asked_at
 
     def pause_writing(self) -> None:
         self._write_full = True

@@ -372,7 +372,9 @@ class Replica:
         self._tick_at = self.node.next_deadline()
         if more or self.requests.has_work or self._peer_inbox or self._client_inbox:
             return self._pauses.turn_ends(0.0)
-        core_due = self._tick_at if may_judge else min(self._pauses.judges_at, self._heartbeats.due)
+        core_due = self._tick_at
+        if not may_judge:
+            core_due = min(self._pauses.judges_at, self._heartbeats.due, self.node.next_send_deadline())
         due = min(core_due, self._timers.next_deadline())
         return self._pauses.turn_ends(max(0.0, due - self.clock()))
 

@@ -5,6 +5,7 @@ from raftnode.replica.part import Home, Part
 from raftnode.replica.requests.router import Router
 from raftnode.replica.snapshots import Snapshots
 from raftnode.replica.succession import BY_SHUTDOWN, Successors, Transfers
+from raftnode.replica.timers import NEVER
 
 
 class Shutdown(Part):
@@ -68,11 +69,12 @@ class Shutdown(Part):
 
     @property
     def ready(self) -> bool:
-        """Whether every request is answered and another node leads, or the time for that is over."""
+        """Whether every request is answered, all is sent and another node leads, or the time for that is over."""
         if self._deadline is None or len(self._requests):
             return False
         handing_over = self._node.role is NodeRole.LEADER and self._successors.best() is not None
-        return not (handing_over or self._transfers.under_way) or self._clock() >= self._deadline
+        holds_messages = self._node.next_send_deadline() < NEVER
+        return not (handing_over or holds_messages or self._transfers.under_way) or self._clock() >= self._deadline
 
     def _give_up(self, now: float) -> None:
         """Stop waiting, because the time is over."""

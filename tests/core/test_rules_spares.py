@@ -1,5 +1,7 @@
 """A member that a commit did not need gets its entries in batches."""
 
+import pytest
+
 from raftnode.core.membership import ConfChange
 from raftnode.core.messages import AppendEntriesResponse
 from tests.support.bench import Bench
@@ -71,15 +73,18 @@ def test_a_voter_that_falls_silent_delays_a_commit_once() -> None:
     assert write(bench)[3] == [4]
 
 
-def test_a_spare_gets_its_entries_before_they_are_discarded() -> None:
-    """Otherwise a healthy member would need a snapshot."""
+@pytest.mark.parametrize("members_change", [False, True])
+def test_a_spare_gets_its_entries_before_they_are_discarded(members_change: bool) -> None:
+    """Otherwise a healthy member would need a snapshot. After a change of members, it is no spare any more."""
     bench = leader()
     write(bench)
     bench.ack(2, 3)
     assert sent(bench) == {}
+    if members_change:
+        bench.node.propose_conf_change(ConfChange.add_learner(4))
     bench.node.compact(3)
     ready = bench.ready()
-    assert [(peer, len(message.entries)) for peer, message in ready.messages] == [(3, 1)]
+    assert [message.entries[0].index for peer, message in ready.messages if peer == 3] == [3]
     assert ready.snapshots_needed == []
 
 

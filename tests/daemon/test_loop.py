@@ -231,6 +231,22 @@ def test_bytes_that_wait_for_the_turn_come_before_later_ones(run: Run, size: int
     run(main())
 
 
+def test_a_request_that_waits_for_the_turn_is_answered_before_its_connection_is_retired(run: Run) -> None:
+    async def main() -> None:
+        async with running() as node:
+            wire = await client(node)
+            echo(node)
+            (connection,) = node.runtime._callers
+            connection.data_received(encode_frame(GetStatus(1)))
+            assert connection.idle_since is None
+            connection.retire(Rejected("tls_required", "this node speaks TLS only"))
+            assert decode_answer(await wire.body()).id == 1
+            assert await wire.body() is None
+            await wire.close()
+
+    run(main())
+
+
 def test_short_answers_that_the_kernel_takes_only_in_part_arrive_whole(
     run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:

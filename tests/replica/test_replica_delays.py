@@ -4,8 +4,9 @@ from collections.abc import Callable, Hashable
 
 import pytest
 
-from raftnode.wire.client import AnyRequest
-from tests.support.replicas import Cluster, Node
+from raftnode.replica.replica import SPARE_BATCH_DELAY
+from raftnode.wire.client import AnyRequest, Written
+from tests.support.replicas import SETTINGS, Cluster, Node, put
 
 ACCUSATIONS = {"role.changed", "member.impaired", "quorum.lost", "storage.slow"}
 
@@ -85,3 +86,21 @@ def test_a_node_that_is_always_delayed_still_notices_that_it_is_cut_off(
     for _ in range(8):
         turn(node, 2.2)
     assert node.running.node.leader_id is None
+
+
+def test_a_spare_gets_its_entries_in_time_also_just_after_a_delay_of_the_leader(cluster: Cluster) -> None:
+    """The leader does not tick then, so that it blames nobody. A write waited for the next heartbeat."""
+    leader, client = cluster.leader(), cluster.client()
+    node = cluster.nodes[leader]
+    node.paused = True
+    cluster.run_for(SETTINGS.election_timeout_min / 2 + SETTINGS.heartbeat_interval + 0.002)
+    node.paused = False
+    node.turn()
+    cluster.run_for(0.003)
+    for _ in range(2):
+        client.ask(leader, put(client, b"a"))
+    (needed,) = (member.peer for member in node.replica.node._state.progress.values() if not member.is_spare)
+    cluster.nodes[needed].paused = True
+    began = cluster.clock.now
+    assert isinstance(client.ask(leader, put(client, b"b")), Written)
+    assert cluster.clock.now - began < 2 * SPARE_BATCH_DELAY

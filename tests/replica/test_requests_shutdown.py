@@ -171,3 +171,17 @@ def test_a_snapshot_that_is_being_taken_is_given_up() -> None:
     stop(cluster, 1)
     assert failed(client.answer(at)).code is ErrorCode.SHUTTING_DOWN
     assert not [path for path in cluster.nodes[1].fs.files() if "snapshot-" in path]
+
+
+def test_a_leader_without_a_successor_sends_all_entries_before_it_stops() -> None:
+    """A learner is always a spare, whose entries are held back for some milliseconds."""
+    cluster = Cluster(1)
+    leader, client = cluster.leader(), cluster.client()
+    cluster.take_in(client, leader, 2)
+    cluster.run_for(1.0)
+    written = [client.ask(leader, put(client, b"k%d" % number)) for number in range(3)]
+    assert stop(cluster, leader) < 0.05
+    cluster.run_for(0.001)
+    cluster.kill(leader)
+    cluster.run_for(0.1)
+    assert cluster.replica(2).node.last_applied == written[-1].index
