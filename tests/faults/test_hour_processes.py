@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 import pytest
 
 from raftctl.commands.cluster.figures import Figures
-from raftctl.commands.cluster.load import Driver, Lane, Load
+from raftctl.commands.cluster.load import IDLE_S, Driver, Lane, Load
 from tests.benchmarks import costs
 from tests.support.processes import ProcessCluster
 from tests.support.scale import DEEP
@@ -108,7 +108,9 @@ def run_period(*clusters: Loaded) -> list[Period]:
                 each.measure_memory()
         take_answers(lanes, begun + (turn + 1) / per_second)
     assert time.perf_counter() - begun < 1.01 * PERIOD_SECONDS, "this machine is too busy to send the load"
-    while any(lane.in_flight for lane in lanes):
+    deadline = time.perf_counter() + IDLE_S
+    while missing := sum(len(lane.in_flight) for lane in lanes):
+        assert time.perf_counter() < deadline, f"{missing} puts got no answer"
         take_answers(lanes, time.perf_counter() + 0.01)
     return [each.end_period() for each in clusters]
 

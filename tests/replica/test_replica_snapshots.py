@@ -182,11 +182,7 @@ def test_snapshots_are_taken_by_bytes() -> None:
 
 def test_writes_go_on_while_a_snapshot_is_taken(monkeypatch: pytest.MonkeyPatch) -> None:
     """It holds the state at its index, and the turns in between answer requests."""
-    cluster = Cluster(1)
-    leader = cluster.leader()
-    client = cluster.client()
-    for number in range(40):
-        client.ask(leader, put(client, b"k%d" % number, bytes(20_000)))
+    cluster, leader, client = node_with_40_keys(20_000)
     index = cluster.replica(1).node.last_applied
     monkeypatch.setattr(transfers, "STEP_SECONDS", 0.0)
     at = client.send(1, wire.TriggerSnapshot(client.next_id()))
@@ -200,6 +196,15 @@ def test_writes_go_on_while_a_snapshot_is_taken(monkeypatch: pytest.MonkeyPatch)
     cluster.restart(1)
     cluster.leader()
     assert local_value(cluster, 1, b"k102") == b"v102"
+
+
+def node_with_40_keys(value_bytes: int) -> tuple[Cluster, int, Client]:
+    """Return a cluster of one node, that node, and a client."""
+    cluster = Cluster(1)
+    leader, client = cluster.leader(), cluster.client()
+    for number in range(40):
+        client.ask(leader, put(client, b"k%d" % number, bytes(value_bytes)))
+    return cluster, leader, client
 
 
 def take_small_steps(cluster: Cluster, monkeypatch: pytest.MonkeyPatch, *, seconds_each: float) -> list[float]:
@@ -221,11 +226,7 @@ def test_a_busy_node_spends_a_small_share_of_its_time_on_a_snapshot(
     busy: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """And one without requests all of it."""
-    cluster = Cluster(1)
-    leader = cluster.leader()
-    client = cluster.client()
-    for number in range(40):
-        client.ask(leader, put(client, b"k%d" % number, bytes(20_000)))
+    cluster, leader, client = node_with_40_keys(20_000)
     cluster.nodes[1].sync_seconds = 0.0005
     now, steps = cluster.nodes[1].clock, take_small_steps(cluster, monkeypatch, seconds_each=0.001)
     began = now()
@@ -244,11 +245,7 @@ def test_a_snapshot_keeps_pace_with_writes_in_steps_of_limited_length(
     value_bytes: int, keeps_pace: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Each write leaves a replaced value in memory. Here a chunk takes a whole step, and a rest would take forever."""
-    cluster = Cluster(1)
-    leader = cluster.leader()
-    client = cluster.client()
-    for number in range(40):
-        client.ask(leader, put(client, b"k%d" % number, bytes(60_000)))
+    cluster, leader, client = node_with_40_keys(60_000)
     real, chunks = SnapshotWriter.write, 0
 
     def write(writer: SnapshotWriter, chunk: bytes) -> None:
@@ -283,11 +280,7 @@ def test_a_snapshot_keeps_pace_with_writes_in_steps_of_limited_length(
 
 def test_a_snapshot_is_finished_if_the_writes_end_while_it_rests(monkeypatch: pytest.MonkeyPatch) -> None:
     """A step that catches up with a write prolongs the rest. The alarm of the shorter rest then rings too early."""
-    cluster = Cluster(1)
-    leader = cluster.leader()
-    client = cluster.client()
-    for number in range(40):
-        client.ask(leader, put(client, b"k%d" % number, bytes(60_000)))
+    cluster, leader, client = node_with_40_keys(60_000)
     steps = take_small_steps(cluster, monkeypatch, seconds_each=1e-6)
     monkeypatch.setattr(snapshots, "BUSY_SHARE", 1e-6)
     at = client.send(1, wire.TriggerSnapshot(client.next_id()))
