@@ -15,12 +15,12 @@ LARGE_REQUEST_BYTES: Final = 64 * 1024
 class Intake:
     """Passes on a client's requests while not too many of them are unanswered."""
 
-    __slots__ = ("_decode", "_in_flight", "_large", "_large_bytes", "_waiting", "is_full")
+    __slots__ = ("_decoder", "_in_flight", "_large", "_large_bytes", "_waiting", "is_full")
 
     def __init__(self) -> None:
         self.is_full = False
         """Whether the last `take()` reached a limit, so that answers must come before further requests."""
-        self._decode = request_decoder().decode
+        self._decoder = request_decoder()
         self._waiting: list[bytes] = []
         self._in_flight = 0
         self._large: dict[int, int] = {}
@@ -39,7 +39,7 @@ class Intake:
             if len(body) >= LARGE_REQUEST_BYTES:
                 return None
             try:
-                requests.append(self._decode(body))
+                requests.append(self._decoder.decode(body))
             except UNREADABLE:
                 return None
         self._in_flight = in_flight

@@ -62,7 +62,8 @@ READERS = {
     "raftctl.inspect.snapshot_contents:_MachineReader.feed": "a machine's snapshot",
     "raftnode.client.connection:Connection._exchange": "nodes, to a client",
     "raftnode.client.protocol:ClientProtocol.receive_data": "the client's protocol",
-    "raftnode.daemon.connections:FramedConnection.data_received": REAL_NODE,
+    "raftnode.daemon.connections:FramedConnection._take": REAL_NODE,
+    "raftnode.daemon.intake:Intake.take_few": REAL_NODE,
     "raftnode.config.settings:parse_toml": "node.toml",
     "raftnode.config.settings:read_file": "node.toml",
     "raftnode.storage.data_dir:_decode": "identity.json, sealed",
@@ -143,6 +144,7 @@ READERS = {
 }
 
 NO_READERS = {
+    "raftnode.machine.kv.times:unpack_time": "reads a record that this process has packed",
     "raftctl.commands.cluster.load:run_load": "reads what its own processes have measured",
     "raftctl.commands.kv.earlier:in_the_log": "makes text of a key, whatever bytes it has",
     "raftctl.commands.kv.export_file:_text_or_bytes": "makes text of any bytes",

@@ -509,13 +509,14 @@ def the_result_of_the_write_before(patch: Patch) -> None:
 
 @noticed_by(r"request \d+ is answered twice")
 def a_read_that_is_answered_twice(patch: Patch) -> None:
-    real = Reads.serve
+    real = Replies.answer
 
-    def serve(self: Reads, *args: Any) -> None:
-        real(self, *args)
-        real(self, *args)
+    def answer(self: Replies, client: Hashable, given: wire.Answer) -> None:
+        real(self, client, given)
+        if isinstance(given, wire.ReadResult):
+            real(self, client, given)
 
-    patch.setattr(Reads, "serve", serve)
+    patch.setattr(Replies, "answer", answer)
 
 
 @noticed_by(r"entry \d+ is acknowledged twice")
