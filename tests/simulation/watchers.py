@@ -293,6 +293,8 @@ class Auditor(Onlooker):
                 self.world.happened["events: of the next run"] += last == 0
             if place == 1:
                 assert event.type == "node.started", f"{self.name}: a run begins with {event}"
+            if event.type == "node.started":
+                # A term that was not saved is lost. After a full disk, a run goes on with the numbers of the last one.
                 term = 0
             assert event.node == f"n{self.node}", event
             # An event about a log entry has the entry's term, which may be an old one.

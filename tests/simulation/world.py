@@ -320,10 +320,13 @@ class World:
         leader = cluster.leader()
         core = cluster.replica(leader).node
         assert core.last_log_index >= self.acknowledged_index, "an acknowledged entry is gone"
-        members = [node for node in core.configuration.members() if node in cluster.nodes]
-        # The leader may still add entries of its own, such as those that close old sessions.
+
+        def members() -> list[int]:
+            return [node for node in core.configuration.members() if node in cluster.nodes]
+
+        # The leader may still add entries of its own, such as those that close old sessions or end a joint phase.
         cluster.run_until(
-            lambda: all(cluster.replica(node).node.last_applied == core.last_log_index for node in members),
+            lambda: all(cluster.replica(node).node.last_applied == core.last_log_index for node in members()),
             60.0,
             "agreement",
         )
@@ -331,7 +334,7 @@ class World:
         for index, data in sorted(cluster.applied.items()):
             model.apply(index, data)
         self.checks.check_machine(model, core.last_log_index, "the log, applied anew,")
-        for node in members:
+        for node in members():
             assert cluster.replica(node).machine.digest() == model.digest(), f"node {node} differs from its log"
         self.pipeliner.check()
         if self.intruder is not None:
