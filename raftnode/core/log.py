@@ -108,7 +108,7 @@ class RaftLog:
             batch.append(entry)
             if len(batch) == 1024:
                 self._remember(batch)
-                self.shrink(self._cache_bytes_max * 3 // 4, self.last_index)
+                self._evict(self.last_index)
                 batch = []
         self._remember(batch)
         return configurations
@@ -232,7 +232,10 @@ class RaftLog:
     def evict(self, applied_index: int) -> None:
         """Drop applied entries from memory if the cache is over its budget; they stay in the storage."""
         if self.cached_bytes > self._cache_bytes_max:
-            self.shrink(self._cache_bytes_max * 3 // 4, min(applied_index, self.stable_index))
+            self._evict(min(applied_index, self.stable_index))
+
+    def _evict(self, up_to: int) -> None:
+        self.shrink(self._cache_bytes_max * 3 // 4, up_to)
 
     def shrink(self, size_bytes: int, up_to: int) -> None:
         """Drop the oldest entries from memory until `size_bytes` are left, but none after `up_to`.

@@ -104,7 +104,7 @@ def release_spares(state: RaftState, index: int) -> None:
 
 
 def trim_cache(state: RaftState) -> None:
-    """Drop applied entries from memory: those over the budget, and those that no answering member still needs."""
+    """Drop applied entries from memory if the cache is over its budget, or if no answering member needs them."""
     log, config = state.log, state.config
     if config.log_cache_bytes_min is not None and log.cached_bytes > 2 * config.log_cache_bytes_min:
         now, within = state.clock(), 2 * config.heartbeat_interval

@@ -384,9 +384,7 @@ class Accepted(FramedConnection):
         try:
             data = b"".join(self._frames)
             self._frames, self._frames_bytes = [], 0
-            return data if self.tls is None else self.tls.protect(data)
-        except TlsError as error:
-            self.fail("frames_bad", error.reason)
+            return data if self.tls is None else self._protect(data)
         except MemoryError:
             self.fail("memory_short", "no memory is left for what is sent")
         return b""

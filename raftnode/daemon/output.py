@@ -17,9 +17,9 @@ CONNECTIONS_AT_ONCE: Final = 64
 class Output:
     """The connections that have frames to write."""
 
-    def __init__(self, meanwhile: Callable[[], None]) -> None:
-        """`meanwhile` is called often during a long `flush()`."""
-        self._meanwhile = meanwhile
+    def __init__(self, keep_followers: Callable[[], None]) -> None:
+        """`keep_followers` sends the heartbeats that become due during a long `flush()`."""
+        self._keep_followers = keep_followers
         self._waiting: list[FramedConnection] = []
         self.add: Callable[[FramedConnection], None] = self._waiting.append
 
@@ -32,8 +32,8 @@ class Output:
         for first in range(0, len(connections), CONNECTIONS_AT_ONCE):
             for connection in _write_short(connections[first : first + CONNECTIONS_AT_ONCE]):
                 connection.flush()
-                self._meanwhile()
-            self._meanwhile()
+                self._keep_followers()
+            self._keep_followers()
 
 
 def _write_short(connections: list[FramedConnection]) -> list[FramedConnection]:

@@ -89,7 +89,7 @@ def test_a_node_that_is_always_delayed_still_notices_that_it_is_cut_off(
 
 
 def test_a_spare_gets_its_entries_in_time_also_just_after_a_delay_of_the_leader(cluster: Cluster) -> None:
-    """The leader does not tick then, so that it blames nobody. A write waited for the next heartbeat."""
+    """The leader does not tick just after a delay. A write must not wait for the next heartbeat because of that."""
     leader, client = cluster.leader(), cluster.client()
     node = cluster.nodes[leader]
     node.paused = True

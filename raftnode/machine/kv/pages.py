@@ -122,7 +122,7 @@ class Pages:
         return page
 
     def _split(self, number: int) -> None:
-        """Make two pages of one that may change."""
+        """Split a page in half. The caller has made sure that no reader needs it."""
         page = self._pages[number]
         middle = len(page) // 2
         self._pages.insert(number + 1, page[middle:])
