@@ -14,10 +14,10 @@ from raftnode.client.guard import ClusterGuard
 from raftnode.client.holding import HoldTime, now
 from raftnode.client.locking import Contender, HeldKey, Keeper, write_as_holder
 from raftnode.client.transport import Deadline
-from raftnode.machine.kv.machine import KvMachine
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from tests.support.fake_node import HANG_UP, SILENCE, FakeCluster, Reply
+from tests.support.shared_machine import SharedMachine
 
 KEY = b"cron/report"
 SOON = 0.5
@@ -259,7 +259,7 @@ def test_a_wait_for_a_key_that_is_older_than_the_history_writes_nothing(
     nodes: FakeCluster, dispatcher: Dispatcher
 ) -> None:
     """Every watch from the key's revision has a gap. If that meant "try again", waiting would fill the log."""
-    nodes.machine = KvMachine(changes_max=2)
+    nodes.machine = SharedMachine(changes_max=2)
     nodes.machine.raise_level(2)
     acquire(dispatcher)
     for _ in range(5):

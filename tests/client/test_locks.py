@@ -412,7 +412,7 @@ def test_a_kept_key_that_outlives_an_outage_goes_on_without_a_gap(nodes: FakeClu
 
 def test_a_kept_key_that_another_client_has_replaced_is_left_to_it(nodes: FakeCluster, client: Client) -> None:
     with client.keep("api/h1", "old") as old:
-        with nodes._writing:
+        with nodes.machine.lock:
             change(nodes, kv.Delete(b"api/h1"))
             change(nodes, kv.PutExpiring(b"api/h1", b"new", 30_000))
         until(lambda: isinstance(old.failure, LockTaken))

@@ -25,6 +25,7 @@ from raftnode.wire import kv
 from tests.raftctl.conftest import Cli
 from tests.raftctl.data_dirs import configuration
 from tests.support.fake_node import HANG_UP, FakeCluster, Reply
+from tests.support.shared_machine import SharedMachine
 
 ODD = {b"a/\xff": b"\xfe\0", b"a/empty": b"", b"a/nul\0": "é\u2028\x7f\r\n".encode()}
 FIVE = [Item(b"k%d" % n, "é".encode()) for n in range(5)]
@@ -153,7 +154,7 @@ def test_an_export_fails_if_changes_are_forgotten(
     cluster: FakeCluster, cli: Cli, file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(export, "PART_KEYS", 1)
-    cluster.machine = KvMachine(changes_max=2)
+    cluster.machine = SharedMachine(changes_max=2)
     cluster.interfere = lambda _node, _request: apply(cluster, *(kv.Put(b"%d" % n, b"") for n in range(5)))
     got = cli("kv export")
     assert (got.code, got.error, "sha256" in got.out) == (3, "E_INCOMPLETE", False)

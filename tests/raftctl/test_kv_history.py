@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from raftnode.machine.kv.machine import KvMachine
 from raftnode.wire import kv
 from tests.raftctl.conftest import Cli
 from tests.raftctl.test_kv_export import apply, contents
 from tests.support.fake_node import FakeCluster
+from tests.support.shared_machine import SharedMachine
 
 STORY = (kv.Put(b"k", b"one"), kv.Put(b"k2", b"other"), kv.Delete(b"k"), kv.Put(b"k", b"two"), kv.Put(b"z", b""))
 
@@ -34,7 +34,7 @@ def test_a_key_has_its_changes_and_its_earlier_values(cluster: FakeCluster, cli:
 
 
 def test_what_is_forgotten_may_be_in_the_log(cluster: FakeCluster, cli: Cli) -> None:
-    cluster.machine = KvMachine(changes_max=2)
+    cluster.machine = SharedMachine(changes_max=2)
     apply(cluster, *STORY)
     for got in (cli("kv get k --revision 1"), cli("kv history never")):
         assert (got.code, got.error, got.advice[0].startswith("log tail --key ")) == (3, "E_COMPACTED", True)

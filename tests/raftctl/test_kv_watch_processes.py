@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from raftnode.machine.kv.machine import KvMachine
 from raftnode.wire import kv
 from tests.raftctl.conftest import Cli
 from tests.raftctl.test_kv_export import apply
 from tests.support.fake_node import FakeCluster
 from tests.support.processes import READY_SECONDS, python_module
+from tests.support.shared_machine import SharedMachine
 
 WATCH = python_module("raftctl", "kv", "watch", "--after", "0", "--state", "state")
 SHOW = 'echo "$RAFT_REVISION $RAFT_OP $RAFT_KEY $(head -c 9)"'
@@ -68,7 +68,7 @@ def test_latest_runs_once_for_more_changes_than_one_answer_has(cluster: FakeClus
 
 
 def test_a_gap_is_handled_like_a_change(cluster: FakeCluster) -> None:
-    cluster.machine = KvMachine(changes_max=1)
+    cluster.machine = SharedMachine(changes_max=1)
     apply(cluster, *(kv.Put(b"a/%d" % n, b"") for n in range(3)))
     assert run("exit 1") == (1, [], 0)
     assert run(SHOW) == (0, ["2 gap a/", "3 put a/2"], 3)

@@ -20,7 +20,6 @@ from msgspec.structs import astuple
 from raftnode import __version__
 from raftnode.client.transport import Deadline
 from raftnode.core.types import EntryKind, LogEntry
-from raftnode.machine.kv.machine import KvMachine
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from raftnode.wire.details import NodeDetails, encode_details
@@ -37,6 +36,7 @@ from raftnode.wire.hello import (
     decode_hello,
 )
 from raftnode.wire.tls import HANDSHAKE_BYTE, Credentials, TlsError, TlsStream
+from tests.support.shared_machine import SharedMachine
 
 CLUSTER_ID: Final = "c0ffee"
 HANG_UP: Final = "hang up"
@@ -253,7 +253,7 @@ class FakeCluster:
         self._leader = Leader
         self.cluster_id = cluster_id
         self.name = "demo" if cluster_id == CLUSTER_ID else cluster_id
-        self.machine = KvMachine()
+        self.machine = SharedMachine()
         self.machine.raise_level(level)
         self.leader = leader
         self.term = 7
@@ -268,7 +268,6 @@ class FakeCluster:
         self.caller = wire.CallerResult(0)
         self.stopped: set[int] = set()
         self._reserved: list[socket.socket] = []
-        self._writing = threading.Lock()
         self.nodes = {
             i: FakeNode(
                 self._handler(i), node_id=i, cluster_id=cluster_id, credentials=credentials.get(i), version=version
@@ -418,14 +417,14 @@ class FakeCluster:
             case wire.KeepAlive():
                 # No key ends here: a test applies an Expire to its machine.
                 found = ((key, self.machine.revisions(key)[0] == created) for key, created in request.keys)
-                return wire.KeptAlive(0, [self.machine.times.find(key)[0] if held else 0 for key, held in found])
+                return wire.KeptAlive(0, [self.ttl_ms(key) if held else 0 for key, held in found])
             case wire.ChangeMembers() | wire.TransferLeadership():
                 return self._decide(request)
         raise AssertionError(f"no script for {request}")
 
     def _write(self, request: wire.Write) -> wire.Written:
         key = (request.session, request.sequence)
-        with self._writing:
+        with self.machine.lock:
             if not request.session or key not in self.results:
                 index = self.append(request.command, self.machine.describe(request.command))
                 self.results[key] = wire.Written(0, index, self.machine.apply(index, request.command))
@@ -433,7 +432,8 @@ class FakeCluster:
 
     def ttl_ms(self, key: bytes) -> int:
         """Return a key's time to live; 0: it has none."""
-        return self.machine.times.find(key)[0]
+        with self.machine.lock:
+            return self.machine.times.find(key)[0]
 
     def expire(self, key: bytes) -> None:
         """End a key's time to live. Without this, it lasts for ever."""
@@ -467,7 +467,8 @@ class FakeCluster:
         watch = self.machine.watch(request.query, lambda: None)
 
         def look() -> wire.Answer | None:
-            found = watch.give_up() if deadline.passed else watch.look()
+            with self.machine.lock:
+                found = watch.give_up() if deadline.passed else watch.look()
             return None if found is None else wire.ReadResult(0, len(self.log), found)
 
         return Later(look)
