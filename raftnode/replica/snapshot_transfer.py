@@ -49,6 +49,8 @@ class SnapshotTaking:
         self.index = index
         self.due_bytes = 0
         """How much should be written by now."""
+        self.seconds = 0.0
+        """How long all steps have taken."""
         self._writer: SnapshotWriter = store.writer(index, term, configuration)
         self._chunks = machine.snapshot()
 
@@ -63,11 +65,14 @@ class SnapshotTaking:
         Return the snapshot when it is complete and durable. Raises StorageError.
         """
         began = clock()
-        for chunk in self._chunks:
-            self._writer.write(chunk)
-            if clock() >= began + STEP_SECONDS * (CATCH_UP_STEPS if self.is_behind else 1):
-                return None
-        return self._writer.finish()
+        try:
+            for chunk in self._chunks:
+                self._writer.write(chunk)
+                if clock() >= began + STEP_SECONDS * (CATCH_UP_STEPS if self.is_behind else 1):
+                    return None
+            return self._writer.finish()
+        finally:
+            self.seconds += clock() - began
 
     def abort(self) -> None:
         """Give up, and remove what was written."""

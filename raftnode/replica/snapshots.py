@@ -40,6 +40,9 @@ this pace, such values take at most about an eighth of the state's size.
 BYTES_PER_ENTRY: Final = 512
 """Between two snapshots, there is at least one entry for this many bytes of the last one, so that they cost little."""
 
+COSTLY_SHARE: Final = 0.05
+"""If the snapshots of a large state would take more than this share of a node's time, it skips every other one."""
+
 
 class Snapshots(Part):
     """The newest snapshot on disk, and the snapshots being taken, received or sent. Any call may raise StorageError."""
@@ -86,6 +89,8 @@ class Snapshots(Part):
         self._bytes_covered = 0
         """How many of these bytes are in the snapshot that is being taken."""
         self._not_before = 0.0
+        self._costly_until = 0.0
+        """Until this time, another snapshot would exceed COSTLY_SHARE."""
         self._taking: SnapshotTaking | None = None
         self._sending: dict[NodeId, SnapshotSending] = {}
         self._receiving = SnapshotReceiving(self._store, machine.loader)
@@ -171,12 +176,14 @@ class Snapshots(Part):
 
         It grows with the state (thesis 5.1.2), so that the work for each entry does not. It grows by doubling: nodes
         whose newest snapshots differ in size still take every other snapshot at the same index.
+
+        It doubles once more for COSTLY_SHARE, but only while writes come that fast: a longer log slows a restart.
         """
-        period = self._settings.snapshot_entries
+        period = least = self._settings.snapshot_entries
         if self.newest is not None:
             while 0 < period * BYTES_PER_ENTRY < self.newest.size_bytes:
                 period *= 2
-        return period
+        return 2 * period if period > least and self._clock() < self._costly_until else period
 
     def take_at(self, index: int) -> None:
         """Begin the snapshot that every node takes after entry `index`, which is applied.
@@ -213,6 +220,7 @@ class Snapshots(Part):
             return False
         if stored is None:
             return not self._rest(began)
+        self._costly_until = self._clock() + self._taking.seconds / COSTLY_SHARE
         self._taking = None
         self._not_before = 0.0
         self.bytes_since -= self._bytes_covered

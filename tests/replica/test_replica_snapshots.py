@@ -148,6 +148,33 @@ def test_the_larger_the_state_the_more_entries_between_two_snapshots() -> None:
         assert taken[1:] == [40, 80], "15,000 bytes ask for 30 entries, and 10 is doubled until it is at least that"
 
 
+@pytest.mark.parametrize(
+    ("value_bytes", "pause", "expected"),
+    [(7_000, 0.0, [10, 40, 80]), (7_000, 0.3, [10, 20, 40, 60, 80]), (1, 0.0, [10, 20, 30, 40, 50, 60, 70, 80])],
+    ids=["large and busy", "large and quiet", "small and busy"],
+)
+def test_a_large_state_skips_a_snapshot_while_snapshots_would_take_much_of_the_time(
+    monkeypatch: pytest.MonkeyPatch, value_bytes: int, pause: float, expected: list[int]
+) -> None:
+    """Each snapshot takes 0.1 s here. A quiet node keeps its log short, and so its restart."""
+    cluster = Cluster(1, settings=NodeSettings(snapshot_entries=10, snapshot_bytes=0, snapshot_trailing=3))
+    finish = SnapshotWriter.finish
+
+    def finish_slowly(writer: SnapshotWriter) -> StoredSnapshot:
+        cluster.clock.advance(0.1)
+        return finish(writer)
+
+    monkeypatch.setattr(SnapshotWriter, "finish", finish_slowly)
+    leader = cluster.leader()
+    client = cluster.client()
+    client.ask(leader, put(client, b"large", bytes(value_bytes)))
+    for _ in range(80):
+        fill(cluster, client, leader, 1)
+        cluster.run_for(pause)
+    events = cluster.replica(leader).events.after("", limit=1000)[0]
+    assert [event.data["index"] for event in events if event.type == "snapshot.taken"] == expected
+
+
 def test_a_snapshot_that_missed_its_turn_is_taken_later(monkeypatch: pytest.MonkeyPatch) -> None:
     """Here one takes so long that two turns pass. The one after that is on time again."""
     cluster = Cluster(1, settings=NodeSettings(snapshot_entries=10, snapshot_bytes=0, snapshot_trailing=3))
