@@ -91,7 +91,7 @@ COMPARED: Final = (
 )
 COSTS: Final = (
     Cost(
-        f"1,000,000 keys: 1000 in flight for {costs.CYCLE_SECONDS:.0f} s, against 1,000 keys",
+        "1,000,000 keys: 1000 in flight, against 1,000 keys",
         lambda: costs.million_keys().rate,
         "",
         Target("≥", 0.85),

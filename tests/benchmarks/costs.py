@@ -17,7 +17,7 @@ from pathlib import Path
 from signal import SIGCONT, SIGSTOP
 from typing import Final, NamedTuple, TypeVar
 
-from raftctl.commands.cluster.load import Load, Nodes, each_key, put_each, run_load
+from raftctl.commands.cluster.load import Load, Maker, Nodes, each_key, put_each, run_load
 from raftnode.client import Client
 from raftnode.client.guard import ClusterGuard
 from tests.support.processes import ProcessCluster, running_cluster
@@ -27,8 +27,8 @@ VALUE: Final = b"x" * 256
 SATURATED: Final = Load("put", connections=100, depth=10, value=VALUE)
 MILLION: Final = 1_000_000
 LONG_SECONDS: Final = 60.0
-CYCLE_SECONDS: Final = 40.0
-"""In this time, a saturated cluster of 1,000,000 keys writes at least one snapshot of them all."""
+CYCLE_PUTS: Final = 1_600_000
+"""After this many puts, the snapshots of a saturated cluster of 1,000,000 keys repeat."""
 TURNS: Final = 7
 KILLS: Final = 7
 FREEZES: Final = 3
@@ -124,9 +124,8 @@ class MillionKeys(NamedTuple):
 def million_keys() -> MillionKeys:
     """Fill a cluster, and measure it."""
     with cluster_of() as cluster:
-        few = rate(cluster, SATURATED._replace(seconds=CYCLE_SECONDS))
         each_key(put_each(VALUE), MILLION, nodes_of(cluster))
-        many = rate(cluster, SATURATED._replace(keys=MILLION, seconds=CYCLE_SECONDS))
+        against_few = _rate_against_few_keys(cluster)
         memory = resident(cluster)
         verify = _seconds(lambda: cluster.raftctl("cluster", "verify", "--timeout", "5m"))
         load = SATURATED._replace(depth=1, keys=MILLION)
@@ -139,7 +138,46 @@ def million_keys() -> MillionKeys:
             new_voter = _seconds(lambda: cluster.add_voter("n4"))
             assert not under_load.done(), "the load ended before the new member voted"
     p99 = [float(figures.record()["p99_ms"]) for figures in (before, meanwhile)]
-    return MillionKeys(many / few, memory, verify, p99[1] / p99[0], meanwhile.per_second / before.per_second, new_voter)
+    return MillionKeys(
+        against_few, memory, verify, p99[1] / p99[0], meanwhile.per_second / before.per_second, new_voter
+    )
+
+
+class _Shifted(Load):
+    """A load that begins at another key, so that short turns still reach all keys."""
+
+    first_key = 0
+
+    def maker(self, connection: int) -> Maker:
+        return super().maker(self.first_key + connection)
+
+
+def _rate_against_few_keys(large: ProcessCluster) -> float:
+    """Return the rate of a cluster with a million keys against that of a new one, in turns, for CYCLE_PUTS puts.
+
+    The cluster that waits is frozen. Otherwise it would write its snapshot in the other one's time.
+    """
+    many = few = 0.0
+    with cluster_of() as small:
+        while many < CYCLE_PUTS:
+            load = _Shifted(*SATURATED._replace(keys=MILLION))
+            load.first_key = int(many)
+            with _frozen(small):
+                many += rate(large, load) * load.seconds
+            with _frozen(large):
+                few += rate(small) * load.seconds
+    return many / few
+
+
+@contextmanager
+def _frozen(cluster: ProcessCluster) -> Iterator[None]:
+    for name in cluster.names:
+        cluster.signal(name, SIGSTOP)
+    try:
+        yield
+    finally:
+        for name in cluster.names:
+            cluster.signal(name, SIGCONT)
 
 
 def _seconds(action: Callable[[], object]) -> float:
