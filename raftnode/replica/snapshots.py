@@ -248,6 +248,7 @@ class Snapshots(Part):
     def _taking_failed(self, error: StorageError) -> None:
         """Give up a snapshot that could not be stored. Keep the log, and try again later."""
         self.stop_taking()
+        self._costly_until = 0.0
         self._not_before = self._clock() + RETRY_SECONDS
         self._resume_alarm.set(self._not_before)
         self._emit("snapshot.failed", reason=str(error))

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import replace
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -12,6 +13,7 @@ from raftnode.core.messages import InstallSnapshotRequest, InstallSnapshotRespon
 from raftnode.core.types import NodeRole
 from raftnode.replica import snapshot_transfer as transfers
 from raftnode.replica import snapshots
+from raftnode.storage.filesystem import NoSpaceError
 from raftnode.storage.snapshot_file import StoredSnapshot
 from raftnode.storage.snapshots import SnapshotWriter
 from raftnode.wire import client as wire
@@ -62,6 +64,17 @@ def lag(cluster: Cluster, client: Client, entries: int = 50) -> tuple[int, int]:
     fill(cluster, client, leader, entries)
     assert cluster.replica(leader).node.log_snapshot_index > 10
     return leader, victim
+
+
+def finish_slowly(monkeypatch: pytest.MonkeyPatch, cluster: Cluster) -> None:
+    """Let each snapshot take 0.1 s."""
+    finish = SnapshotWriter.finish
+
+    def slowly(writer: SnapshotWriter) -> StoredSnapshot:
+        cluster.clock.advance(0.1)
+        return finish(writer)
+
+    monkeypatch.setattr(SnapshotWriter, "finish", slowly)
 
 
 def chunk_of(packet: Frame) -> InstallSnapshotRequest | None:
@@ -156,15 +169,9 @@ def test_the_larger_the_state_the_more_entries_between_two_snapshots() -> None:
 def test_a_large_state_skips_a_snapshot_while_snapshots_would_take_much_of_the_time(
     monkeypatch: pytest.MonkeyPatch, value_bytes: int, pause: float, expected: list[int]
 ) -> None:
-    """Each snapshot takes 0.1 s here. A quiet node keeps its log short, and so its restart."""
+    """A quiet node keeps its log short, and so its restart."""
     cluster = Cluster(1, settings=NodeSettings(snapshot_entries=10, snapshot_bytes=0, snapshot_trailing=3))
-    finish = SnapshotWriter.finish
-
-    def finish_slowly(writer: SnapshotWriter) -> StoredSnapshot:
-        cluster.clock.advance(0.1)
-        return finish(writer)
-
-    monkeypatch.setattr(SnapshotWriter, "finish", finish_slowly)
+    finish_slowly(monkeypatch, cluster)
     leader = cluster.leader()
     client = cluster.client()
     client.ask(leader, put(client, b"large", bytes(value_bytes)))
@@ -173,6 +180,24 @@ def test_a_large_state_skips_a_snapshot_while_snapshots_would_take_much_of_the_t
         cluster.run_for(pause)
     events = cluster.replica(leader).events.after("", limit=1000)[0]
     assert [event.data["index"] for event in events if event.type == "snapshot.taken"] == expected
+
+
+def test_a_failed_snapshot_is_repeated_even_if_the_one_before_was_costly(monkeypatch: pytest.MonkeyPatch) -> None:
+    """No further write comes, which would make the node look again."""
+    cluster = Cluster(1, settings=NodeSettings(snapshot_entries=10, snapshot_bytes=0, snapshot_trailing=3))
+    leader = cluster.leader()
+    client = cluster.client()
+    monkeypatch.setattr(snapshots, "COSTLY_SHARE", 0.001)
+    client.ask(leader, put(client, b"large", bytes(7_000)))
+    fill(cluster, client, leader, 15)
+    finish_slowly(monkeypatch, cluster)
+    assert trigger(client, leader).snapshot.index < 20
+    with monkeypatch.context() as full:
+        full.setattr(SnapshotWriter, "write", Mock(side_effect=NoSpaceError("the disk is full")))
+        fill(cluster, client, leader, 25)
+    assert "snapshot.failed" in cluster.nodes[leader].event_types()
+    cluster.run_for(snapshots.RETRY_SECONDS + 1)
+    assert cluster.replica(leader).status().snapshot_index > 40
 
 
 def test_a_snapshot_that_missed_its_turn_is_taken_later(monkeypatch: pytest.MonkeyPatch) -> None:
