@@ -177,7 +177,7 @@ class Snapshots(Part):
         It grows with the state (thesis 5.1.2), so that the work for each entry does not. It grows by doubling: nodes
         whose newest snapshots differ in size still take every other snapshot at the same index.
 
-        It doubles once more for COSTLY_SHARE, but only while writes come that fast: a longer log slows a restart.
+        It doubles once more only if snapshots would exceed COSTLY_SHARE, because a longer log slows a restart.
         """
         period = least = self._settings.snapshot_entries
         if self.newest is not None:

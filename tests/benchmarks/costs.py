@@ -137,10 +137,9 @@ def million_keys() -> MillionKeys:
             under_load = beside.submit(run_load, load._replace(seconds=LONG_SECONDS), nodes_of(cluster), silent)
             new_voter = _seconds(lambda: cluster.add_voter("n4"))
             assert not under_load.done(), "the load ended before the new member voted"
-    p99 = [float(figures.record()["p99_ms"]) for figures in (before, meanwhile)]
-    return MillionKeys(
-        against_few, memory, verify, p99[1] / p99[0], meanwhile.per_second / before.per_second, new_voter
-    )
+    snapshot_p99 = float(meanwhile.record()["p99_ms"]) / float(before.record()["p99_ms"])
+    snapshot_rate = meanwhile.per_second / before.per_second
+    return MillionKeys(against_few, memory, verify, snapshot_p99, snapshot_rate, new_voter)
 
 
 class _Shifted(Load):

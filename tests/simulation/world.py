@@ -324,7 +324,7 @@ class World:
         def members() -> list[int]:
             return [node for node in core.configuration.members() if node in cluster.nodes]
 
-        # The leader may still add entries of its own, such as those that close old sessions or end a joint phase.
+        # The last index and the members can still change, because the leader closes sessions and ends joint phases.
         cluster.run_until(
             lambda: all(cluster.replica(node).node.last_applied == core.last_log_index for node in members()),
             60.0,
