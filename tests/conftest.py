@@ -2,6 +2,7 @@
 
 import gc
 import signal
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -86,3 +87,12 @@ def signals_stay_as_they_are() -> Iterator[None]:
     after = {number: signal.getsignal(number) for number in before}
     use_default_signals()
     assert after == before
+
+
+@pytest.fixture
+def busy_threads() -> Iterator[None]:
+    """Let threads take turns after every few instructions."""
+    interval = sys.getswitchinterval()
+    sys.setswitchinterval(1e-6)
+    yield
+    sys.setswitchinterval(interval)

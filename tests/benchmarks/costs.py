@@ -20,7 +20,7 @@ from typing import Final, NamedTuple, TypeVar
 from raftctl.commands.cluster.load import Load, Maker, Nodes, each_key, put_each, run_load
 from raftnode.client import Client
 from raftnode.client.guard import ClusterGuard
-from tests.support.processes import ProcessCluster, running_cluster
+from tests.support.processes import ProcessCluster, frozen, running_cluster
 from tests.support.target import running_target
 
 VALUE: Final = b"x" * 256
@@ -161,22 +161,11 @@ def _rate_against_few_keys(large: ProcessCluster) -> float:
         while many < CYCLE_PUTS:
             load = _Shifted(*SATURATED._replace(keys=MILLION))
             load.first_key = int(many)
-            with _frozen(small):
+            with frozen(small, *small.names):
                 many += rate(large, load) * load.seconds
-            with _frozen(large):
+            with frozen(large, *large.names):
                 few += rate(small) * load.seconds
     return many / few
-
-
-@contextmanager
-def _frozen(cluster: ProcessCluster) -> Iterator[None]:
-    for name in cluster.names:
-        cluster.signal(name, SIGSTOP)
-    try:
-        yield
-    finally:
-        for name in cluster.names:
-            cluster.signal(name, SIGCONT)
 
 
 def _seconds(action: Callable[[], object]) -> float:

@@ -1,11 +1,7 @@
 """The numbers of writes: what a session acknowledges, alone and shared by threads."""
 
-import sys
 import threading
 import time
-from collections.abc import Iterator
-
-import pytest
 
 from raftnode.client.session import WRITES_AHEAD_MAX, WriteSession
 from raftnode.wire.client import Write
@@ -15,15 +11,6 @@ def begin(session: WriteSession) -> Write:
     write = session.begin(b"")
     assert write is not None
     return write
-
-
-@pytest.fixture
-def busy_threads() -> Iterator[None]:
-    """Let threads take turns after every few instructions."""
-    interval = sys.getswitchinterval()
-    sys.setswitchinterval(1e-6)
-    yield
-    sys.setswitchinterval(interval)
 
 
 def test_a_session_acknowledges_what_has_its_answer() -> None:

@@ -21,7 +21,7 @@ import pytest
 
 from raftnode.client import Client
 from tests.faults.lock_hosts import HOSTS, Fault, Line, LockHosts
-from tests.support.processes import READY_SECONDS, ProcessCluster, python_module
+from tests.support.processes import READY_SECONDS, ProcessCluster, frozen, python_module
 from tests.support.scale import FAULT_ROUNDS, SECONDS_MAX, counted, scaled
 
 pytestmark = [pytest.mark.timeout(SECONDS_MAX)]
@@ -85,17 +85,6 @@ def candidates(cluster: ProcessCluster, path: Path) -> Iterator[Candidates]:
         for process in found.running:
             process.kill()
             process.wait()
-
-
-@contextlib.contextmanager
-def frozen(cluster: ProcessCluster, *names: str) -> Iterator[None]:
-    for name in names:
-        cluster.signal(name, signal.SIGSTOP)
-    try:
-        yield
-    finally:
-        for name in names:
-            cluster.signal(name, signal.SIGCONT)
 
 
 @pytest.mark.parametrize("seed", range(FAULT_ROUNDS))

@@ -3,6 +3,7 @@
 import atexit
 import contextlib
 import os
+import signal
 import socket
 import subprocess
 import sys
@@ -162,3 +163,15 @@ def running_cluster(
         yield cluster
     finally:
         cluster.kill()
+
+
+@contextlib.contextmanager
+def frozen(cluster: ProcessCluster, *names: str) -> Iterator[None]:
+    """Stop these nodes with SIGSTOP until the block ends."""
+    for name in names:
+        cluster.signal(name, signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        for name in names:
+            cluster.signal(name, signal.SIGCONT)

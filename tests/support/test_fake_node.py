@@ -1,6 +1,5 @@
 """The scripted cluster decides about its members as raftnode does, and threads can share its store."""
 
-import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
@@ -48,6 +47,7 @@ def test_a_stopped_voter_counts_as_down(cluster: FakeCluster) -> None:
     assert len(cluster.members) == 3
 
 
+@pytest.mark.usefixtures("busy_threads")
 def test_a_test_can_read_the_store_while_a_client_writes(cluster: FakeCluster) -> None:
     """The client's writes are applied by another thread."""
 
@@ -57,16 +57,11 @@ def test_a_test_can_read_the_store_while_a_client_writes(cluster: FakeCluster) -
                 client.put("k", "v")
                 client.delete("k")
 
-    interval = sys.getswitchinterval()
-    sys.setswitchinterval(1e-6)
-    try:
-        with ThreadPoolExecutor(1) as beside:
-            written = beside.submit(write)
-            seen = set()
-            while not written.done():
-                record = cluster.machine.record(b"k")
-                seen.add(record and record.value)
-            written.result()
-    finally:
-        sys.setswitchinterval(interval)
+    with ThreadPoolExecutor(1) as beside:
+        written = beside.submit(write)
+        seen = set()
+        while not written.done():
+            record = cluster.machine.record(b"k")
+            seen.add(record and record.value)
+        written.result()
     assert seen == {None, b"v"}
