@@ -46,6 +46,8 @@ EVENT_LEVELS: Final = {
     "storage.recovered": "info",
     "storage.slow": "warn",
     "storage.damaged": "error",
+    "storage.healed": "info",
+    "storage.scrubbed": "info",
     "events.not_saved": "warn",
     "access.denied": "warn",
     "admin.request": "info",

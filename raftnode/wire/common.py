@@ -309,6 +309,8 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     """The feature level of the cluster, as far as this node has applied the log."""
     machine: MachineTuple | None = None
     """The machine of a node that is embedded in a program; None: a daemon with the key-value store."""
+    damaged_files: dict[str, str] = {}
+    """Each damaged file that is not healed yet, with the reason. While there is one, the node cannot start again."""
 
 
 # Answers.
