@@ -250,6 +250,17 @@ def test_writes_go_on_while_a_snapshot_is_taken(monkeypatch: pytest.MonkeyPatch)
     assert local_value(cluster, 1, b"k102") == b"v102"
 
 
+def test_a_request_is_not_answered_with_a_snapshot_that_began_before_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    """That one would lack the write that was acknowledged in between."""
+    cluster, leader, client = node_with_40_keys(20_000)
+    take_small_steps(cluster, monkeypatch, seconds_each=0.01)
+    early = client.send(leader, wire.TriggerSnapshot(client.next_id()))
+    written = client.ask(leader, put(client, b"late", b"v"))
+    assert client.answer(early) is None
+    assert trigger(client, leader).snapshot.index == written.index
+    assert client.answer(early).snapshot.index == written.index - 1
+
+
 def node_with_40_keys(value_bytes: int) -> tuple[Cluster, int, Client]:
     """Return a cluster of one node, that node, and a client."""
     cluster = Cluster(1)

@@ -2,6 +2,7 @@
 
 import zlib
 from collections.abc import Callable, Hashable, Iterator
+from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
@@ -102,7 +103,14 @@ class SnapshotFiles:
         self._alarm.set(until)
 
 
-class SnapshotRequests(Tickets[Ticket]):
+@dataclass(slots=True, eq=False)
+class PendingSnapshot(Ticket):
+    """A request for a snapshot of entry `index` or a later one."""
+
+    index: int
+
+
+class SnapshotRequests(Tickets[PendingSnapshot]):
     """The waiting requests for a new snapshot. Also lists and reads the existing snapshots."""
 
     def __init__(
@@ -132,8 +140,8 @@ class SnapshotRequests(Tickets[Ticket]):
         """Until when the last checked snapshot counts as intact, by its path."""
 
     def trigger(self, client: Hashable, request: wire.TriggerSnapshot) -> None:
-        """Take a snapshot, and answer when it is on disk. If nothing new is applied, answer with the newest one."""
-        ticket = Ticket(client, request.id)
+        """Answer when a snapshot on disk has every entry that is applied now. Take one if the newest does not."""
+        ticket = PendingSnapshot(client, request.id, self._node.last_applied)
         self._wait(ticket)
         if self._snapshots.begin_taking() or not self:
             # The snapshot is being taken; or the disk is full, and every waiting request was answered.
@@ -191,9 +199,12 @@ class SnapshotRequests(Tickets[Ticket]):
         return answer
 
     def taken(self, stored: StoredSnapshot) -> None:
-        """Answer the requests for a snapshot, because it was taken."""
-        for ticket in self.take_all():
-            self._replies.answer(ticket.client, wire.SnapshotTaken(ticket.request_id, True, snapshot_info(stored)))
+        """Answer the requests that this snapshot satisfies. Those that need later entries get the next snapshot."""
+        for ticket in self.waiting:
+            if ticket.index <= stored.index:
+                self._answer(ticket, wire.SnapshotTaken(ticket.request_id, True, snapshot_info(stored)))
+        if self:
+            self._snapshots.begin_taking()
 
     def failed(self, error: StorageError) -> None:
         """Answer the requests for a snapshot, because it could not be stored."""
