@@ -65,6 +65,9 @@ class RaftConfig:
             with a `commit_broadcast_delay` of the same length.
         log_cache_bytes_min: If this is not None, only about this many bytes of applied entries stay in memory, unless a
             member that answers still needs more.
+        heals_log: If the storage cannot read applied entries that a member needs, the leader keeps running, and sends
+            that member only heartbeats. The caller must notice the damage and `compact()` past it: the member then gets
+            a snapshot. False: the StorageError stops the node.
     """
 
     node_id: NodeId
@@ -98,6 +101,7 @@ class RaftConfig:
     read_hedge_delay: float = 0.0
     spare_batch_delay: float = 0.0
     log_cache_bytes_min: int | None = None
+    heals_log: bool = False
 
     def __post_init__(self) -> None:
         self.validate()

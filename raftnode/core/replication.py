@@ -6,7 +6,7 @@ from operator import attrgetter
 from raftnode.core import commit, promotion, reads, transfer
 from raftnode.core.causes import RoleCause, RoleReason
 from raftnode.core.claims import may_lead
-from raftnode.core.errors import InvalidRequest, InvariantError, SerializationError
+from raftnode.core.errors import InvalidRequest, InvariantError, SerializationError, StorageError
 from raftnode.core.membership import Configuration, decode_configuration
 from raftnode.core.messages import ENTRIES_MAX, AppendEntriesRequest, AppendEntriesResponse
 from raftnode.core.progress import Progress, ProgressState
@@ -333,7 +333,15 @@ def _collect_for(state: RaftState, progress: Progress, now: float, ready: Ready)
         entries: list[LogEntry] = []
         if waiting:
             last = min(log.last_index, progress.next_index + min(config.append_entries_max, ENTRIES_MAX) - 1)
-            entries = log.entries(progress.next_index, last, config.append_bytes_max)
+            try:
+                entries = log.entries(progress.next_index, last, config.append_bytes_max)
+            except StorageError:
+                if not config.heals_log or progress.next_index > state.applied_index:
+                    raise
+                # Try again after each heartbeat, until the caller has compacted past the damage.
+                progress.unreachable()
+                progress.unanswered = True
+                continue
             progress.batch_due = now + config.spare_batch_delay
         prev = progress.next_index - 1
         _send(state, progress, prev, _known_term(state, prev), entries, ready)
