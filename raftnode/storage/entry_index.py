@@ -67,6 +67,11 @@ class EntryIndex:
         """Return the lowest segment that holds an entry."""
         return self._segments[0] if self._segments else None
 
+    def first_index_after(self, segment: int) -> int | None:
+        """Return the lowest index that a later segment holds; None if no later segment holds an entry."""
+        row = bisect_right(self._segments, segment)
+        return self._firsts[row] if row < len(self._firsts) else None
+
     def _delete(self, begin: int, end: int) -> None:
         for column in (self._firsts, self._segments, self._offsets, self._sizes):
             del column[begin:end]

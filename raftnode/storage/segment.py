@@ -71,8 +71,22 @@ class OtherFormat(StorageError):
     """A file has a format that this version does not know. Nothing is damaged."""
 
 
-class WalDamaged(StorageError):
-    """The log is damaged: it differs from what was written. The node must not start.
+class FileDamaged(StorageError):
+    """A file differs from what was written. `summary` says where and how; `advice` is for a node that cannot start."""
+
+    def __init__(self, summary: str, advice: str) -> None:
+        self.summary = summary
+        self.advice = advice
+        super().__init__(f"{summary}; {advice}")
+
+
+def damage_summary(error: StorageError) -> str:
+    """Return why a file cannot be read, without the advice: a running node heals itself."""
+    return error.summary if isinstance(error, FileDamaged) else str(error)
+
+
+class WalDamaged(FileDamaged):
+    """The log is damaged. The node must not start.
 
     `is_whole`: the checksum is right, so a later version may have written it.
     """
@@ -83,7 +97,7 @@ class WalDamaged(StorageError):
         self.index = index
         self.reason = reason
         self.is_whole = is_whole
-        self.advice = (
+        advice = (
             LATER_ADVICE
             if is_whole
             else "the log before this entry is whole, but this node may have acknowledged what follows: do not "
@@ -91,7 +105,7 @@ class WalDamaged(StorageError):
             "empty data directory"
         )
         what = "cannot be read" if is_whole else "is damaged"
-        super().__init__(f"{file} {what} at byte {offset} (log index {index}): {reason}; {self.advice}")
+        super().__init__(f"{file} {what} at byte {offset} (log index {index}): {reason}", advice)
 
 
 class SegmentHead(msgspec.Struct, frozen=True, array_like=True):
@@ -425,6 +439,24 @@ class SegmentScan:
 
     def _damaged(self, offset: int, reason: str) -> WalDamaged:
         return WalDamaged(self._window.file.path, offset, self.next_index, reason)
+
+
+def scrub_segment(file: File, head: SegmentHead, last_sync: int, *, last: bool) -> Iterator[int]:
+    """Read an open segment from the disk as a start would, and yield the size of each write. Raises StorageError.
+
+    The segment must have every write up to number `last_sync`. More may be appended between two steps.
+    """
+    file.uncache(0, file.size())
+    if decode_head(file.pread(HEAD_BYTES, 0), file.path) != head:
+        raise WalDamaged(file.path, 0, head.last_index + 1, "the segment's head has changed")
+    scan = SegmentScan(file, head, last=last)
+    for group in scan.groups():
+        if entries := group[-1].batch.entries:
+            scan.next_index = entries[-1].index + 1
+        yield scan.end - scan.newest
+    # No crash happened since the log was opened, so what looks like a torn write is damage.
+    if scan.torn_bytes or scan.sync < last_sync:
+        raise WalDamaged(file.path, scan.end, scan.next_index, "the end of the segment is not as it was written")
 
 
 _encoder: Final = msgspec.msgpack.Encoder()

@@ -21,10 +21,10 @@ from typing import Final
 
 import msgspec
 
-from raftnode.core.errors import SerializationError, StorageError
+from raftnode.core.errors import SerializationError
 from raftnode.core.membership import Configuration, SnapshotMeta, decode_configuration
 from raftnode.storage.filesystem import Filesystem
-from raftnode.storage.segment import LATER_ADVICE
+from raftnode.storage.segment import LATER_ADVICE, FileDamaged
 
 FORMAT_VERSION: Final = 1
 CHUNK_BYTES_MAX: Final = 16 * 1024 * 1024
@@ -38,7 +38,7 @@ _END: Final = struct.Struct(f"<IIII{TIME_BYTES}s")
 _READ_BYTES: Final = 1 << 20
 
 
-class SnapshotDamaged(StorageError):
+class SnapshotDamaged(FileDamaged):
     """A snapshot file differs from what was written."""
 
     def __init__(self, file: str, offset: int, reason: str, *, is_whole: bool = False) -> None:
@@ -47,14 +47,14 @@ class SnapshotDamaged(StorageError):
         self.offset = offset
         self.reason = reason
         self.is_whole = is_whole
-        self.advice = (
+        advice = (
             LATER_ADVICE
             if is_whole
             else "if this node cannot start, remove it from the cluster and bring it back as a new member with an "
             "empty data directory"
         )
         what = "cannot be read" if is_whole else "is damaged"
-        super().__init__(f"{file} {what} at byte {offset}: {reason}; {self.advice}")
+        super().__init__(f"{file} {what} at byte {offset}: {reason}", advice)
 
 
 class StoredSnapshot(msgspec.Struct, frozen=True):

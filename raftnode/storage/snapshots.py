@@ -15,7 +15,15 @@ from typing import Final, Protocol
 from raftnode.config.values import rfc3339
 from raftnode.core.errors import InvalidRequest, SerializationError, StorageError
 from raftnode.core.membership import Configuration
-from raftnode.storage.filesystem import PART_SUFFIX, File, Filesystem, NoSpaceError, RealFilesystem, StrPath
+from raftnode.storage.filesystem import (
+    PART_SUFFIX,
+    File,
+    Filesystem,
+    MissingFileError,
+    NoSpaceError,
+    RealFilesystem,
+    StrPath,
+)
 from raftnode.storage.snapshot_file import (
     CHUNK_BYTES_MAX,
     MAGIC,
@@ -103,7 +111,7 @@ class SnapshotStore:
 
     def list(self) -> builtins.list[StoredSnapshot]:
         """Return the stored snapshots, newest first. Raises SnapshotDamaged if a head is damaged."""
-        return [self._stored(path) for path in self._paths()]
+        return [self._stored(path) for path in self.paths()]
 
     def find(self, index: int, term: int) -> StoredSnapshot | None:
         """Return the snapshot of this entry, or None if there is none. Raises SnapshotDamaged."""
@@ -113,7 +121,7 @@ class SnapshotStore:
     def intact(self) -> tuple[builtins.list[StoredSnapshot], builtins.list[SnapshotDamaged]]:
         """Return the snapshots whose heads can be read, newest first, and why the others cannot."""
         found, damaged = [], []
-        for path in self._paths():
+        for path in self.paths():
             try:
                 found.append(self._stored(path))
             except SnapshotDamaged as error:
@@ -122,12 +130,12 @@ class SnapshotStore:
 
     def latest(self) -> StoredSnapshot | None:
         """Return the newest snapshot, or None if there is none."""
-        paths = self._paths()
+        paths = self.paths()
         return self._stored(paths[0]) if paths else None
 
     def covers(self, index: int) -> bool:
         """Return whether there is a snapshot of entry `index` or a later one. Raises StorageError."""
-        newest = next((_NAME.fullmatch(posixpath.basename(path)) for path in self._paths()), None)
+        newest = next((_NAME.fullmatch(posixpath.basename(path)) for path in self.paths()), None)
         return newest is not None and int(newest[1]) >= index
 
     def writer(self, index: int, term: int, configuration: Configuration) -> "SnapshotWriter":
@@ -156,6 +164,21 @@ class SnapshotStore:
         for _ in self.chunks(stored):
             pass
 
+    def scrub(self, path: str) -> Iterator[int]:
+        """Check a snapshot on the disk, not in the page cache, and yield the size of each chunk. Raises StorageError.
+
+        The error is MissingFileError if the file is removed, also between two steps.
+        """
+        file = self._fs.open(path)
+        try:
+            file.uncache(0, file.size())
+            for chunk in self.chunks(self._stored(path)):
+                yield len(chunk)
+                if not file.is_in_place():
+                    raise MissingFileError(f"{path} was deleted")
+        finally:
+            file.close()
+
     def read_raw(self, stored: StoredSnapshot, offset: int, size: int) -> bytes:
         """Return the file's own bytes, for a follower's receiver; fewer only at its end.
 
@@ -173,6 +196,12 @@ class SnapshotStore:
         self._distrusted.add(path)
         return is_news
 
+    def remove_distrusted(self) -> None:
+        """Remove the damaged files, even pinned ones. Call this only if the newest snapshot is intact."""
+        damaged = [path for path in sorted(self._distrusted) if self._fs.exists(path)]
+        self._distrusted.clear()
+        self._remove(damaged)
+
     def pin(self, stored: StoredSnapshot) -> None:
         """Keep a snapshot, however many newer ones there are, until `unpin()` has been called as often as `pin()`.
 
@@ -189,7 +218,8 @@ class SnapshotStore:
             del self._pins[stored.path]
             self._remove_surplus()
 
-    def _paths(self) -> builtins.list[str]:
+    def paths(self) -> builtins.list[str]:
+        """Return the paths of the snapshots, newest first, whether they are intact or not."""
         names = [name for name in self._fs.list_directory(self._path) if _NAME.fullmatch(name)]
         return [posixpath.join(self._path, name) for name in sorted(names, reverse=True)]
 
@@ -232,10 +262,12 @@ class SnapshotStore:
         return True
 
     def _remove_surplus(self) -> None:
-        surplus = [path for path in self._paths()[self.keep :] if path not in self._pins]
-        for path in surplus:
+        self._remove([path for path in self.paths()[self.keep :] if path not in self._pins])
+
+    def _remove(self, paths: builtins.list[str]) -> None:
+        for path in paths:
             self._fs.remove(path)
-        if surplus:
+        if paths:
             self._fs.sync_directory(self._path)
 
 

@@ -11,12 +11,14 @@ A truncation and a compaction are records too. A segment is removed only when a 
 entries; its successor's head repeats the hard state and the snapshot's place. After a failed write or fsync the log
 is unusable: every later call raises, and the fsync is never retried. A write that does not fit on the disk is the
 exception: it is undone durably, and `sync()` may be tried again.
+
+A failed read leaves the log usable. The segment is damaged until a compaction removes it: see `retire_damaged()`.
 """
 
 import posixpath
 from bisect import bisect_right
-from collections.abc import Iterator, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from os import fspath
 from typing import Final
 
@@ -34,6 +36,7 @@ from raftnode.storage.segment import (
     encode_group,
     encode_head,
     read_batch,
+    scrub_segment,
     split_batches,
 )
 from raftnode.storage.segment_end import ROOM_BYTES, LogFullError, SegmentEnd
@@ -60,6 +63,7 @@ class Wal(LogStorage):
 
     Attributes:
         recovery: What `open()` found.
+        on_damaged: Called with the path of a segment and the error, when a read of that segment first fails.
     """
 
     def __init__(self, path: str, fs: Filesystem, segment_bytes: int, room_bytes: int, *, read_only: bool) -> None:
@@ -88,6 +92,9 @@ class Wal(LogStorage):
         self._landmarks: list[LogEntry] | None = None
         """The landmarks that `open()` found; None once the log has changed."""
         self._watermark = WatermarkFile(path, fs)
+        self._damaged: dict[str, int] = {}
+        """The number of each damaged segment, by path."""
+        self.on_damaged: Callable[[str, StorageError], None] = lambda path, error: None
         self.recovery = Recovery(0, 0, None)
 
     @classmethod
@@ -270,9 +277,75 @@ class Wal(LogStorage):
         segment, offset, entries = self._decoded
         if (segment, offset) != (place.segment, place.offset):
             source = self._segments[place.segment]
-            entries = read_batch(source.file, place.offset, place.size, source.head, first).entries
+            with self._reading(source):
+                entries = read_batch(source.file, place.offset, place.size, source.head, first).entries
             self._decoded = (place.segment, place.offset, entries)
         return entries[first - place.first : end - place.first + 1]
+
+    # Damage
+
+    @contextmanager
+    def _reading(self, segment: Segment) -> Iterator[None]:
+        """Note that `segment` is damaged if a read fails."""
+        try:
+            yield
+        except StorageError as error:
+            if (path := segment.file.path) not in self._damaged:
+                self._damaged[path] = segment.head.sequence
+                self.on_damaged(path, error)
+            raise
+
+    def segment_numbers(self) -> list[int]:
+        """Return the numbers of the segments, oldest first."""
+        return list(self._segments)
+
+    def scrub(self, sequence: int) -> Iterator[int]:
+        """Check a segment on the disk, and yield the size of each part. Raises StorageError.
+
+        The log may change between two steps. The check ends early if the segment is removed.
+        """
+        if (segment := self._segments.get(sequence)) is None:
+            return
+        following = self._segments.get(sequence + 1)
+        last_sync = self._sync_count if following is None else following.head.sync
+        with self._reading(segment):
+            for size in scrub_segment(segment.file, segment.head, last_sync, last=following is None):
+                yield size
+                if sequence not in self._segments:
+                    return
+
+    def is_damaged(self, path: str) -> bool:
+        """Return whether `path` is a damaged segment that is still in the log."""
+        return path in self._damaged
+
+    @property
+    def damage_ends_at(self) -> int:
+        """The index to which the log must be compacted to remove all damaged segments; 0: there are none."""
+        if not self._damaged:
+            return 0
+        following = self._index.first_index_after(max(self._damaged.values()))
+        end = self._last - len(self._staged_entries) if following is None else following - 1
+        return max(end, self._snapshot.index)
+
+    def retire_damaged(self) -> None:
+        """Stop writing to a damaged segment, and remove those that hold no entries any more.
+
+        It does nothing while something is staged, or if the disk is full: call it again then.
+        """
+        self._check()
+        if not self._damaged or self.has_unsynced:
+            return
+        sequence, newest = self._newest()
+        try:
+            if self.is_damaged(newest.file.path):
+                # Only the newest segment may end in zeros.
+                self._end.remove_room(newest.file)
+                newest.file.sync()
+                self._begin_segment(sequence + 1)
+            self._remove_unneeded()
+        except BaseException as error:
+            self._failure = error
+            raise
 
     # Staging
 
@@ -465,6 +538,7 @@ class Wal(LogStorage):
         for sequence in unneeded:
             self._segments.pop(sequence).file.close()
             self._fs.remove(self._segment_path(sequence))
+            self._damaged.pop(self._segment_path(sequence), None)
         if unneeded:
             self._fs.sync_directory(self._path)
 
