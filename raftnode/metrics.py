@@ -59,6 +59,7 @@ GAUGES: Final = (
     Gauge("raftnode_disk_free_bytes", "Free space on the data directory's disk.", lambda s, d: d.disk_free_bytes),
     Gauge("raftnode_disk_bytes", "Size of the data directory's disk.", lambda s, d: d.disk_bytes),
     Gauge("raftnode_storage_full", "1 while the node's disk is full.", lambda s, d: int(s.storage_state == "full")),
+    Gauge("raftnode_damaged_files", "Damaged files that are not healed yet.", lambda s, d: len(s.damaged_files)),
     Gauge("raftnode_memory_bytes", "Resident memory of the node's process.", lambda s, d: d.memory_bytes),
     Gauge(
         "raftnode_certificate_end_time_seconds",

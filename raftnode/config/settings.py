@@ -265,6 +265,16 @@ class NodeSettings:
         64 << 20,
         "The size at which a log file ends and the next one begins.",
     )
+    scrub_interval: float = setting(
+        "storage.scrub_interval",
+        parse_duration,
+        86400.0,
+        "How often the node reads its log and its snapshots in the background, to find and heal damage; 0: never.",
+        live=True,
+    )
+    scrub_rate: int = setting(
+        "storage.scrub_rate", _Size(1 << 20), 4 << 20, "The most bytes per second that a scrub checks.", live=True
+    )
     event_file_bytes: int = setting(
         "events.file_bytes",
         _Size(EVENT_FILE_BYTES_MIN, EVENT_FILE_BYTES_MAX),

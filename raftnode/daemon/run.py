@@ -283,7 +283,7 @@ async def _serve(
         reload_failures=lambda: [*controls.failures, *watch.failures, *http.failures],
         details=lambda log_lines: describe(log_lines),
     )
-    opened.callback(replica.snapshots.abandon)
+    opened.callback(replica.abandon)
     watch: TlsWatch = TlsWatch(
         security,
         tls_files,

@@ -21,6 +21,7 @@ The parts share one `Home` (`part.py`) and do not refer to the replica. These pa
     members and addresses       members.py, membership.py, member_plan.py
     who can store an entry      evidence.py: what a leader can prove about the members
     who leads next              succession.py, shutdown.py
+    damaged files               scrubbing.py finds them, healing.py replaces them
     long turns                  pauses.py
     keys that expire            requests/expiry.py
     members of older versions   levels.py

@@ -19,6 +19,7 @@ from raftnode.replica.audit import Refusals
 from raftnode.replica.durability import Durability
 from raftnode.replica.events import EventLog
 from raftnode.replica.evidence import Evidence
+from raftnode.replica.healing import Healer
 from raftnode.replica.levels import Levels
 from raftnode.replica.members import Directory
 from raftnode.replica.membership import AppliedMembers, Relocation
@@ -29,6 +30,7 @@ from raftnode.replica.peers import Peers
 from raftnode.replica.reach import Reach
 from raftnode.replica.removals import Removals
 from raftnode.replica.requests.router import Router
+from raftnode.replica.scrubbing import Scrubber
 from raftnode.replica.shutdown import Shutdown
 from raftnode.replica.snapshots import Snapshots
 from raftnode.replica.status import StatusReport
@@ -148,6 +150,8 @@ class Replica:
             on_failed=lambda error: self.requests.snapshots.failed(error),
             on_installed=self._snapshot_installed,
         )
+        self._scrubber = Scrubber(home, wal=storage, store=snapshot_store, snapshots=snapshots)
+        self.healer = Healer(home, wal=storage, store=snapshot_store, snapshots=snapshots, scrubber=self._scrubber)
         self._reach = reach = Reach(home)
         self._evidence = evidence = Evidence(
             home, durability=durability, sent_to=snapshots.sent_to, connected=reach.connected
@@ -164,6 +168,7 @@ class Replica:
             home,
             durability=durability,
             snapshots=snapshots,
+            healer=self.healer,
             reach=reach,
             heard=heard,
             instances=self._admission.known,
@@ -185,6 +190,7 @@ class Replica:
             successors=successors,
             transfers=transfers,
             details=details,
+            on_unreadable=self.healer.read_failed,
         )
         handover = Handover(
             home, durability=durability, reach=reach, evidence=evidence, successors=successors, transfers=transfers
@@ -248,9 +254,16 @@ class Replica:
         self.requests.snapshot_installed(index)
 
     def configure(self, settings: NodeSettings) -> None:
-        """Apply the settings that need no restart: those for snapshots."""
+        """Apply the settings that need no restart: those for snapshots and scrubs."""
         self.settings = settings
         self.snapshots.configure(settings)
+        self._scrubber.configure(settings)
+
+    def abandon(self) -> None:
+        """Close the files that are being read or written in the background, because this node has ended."""
+        self.healer.close()
+        self._scrubber.close()
+        self.snapshots.abandon()
 
     def begin_shutdown(self) -> None:
         """Stop taking requests. A leader also hands over to another voter, if there is a suitable one."""
@@ -514,4 +527,5 @@ def core_config(identity: NodeIdentity, settings: NodeSettings) -> RaftConfig:
         spare_batch_delay=SPARE_BATCH_DELAY,
         log_cache_bytes_max=settings.log_cache_bytes,
         log_cache_bytes_min=settings.log_cache_bytes // 32,
+        heals_log=True,
     )

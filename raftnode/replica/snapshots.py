@@ -72,6 +72,8 @@ class Snapshots(Part):
         self._on_taken = on_taken
         self._on_failed = on_failed
         self._on_installed = on_installed
+        self.on_damaged: Callable[[str, StorageError], None] = lambda path, error: None
+        """Called with the path of a snapshot that cannot be read, and the error."""
         self._send_alarm = home.timers.alarm(self._send_due)
         self._resume_alarm = home.timers.alarm(self._resume)
         self._closed = False
@@ -152,8 +154,7 @@ class Snapshots(Part):
             return True
         node = self._node
         index = node.last_applied
-        covered = 0 if self.newest is None or self._newest_damaged else self.newest.index
-        if covered >= index:
+        if not index or self.has_intact(index):
             return False
         if not node.knows_configuration_at(index):
             # This node joined, and its log does not contain its own addition yet. A snapshot must name the members.
@@ -192,8 +193,16 @@ class Snapshots(Part):
         can continue to send a snapshot.
         """
         self._node.advance_applied(index)
+        self.take_if_allowed()
+
+    def take_if_allowed(self) -> None:
+        """Begin a snapshot, unless this node is stopping or the last try has just failed."""
         if self._may_take():
             self.begin_taking()
+
+    def has_intact(self, index: int) -> bool:
+        """Return whether the newest snapshot has the entries up to `index`, and is not known to be damaged."""
+        return not self._newest_damaged and index <= (0 if self.newest is None else self.newest.index)
 
     def advance_taking(self) -> bool:
         """Work on the snapshot that is being taken, or begin one that is due. Return whether to go on at once."""
@@ -249,10 +258,14 @@ class Snapshots(Part):
         """Give up a snapshot that could not be stored. Keep the log, and try again later."""
         self.stop_taking()
         self._costly_until = 0.0
-        self._not_before = self._clock() + RETRY_SECONDS
-        self._resume_alarm.set(self._not_before)
+        self.back_off()
         self._emit("snapshot.failed", reason=str(error))
         self._on_failed(error)
+
+    def back_off(self) -> None:
+        """Begin no automatic snapshot for RETRY_SECONDS."""
+        self._not_before = self._clock() + RETRY_SECONDS
+        self._resume_alarm.set(self._not_before)
 
     def _resume(self, now: float) -> None:
         """Go on after a rest or a failure. An alarm keeps only its earliest time, so set it again for a later one."""
@@ -370,7 +383,7 @@ class Snapshots(Part):
                 try:
                     request = sending.request(self._store, node.current_term, node.node_id, node.group_id)
                 except StorageError as error:
-                    self.found_damaged(sending.stored, error)
+                    self.found_damaged(sending.stored.path, error)
                     continue
                 sending.sent(now)
                 self._transport.send_request(peer, request)
@@ -387,18 +400,18 @@ class Snapshots(Part):
                 if not read_on(sending.unchecked, self._clock):
                     return False
             except StorageError as error:
-                self.found_damaged(sending.stored, error)
+                self.found_damaged(sending.stored.path, error)
                 return False
             sending.unchecked = None
         return True
 
-    def found_damaged(self, stored: StoredSnapshot, error: StorageError) -> None:
+    def found_damaged(self, path: str, error: StorageError) -> None:
         """Stop sending a snapshot that cannot be read. If it is the newest, take another one."""
-        if self._store.distrust(stored.path):
-            self._emit("storage.damaged", reason=str(error))
-        for peer in [peer for peer, sending in self._sending.items() if sending.stored == stored]:
+        self._store.distrust(path)
+        self.on_damaged(path, error)
+        for peer in [peer for peer, sending in self._sending.items() if sending.stored.path == path]:
             self._end_sending(peer)
-        if self.newest == stored:
+        if self.newest is not None and self.newest.path == path:
             self._newest_damaged = self.has_work = True
 
     def replace_missing(self) -> None:
@@ -412,7 +425,7 @@ class Snapshots(Part):
             # The directory cannot be read now, which proves nothing.
             return
         if not is_there:
-            self.found_damaged(newest, StorageError(f"{newest.path} was deleted, and this node takes another one"))
+            self.found_damaged(newest.path, StorageError(f"{newest.path} was deleted"))
 
     def handle_answer(self, peer: NodeId, response: InstallSnapshotResponse) -> None:
         """Handle a member's answer to a chunk of a snapshot."""

@@ -8,6 +8,7 @@ from raftnode.config.values import rfc3339
 from raftnode.core.types import NodeId
 from raftnode.replica.durability import Durability
 from raftnode.replica.evidence import Standing, Standings
+from raftnode.replica.healing import Healer
 from raftnode.replica.member_plan import NEVER_MS, member_statuses
 from raftnode.replica.part import Home, Part
 from raftnode.replica.reach import Reach
@@ -29,6 +30,7 @@ class StatusReport(Part):
         *,
         durability: Durability,
         snapshots: Snapshots,
+        healer: Healer,
         reach: Reach,
         heard: Mapping[NodeId, float],
         instances: Mapping[NodeId, str],
@@ -41,6 +43,7 @@ class StatusReport(Part):
         super().__init__(home)
         self._durability = durability
         self._snapshots = snapshots
+        self._healer = healer
         self._reach = reach
         self._heard = heard
         self._instances = instances
@@ -96,6 +99,7 @@ class StatusReport(Part):
             copies=self._copies(),
             level=self._level(),
             machine=identity.machine,
+            damaged_files=self._healer.damaged_files,
         )
 
     def _with_snapshot(self, member: MemberStatus) -> MemberStatus:

@@ -32,7 +32,7 @@ def damage(node: Node, path: str) -> None:
 
 
 def test_a_list_leaves_out_an_old_snapshot_that_is_damaged() -> None:
-    """Nothing needs it. One event names the file, however often somebody asks."""
+    """Nothing needs it, so it is removed. One event names the file, however often somebody asks."""
     cluster = Cluster(1, settings=SMALL)
     client = cluster.client()
     fill(cluster, client, 60)
@@ -43,7 +43,8 @@ def test_a_list_leaves_out_an_old_snapshot_that_is_damaged() -> None:
         listed = client.ask(1, wire.ListSnapshots(client.next_id()))
         assert isinstance(listed, wire.SnapshotsResult)
         assert [found.file for found in listed.snapshots] == [newest.rpartition("/")[2]]
-    assert failed(client.ask(1, wire.ReadSnapshot(client.next_id(), 40, 1))).code is ErrorCode.REFUSED
+    assert failed(client.ask(1, wire.ReadSnapshot(client.next_id(), 40, 1))).code is ErrorCode.NOT_FOUND
+    assert files(node, ".snap") == [newest]
     assert node.event_types().count("storage.damaged") == 1
     assert node.failure is None
 
@@ -56,22 +57,22 @@ def test_an_old_snapshot_that_is_damaged_is_one_event() -> None:
     node = cluster.nodes[1]
     old = client.ask(1, wire.ListSnapshots(client.next_id())).snapshots[-1]
     damage(node, next(file for file in files(node, ".snap") if file.endswith(old.file)))
-    for _ in range(2):
-        answer = client.ask(1, wire.ReadSnapshot(client.next_id(), old.index, old.term))
-        assert failed(answer).code is ErrorCode.REFUSED
+    for code in (ErrorCode.REFUSED, ErrorCode.NOT_FOUND):
+        assert failed(client.ask(1, wire.ReadSnapshot(client.next_id(), old.index, old.term))).code is code
     assert node.event_types().count("storage.damaged") == 1
 
 
-def test_a_reader_of_a_damaged_entry_is_told_so() -> None:
-    """The node needs that entry only when it starts again."""
+@pytest.mark.parametrize("kind", [wire.GetLog, wire.GetLogDigest])
+def test_a_reader_of_a_damaged_entry_is_told_so(kind) -> None:
+    """The answer does not ask for a new member, because the node heals itself."""
     cluster = Cluster(1, settings=replace(SETTINGS, log_cache_bytes=1 << 12), segment_bytes=64 * 1024)
     client = cluster.client()
     fill(cluster, client, 60, bytes(3000))
     node = cluster.nodes[1]
     node.fs.flip_bit(files(node, ".wal")[0], 8 * 8000)
-    for request in (wire.GetLog(client.next_id(), 1, 20), wire.GetLogDigest(client.next_id(), 1, 20)):
-        answer = failed(client.ask(1, request))
-        assert (answer.code, "is damaged at byte" in answer.message) == (ErrorCode.REFUSED, True)
+    answer = failed(client.ask(1, kind(client.next_id(), 1, 20)))
+    assert (answer.code, "is damaged at byte" in answer.message) == (ErrorCode.REFUSED, True)
+    assert "new member" not in answer.message
     assert "storage.damaged" in node.event_types()
     fill(cluster, client, 1)
 

@@ -44,6 +44,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.node }} of {{ $labels.cluster }} has no room for entries."
+      - alert: RaftDamagedFiles
+        expr: raftnode_damaged_files > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.node }} of {{ $labels.cluster }} has damaged files and cannot restart: run raftctl doctor."
       - alert: RaftDiskNearlyFull
         expr: raftnode_disk_free_bytes / raftnode_disk_bytes < 0.1
         for: 5m

@@ -9,6 +9,7 @@ from raftnode.core.types import NodeId
 from raftnode.machine.protocol import CommandRefused
 from raftnode.replica.part import Home, Part
 from raftnode.replica.timers import NEVER
+from raftnode.storage.segment import damage_summary
 from raftnode.wire.client import NOT_DONE, Answer, ErrorCode, Failed
 from raftnode.wire.codes import Refusal
 
@@ -186,7 +187,7 @@ def refusal(request_id: int, error: CommandRefused) -> Failed:
 
 def unreadable(request_id: int, error: StorageError) -> Failed:
     """Return the answer if the data for a request cannot be read from disk."""
-    return refused(request_id, Refusal.DAMAGED, f"this node cannot read what it has stored: {error}")
+    return refused(request_id, Refusal.DAMAGED, f"this node cannot read what it has stored: {damage_summary(error)}")
 
 
 def memory_short(request_id: int) -> Failed:

@@ -29,7 +29,6 @@ from raftnode.replica.requests.statuses import Statuses
 from raftnode.replica.requests.writes import Writes
 from raftnode.replica.snapshots import Snapshots
 from raftnode.replica.succession import Successors, Transfers
-from raftnode.storage.snapshot_file import SnapshotDamaged
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.wire import client as wire
 from raftnode.wire.client import AnyRequest, CallerResult, Consistency, NodeStatus
@@ -59,11 +58,10 @@ class Router(Part):
         successors: Successors,
         transfers: Transfers,
         details: Callable[[int], NodeDetails],
+        on_unreadable: Callable[[StorageError], None],
     ) -> None:
         super().__init__(home)
-        self._damage_told: set[str] = set()
-        self._snapshot_store = snapshot_store
-        self.replies = replies = Replies(home, self._tell_damage)
+        self.replies = replies = Replies(home, on_unreadable)
         self._caller = home.transport.caller
         self._details = details
         self._audit = audit = Audit(home)
@@ -86,7 +84,6 @@ class Router(Part):
             store=snapshot_store,
             replies=replies,
             on_saved=lambda client, snapshot: audit.saved(client, self._access.name_of(client), snapshot),
-            on_damaged=self._tell_damage,
         )
         self._handlers: dict[type[AnyRequest], Callable[[Hashable, Any], None]] = {
             wire.OpenSession: self._open_session,
@@ -266,17 +263,6 @@ class Router(Part):
     def _get_details(self, client: Hashable, request: wire.GetDetails) -> None:
         found = encode_details(self._details(request.log_lines))
         self.replies.answer(client, wire.DetailsResult(request.id, found))
-
-    def _tell_damage(self, error: StorageError) -> None:
-        """Record damaged data once. Sending a snapshot may already have found the damage."""
-        reason = str(error)
-        if isinstance(error, SnapshotDamaged):
-            is_news = self._snapshot_store.distrust(error.file)
-        else:
-            is_news = reason not in self._damage_told
-            self._damage_told.add(reason)
-        if is_news:
-            self._events.emit("storage.damaged", self._node.current_term, reason=reason)
 
     def _write(self, client: Hashable, request: wire.Write, by: str) -> None:
         if not by or self._access.allows_session(client, request, by):

@@ -122,18 +122,13 @@ class SnapshotRequests(Tickets[PendingSnapshot]):
         store: SnapshotStore,
         replies: Replies,
         on_saved: Callable[[Hashable, SnapshotInfo], None],
-        on_damaged: Callable[[StorageError], None],
     ) -> None:
-        """`on_saved(client, snapshot)` is called when a client has confirmed that it has the whole file.
-
-        `on_damaged(error)` is called for each file that is left out of a list.
-        """
+        """`on_saved(client, snapshot)` is called when a client has confirmed that it has the whole file."""
         super().__init__(home, replies)
         self._snapshots = snapshots
         self._files = files
         self._store = store
         self._on_saved = on_saved
-        self._on_damaged = on_damaged
         self._unread: dict[str, Iterator[bytes]] = {}
         """The rest of each snapshot that must be checked before clients get it, by its path."""
         self._whole: dict[str, float] = {}
@@ -160,7 +155,7 @@ class SnapshotRequests(Tickets[PendingSnapshot]):
     def _name_all(self, request_id: int) -> wire.SnapshotsResult:
         found, damaged = self._store.intact()
         for error in damaged:
-            self._on_damaged(error)
+            self._snapshots.found_damaged(error.file, error)
         return wire.SnapshotsResult(request_id, [snapshot_info(stored) for stored in found])
 
     def read(self, client: Hashable, request: wire.ReadSnapshot) -> None:
@@ -180,7 +175,7 @@ class SnapshotRequests(Tickets[PendingSnapshot]):
         except StorageError as error:
             del self._unread[stored.path]
             is_newest = stored == self._snapshots.newest
-            self._snapshots.found_damaged(stored, error)
+            self._snapshots.found_damaged(stored.path, error)
             if not is_newest:
                 return unreadable(request.id, error)
             message = f"the snapshot of entry {stored.index} is damaged, and this node takes another one"

@@ -1,0 +1,113 @@
+"""Reads the log and the snapshots slowly in the background, to find damage while the node can still heal it.
+
+A running node rarely reads what it has written. Without a scrub, damage would stay hidden until the next start.
+"""
+
+from collections.abc import Iterator
+from typing import Final
+
+from raftnode.config.settings import NodeSettings
+from raftnode.core.errors import StorageError
+from raftnode.replica.part import Home, Part
+from raftnode.replica.snapshot_transfer import STEP_SECONDS
+from raftnode.replica.snapshots import BUSY_SHARE, Snapshots
+from raftnode.storage.filesystem import MissingFileError, OpenFilesError
+from raftnode.storage.snapshots import SnapshotStore
+from raftnode.storage.wal import Wal
+
+STEP_BYTES: Final = 256 * 1024
+"""A step ends after this many bytes, or after STEP_SECONDS."""
+
+EXTRA_SCRUB_SECONDS: Final = 60.0
+"""Failed reads start at most one scrub in this time."""
+
+
+class Scrubber(Part):
+    """Checks every file once in `storage.scrub_interval`, at `storage.scrub_rate`. `healing.py` acts on the damage.
+
+    The first scrub begins one interval after the start, because a start reads the log and the newest snapshot.
+    """
+
+    def __init__(self, home: Home, *, wal: Wal, store: SnapshotStore, snapshots: Snapshots) -> None:
+        super().__init__(home)
+        self._wal = wal
+        self._store = store
+        self._snapshots = snapshots
+        self._alarm = home.timers.alarm(self._step)
+        self._began = home.clock()
+        """When the last scrub began."""
+        self._extra_at = float("-inf")
+        self._unread: Iterator[int] | None = None
+        """The rest of the scrub that is under way, as sizes in bytes."""
+        self.configure(home.settings)
+
+    def configure(self, settings: NodeSettings) -> None:
+        """Apply new settings."""
+        self._settings = settings
+        if not settings.scrub_interval:
+            self.close()
+        elif self._unread is None:
+            self._alarm.set(self._began + settings.scrub_interval)
+
+    def close(self) -> None:
+        """Give up the scrub that is under way, which closes its file."""
+        self._unread = None
+
+    def scrub_now(self) -> None:
+        """Begin an extra scrub, because a read has failed: a disk that damaged one file may have damaged more."""
+        is_due = self._clock() >= self._extra_at + EXTRA_SCRUB_SECONDS
+        if is_due and self._unread is None and self._settings.scrub_interval:
+            self._begin()
+            self._extra_at = self._began
+            self._alarm.set(self._began)
+
+    def _begin(self) -> Iterator[int]:
+        self._began, self._unread = self._clock(), self._scrub()
+        return self._unread
+
+    def _step(self, now: float) -> None:
+        unread, interval = self._unread, self._settings.scrub_interval
+        if unread is None and interval and now >= self._began + interval:
+            unread = self._begin()
+        began, read = self._clock(), 0
+        for size in unread or ():
+            read += size
+            if read >= STEP_BYTES or self._clock() >= began + STEP_SECONDS:
+                seconds = max(read / self._settings.scrub_rate, (self._clock() - began) / BUSY_SHARE)
+                self._alarm.set(began + seconds)
+                return
+        self._unread = None
+        self.configure(self._settings)
+
+    def _scrub(self) -> Iterator[int]:
+        """Read all files, and yield the size of each part."""
+        # The log reports its own damage.
+        scrubs = [self._wal.scrub(number) for number in self._wal.segment_numbers()]
+        scrubs += [self._scrub_snapshot(path) for path in self._store.paths()]
+        total = damaged = 0
+        for scrub in scrubs:
+            try:
+                for size in scrub:
+                    total += size
+                    yield size
+            except StorageError:
+                damaged += 1
+        seconds = round(self._clock() - self._began, 1)
+        self._events.emit(
+            "storage.scrubbed",
+            self._node.current_term,
+            files=len(scrubs),
+            bytes=total,
+            seconds=seconds,
+            damaged=damaged,
+        )
+
+    def _scrub_snapshot(self, path: str) -> Iterator[int]:
+        try:
+            yield from self._store.scrub(path)
+        except (MissingFileError, OpenFilesError):
+            # Neither is damage: a newer snapshot has replaced the file, or it cannot be opened now.
+            return
+        except StorageError as error:
+            self._snapshots.found_damaged(path, error)
+            raise
