@@ -16,6 +16,7 @@ from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 from rich.table import Table
 
+from tests.simulation.damage import DamagedWorld
 from tests.simulation.history import write_history
 from tests.simulation.runs import Summary, run_everywhere
 from tests.simulation.trace import Trace
@@ -24,10 +25,10 @@ from tests.simulation.world import EVENTS, World
 BAR_CHARACTERS = 40
 
 
-def run_one(seed: int, events: int, *, trace: bool, history: Path | None, **kind: bool) -> int:
+def run_one(seed: int, events: int, *, trace: bool, history: Path | None, damage: bool, **kind: bool) -> int:
     """Run one seed and print what it came to; return the exit code. `kind`: see World."""
     recorded = Trace(print if trace else lambda line: None)
-    world = World(seed, events, recorded, **kind)
+    world = DamagedWorld(seed, events, recorded) if damage else World(seed, events, recorded, **kind)
     code = 0
     try:
         world.run()
@@ -93,6 +94,7 @@ def main() -> int:
     parser.add_argument("--history", type=Path, help="write what the clients saw to this file, as JSON lines")
     parser.add_argument("--callers", action="store_true", help="one seed whose clients have certificates")
     parser.add_argument("--maintenance", action="store_true", help="one seed with priorities and drained voters")
+    parser.add_argument("--damage", action="store_true", help="one seed whose running nodes heal damaged files")
     parser.add_argument("--scale", type=int, metavar="SEEDS", help="run this many seeds on all cores")
     arguments = parser.parse_args()
     if arguments.scale is not None:
@@ -102,6 +104,7 @@ def main() -> int:
         arguments.events,
         trace=arguments.trace,
         history=arguments.history,
+        damage=arguments.damage,
         with_callers=arguments.callers,
         with_maintenance=arguments.maintenance,
     )

@@ -53,6 +53,9 @@ CALLER_SEEDS = counted(3, 400)
 MAINTENANCE_SEEDS = counted(3, 400)
 """The same with priorities, and an operator who drains voters."""
 
+DAMAGE_SEEDS = counted(4, 400)
+"""The same with damage in the files of running nodes, and crashes while they heal it (tests/simulation/damage.py)."""
+
 CORE_SIMULATION_SEEDS = counted(10, 1500)
 """Cores under random faults (tests/core/simulator.py): 8,000 events each."""
 
