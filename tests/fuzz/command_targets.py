@@ -19,6 +19,8 @@ import pytest
 
 from raftctl.commands.cluster.figures import ratios, read_earlier
 from raftctl.commands.kv.export_file import ExportReader, ExportWriter, Item
+from raftctl.commands.kv.txn_lines import words_of
+from raftctl.commands.kv.txn_words import transaction
 from raftctl.commands.kv.values import take_value
 from raftctl.commands.kv.watch_state import StateFile
 from raftctl.local.cluster_files import load_cluster_file
@@ -59,6 +61,11 @@ ENVIRONMENT = (b"127.0.0.1:7001,[::1]:7002", b"demo", b"n1.example:65535", b" a:
 BENCHMARK = b"""{"schema": "raftctl.cluster.bench/1", "op": "put", "connections": 100, "depth": 1,
 "ops_per_second": 15000.5, "p50_ms": 6.1, "p99_ms": 10.2, "max_ms": 31.0}"""
 WATCH_STATE = b'{"schema":"raftctl.kv.watch.state/1","cluster_id":"c0ffee","prefix":"a/","revision":8}'
+TRANSACTION = rb"""# a comment
+if 'a b' = "x \$" then
+put-ttl a\ b $'\n\377\xff\u20ac' 1m
+else add n -5
+"""
 LOG = b'ts=2026-11-23T03:10:12.677Z level=info node=n1 event=node.starting\nTraceback\n  File "x"\n' * 4
 
 
@@ -74,6 +81,7 @@ def command_targets(directory: Path) -> list[Target]:
         Target("LOCK", [b"4711\n", b"1"], _lock(directory)),
         Target("raftnode.log", [LOG], _file(directory / "raftnode.log", _read_log_tail)),
         Target("a value's file", [b"value"], _file(directory / "value", _take_value)),
+        Target("a transaction", [TRANSACTION], _read_transaction),
         Target("an export", [_export()], _read_export),
         Target("an export, sealed", [_export()], lambda data: _read_export(_with_crcs(data))),
         Target("the state of a watch", [WATCH_STATE], _file(directory / "watch.json", _load_watch_state)),
@@ -97,6 +105,11 @@ def _file(path: Path, read: Callable[[Path], object]) -> Callable[[bytes], None]
         read(path)
 
     return run
+
+
+def _read_transaction(data: bytes) -> None:
+    with contextlib.suppress(CommandError):
+        transaction(words_of(io.BytesIO(data)), hex_=False)
 
 
 def _export() -> bytes:

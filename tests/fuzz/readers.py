@@ -124,6 +124,8 @@ READERS = {
     "raftctl.bundle.archive:BundleReader.text_lines": "a bundle's files, sealed",
     "raftnode.daemon.http_connection:HttpConnection._respond": "HTTP requests",
     "raftctl.commands.cluster.figures:read_earlier": "an earlier benchmark",
+    "raftctl.commands.kv.txn_lines:_lines": "a transaction",
+    "raftctl.commands.kv.txn_lines:words_of": "a transaction",
     "raftctl.commands.kv.values:read_file": "a value's file",
     "raftctl.commands.kv.export_file:ExportReader._check_line": "an export",
     "raftctl.commands.kv.export_file:ExportReader._decoded": "an export, sealed",

@@ -5,7 +5,8 @@ import sys
 
 import pytest
 
-from raftctl.commands.kv.txn_words import transaction, words_of
+from raftctl.commands.kv.txn_lines import words_of
+from raftctl.commands.kv.txn_words import transaction
 from raftnode.config.errors import UsageError
 from raftnode.wire import client as wire
 from raftnode.wire import kv
@@ -74,13 +75,13 @@ def test_keywords_can_be_keys_and_values(cluster: FakeCluster, cli: Cli, monkeyp
 )
 def test_a_mistake_is_named_with_its_line(text: str, what: str) -> None:
     with pytest.raises(UsageError) as caught:
-        transaction(words_of(text.encode()), hex_=False)
+        transaction(words_of(io.BytesIO(text.encode())), hex_=False)
     assert caught.value.what == what
 
 
 def test_the_largest_value_is_read_at_once() -> None:
     value = b"\xff " * (kv.VALUE_BYTES_MAX // 2)
-    assert transaction(words_of(b"put k '%s'" % value), hex_=False).then == [kv.Put(b"k", value)]
+    assert transaction(words_of(io.BytesIO(b"put k '%s'" % value)), hex_=False).then == [kv.Put(b"k", value)]
 
 
 @pytest.mark.parametrize("words", ["kv txn put a 1", "kv put a 1 --ttl 1m", "kv delete --prefix a --yes"])
@@ -105,4 +106,4 @@ def test_nothing_is_sent_after_a_mistake(cluster: FakeCluster, cli: Cli) -> None
 def test_utf16_is_named() -> None:
     """PowerShell writes it."""
     with pytest.raises(UsageError, match="UTF-16"):
-        list(words_of("put a 1\r\n".encode("utf-16")))
+        list(words_of(io.BytesIO("put a 1\r\n".encode("utf-16"))))

@@ -1,19 +1,17 @@
 """raftctl kv txn."""
 
-from typing import Annotated, Any, Final
+from typing import Annotated, Any
 
 from raftctl.cli.command import Arg, command
 from raftctl.cli.context import CommandContext
 from raftctl.commands.kv.store import DRY_RUN, write
-from raftctl.commands.kv.txn_words import Word, transaction, words_of
-from raftctl.commands.kv.values import HEX, ValueCells, get_command, key_record, pair_record, read_file
+from raftctl.commands.kv.txn_lines import Word, words_of
+from raftctl.commands.kv.txn_words import transaction
+from raftctl.commands.kv.values import HEX, ValueCells, get_command, key_record, pair_record, standard_input
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_key
-from raftnode.config.errors import ConflictError, UsageError
+from raftnode.config.errors import ConflictError
 from raftnode.wire import kv
-
-INPUT_BYTES_MAX: Final = 3 * kv.TRANSACT_BYTES_MAX
-"""The largest transaction fits, also in hexadecimal."""
 
 Result = kv.PutResult | kv.DeleteResult | kv.IncrementResult | kv.GetResult
 
@@ -52,14 +50,17 @@ def txn(
 
     Each side has at most 128 operations, writes a key at most once, and reads at most 64 KiB.
 
-    On standard input, write one condition or operation in each line, with `if` or `and` before a condition. Quotes work
-    as in a shell. Lines that begin with # are ignored.
+    On standard input, write one condition or operation in each line, with `if` or `and` before a condition. A line with
+    a second one is refused. Lines that begin with # are ignored.
+
+    Quotes work as in bash, including $'...', but they end in their line, and nothing is expanded. In a script, quote
+    keys and values with printf %q.
 
     The first transaction raises the cluster's feature level. After that, its nodes cannot run an older version.
 
     Example: raftctl kv txn if owner/17 absent then put owner/17 anna incr taken else get owner/17
     """
-    change = transaction(words_of(_standard_input()) if words == ("-",) else map(Word, words), hex_=hex_)
+    change = transaction(words_of(standard_input()) if words == ("-",) else map(Word, words), hex_=hex_)
     first = (*change.when, *change.then)[0].key
     done = write(ctx, first, change, kv.Transacted, dry_run=dry_run)
     ctx.output.emit(_report(ctx, change, done, hex_=hex_, dry_run=dry_run))
@@ -70,18 +71,6 @@ def txn(
             effect if change.otherwise else "nothing was changed",
             f"see what is there: {get_command(first)}",
         )
-
-
-def _standard_input() -> bytes:
-    data = read_file("-", INPUT_BYTES_MAX + 1)
-    if len(data) > INPUT_BYTES_MAX:
-        raise UsageError(
-            f"standard input has more than {INPUT_BYTES_MAX} bytes",
-            f"a transaction has at most {kv.TRANSACT_BYTES_MAX} bytes",
-            "split it into several",
-            code="E_TOO_LARGE",
-        )
-    return data
 
 
 def _report(ctx: CommandContext, change: kv.Transact, done: kv.Transacted, *, hex_: bool, dry_run: bool) -> Report:

@@ -3,15 +3,13 @@
     [if CONDITION [and CONDITION]...] [then] [OPERATION]... [else OPERATION...]
 
 Each condition and operation has a fixed number of words. So a key or a value may be any word, even "then".
+On standard input, a line has at most one condition or operation, so that a value without quotes cannot add another.
 """
 
-import os
-import re
-from codecs import BOM_UTF16_BE, BOM_UTF16_LE
-from collections import deque
-from collections.abc import Iterable, Iterator
-from typing import Final, NamedTuple
+from collections.abc import Iterable, Sized
+from typing import Final
 
+from raftctl.commands.kv.txn_lines import InputError, Word
 from raftctl.commands.kv.values import decode_key, decode_text
 from raftctl.output.text import duration
 from raftnode.config.errors import UsageError
@@ -30,35 +28,6 @@ OPERATIONS: Final = {
 }
 """The verbs, each with the words that follow it."""
 
-_PIECE: Final = r"""([^ \t'"\\]++)|'([^']*+)'|"((?:[^"\\]++|\\.)*+)"|\\(.)"""
-"""A piece of a word, as in a shell. shlex would take minutes for a value of some MiB."""
-
-
-class Word(NamedTuple):
-    """A word, and its line in standard input; 0: it is from the command line."""
-
-    text: str
-    line: int = 0
-
-
-def words_of(data: bytes) -> Iterator[Word]:
-    """Give the words of these lines, without comment lines. Raises UsageError."""
-    if data.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
-        why = "an editor or PowerShell has written it so"
-        raise UsageError("standard input is in UTF-16", why, "convert it: iconv -f UTF-16 -t UTF-8")
-    for number, line in enumerate(os.fsdecode(data).removeprefix("\ufeff").split("\n"), start=1):
-        if line.lstrip().startswith("#"):
-            continue
-        for word in re.finditer(rf"(?P<word>(?:{_PIECE})++)|[^ \t]", line.removesuffix("\r")):
-            if word["word"] is None:
-                raise UsageError(
-                    f"line {number}: {word[0]} has no end",
-                    "quotes and backslashes work as in a shell, but within one line",
-                    "close the quote, or put a backslash before it",
-                )
-            pieces = re.findall(_PIECE, word["word"])
-            yield Word("".join(a + b + re.sub(r'\\(["\\$`])', r"\1", c) + d for a, b, c, d in pieces), number)
-
 
 def transaction(words: Iterable[Word], *, hex_: bool) -> kv.Transact:
     """Return the transaction that these words describe. Raises UsageError."""
@@ -66,7 +35,7 @@ def transaction(words: Iterable[Word], *, hex_: bool) -> kv.Transact:
     try:
         return reader.transaction()
     except UsageError as error:
-        if reader.line:
+        if reader.line and not isinstance(error, InputError):
             error.what = f"line {reader.line}: {error.what}"
         raise
 
@@ -75,24 +44,42 @@ class _Reader:
     """Takes the words one after the other."""
 
     def __init__(self, words: Iterable[Word], *, hex_: bool) -> None:
-        self._words = deque(words)
+        self._words = iter(words)
+        self._ahead = next(self._words, None)
         self._hex = hex_
         self.line = 0
         """The line of the last word that was taken."""
+        self._used_line = 0
+        """The line of the last condition or operation."""
 
     def transaction(self) -> kv.Transact:
         when: list[kv.Condition] = []
         while self._skip("and" if when else "if"):
+            self._check_line_is_free("and")
             when.append(self._condition())
-        if not self._skip("then") and when and self._words and self._words[0].text != "else":
+            self._used_line = self.line
+            _check_count(when, "conditions")
+        if not self._skip("then") and when and self._ahead and self._ahead.text != "else":
             raise _mistake(f"{self._next()[:40]!r} follows a condition", "and, then or else must follow it")
         then = self._operations(until="else")
-        if self._words and not when:
+        if self._ahead and not when:
             raise _mistake("there is else, but no if", "without a condition, else is never done")
-        otherwise = self._operations() if self._skip("else") else []
+        otherwise = []
+        if self._skip("else"):
+            self._check_line_is_free("else")
+            otherwise = self._operations()
         if not (when or then):
             raise _mistake("the transaction is empty", "it has neither a condition nor an operation")
         return kv.Transact(when, then, otherwise)
+
+    def _check_line_is_free(self, word: str) -> None:
+        """Raise UsageError if the last word is in the same line as the condition or operation before it."""
+        if self.line and self.line == self._used_line:
+            raise UsageError(
+                f"{word!r} follows a complete condition or operation",
+                "on standard input, a line has one condition or operation",
+                f"quote a key or value that has spaces, or begin a new line before {word!r}",
+            )
 
     def _condition(self) -> kv.Condition:
         text, verb = self._take("a condition", "KEY TEST")
@@ -110,8 +97,10 @@ class _Reader:
 
     def _operations(self, until: str | None = None) -> list[kv.Operation]:
         found: list[kv.Operation] = []
-        while self._words and self._words[0].text != until:
+        while self._ahead and self._ahead.text != until:
             found.append(self._operation())
+            self._used_line = self.line
+            _check_count(found, "operations")
         return found
 
     def _operation(self) -> kv.Operation:
@@ -120,6 +109,7 @@ class _Reader:
             forms = ", ".join(f"{name} {rest}" for name, rest in OPERATIONS.items())
             hint = did_you_mean(nearest(verb[:40], OPERATIONS)) or "quote a value that has spaces; "
             raise _mistake(f"there is no operation {verb[:40]!r}", f"the operations are: {forms}", hint)
+        self._check_line_is_free(verb)
         text, *given = self._take(verb, OPERATIONS[verb])
         key = decode_key(text, hex_=self._hex)
         match verb:
@@ -135,21 +125,33 @@ class _Reader:
         return decode_text(text, hex_=self._hex, what="value")
 
     def _next(self) -> str:
-        text, self.line = self._words.popleft()
+        assert self._ahead is not None, "the caller has seen the word"
+        text, self.line = self._ahead
+        self._ahead = next(self._words, None)
         return text
 
     def _skip(self, keyword: str) -> bool:
         """Take the next word if it is this one, and return whether it was."""
-        return bool(self._words and self._words[0].text == keyword and self._next())
+        return bool(self._ahead and self._ahead.text == keyword and self._next())
 
     def _take(self, what: str, form: str) -> list[str]:
         """Return a word for each one in `form`. They are in the same line, so a missing one is noticed."""
         taken = []
         for name in form.split():
-            if not self._words or self._words[0].line != self.line:
+            if not self._ahead or self._ahead.line != self.line:
                 raise _mistake(f"{what} lacks its {name}", f"it takes {form}")
             taken.append(self._next())
         return taken
+
+
+def _check_count(found: Sized, noun: str) -> None:
+    if len(found) > kv.OPERATIONS_MAX:
+        raise UsageError(
+            f"the transaction has more than {kv.OPERATIONS_MAX} {noun}",
+            f"the limit is {kv.OPERATIONS_MAX} conditions, and {kv.OPERATIONS_MAX} operations on each side",
+            "split it into several",
+            code="E_TOO_LARGE",
+        )
 
 
 def _number(text: str, least: int) -> int:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import IO, TYPE_CHECKING, Any, Final, TypeVar
 
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
@@ -30,7 +30,7 @@ def decode_text(text: str, *, hex_: bool, what: str) -> bytes:
         return bytes.fromhex(text)
     except ValueError:
         raise UsageError(
-            f"the {what} is not hexadecimal: {text!r}",
+            f"the {what} is not hexadecimal: {text[:80]!r}",
             "--hex was given, so it must be",
             "write two digits for each byte",
         ) from None
@@ -71,13 +71,18 @@ def take_value(text: str | None, file: str | None, *, hex_: bool) -> bytes:
     return value
 
 
+def standard_input() -> IO[bytes]:
+    """Return standard input. Raises UsageError if it is closed."""
+    if sys.stdin is None:
+        raise UsageError("cannot read standard input", "it is closed", "redirect it: raftctl ... - <FILE")
+    return sys.stdin.buffer
+
+
 def read_file(path: str, limit: int = one_key.VALUE_BYTES_MAX + 1) -> bytes:
     """Return the first `limit` bytes of a file; - is standard input. Raises UsageError."""
     try:
         if path == "-":
-            if sys.stdin is None:
-                raise UsageError("cannot read standard input", "it is closed", "redirect it: raftctl ... - <FILE")
-            return sys.stdin.buffer.read(limit)
+            return standard_input().read(limit)
         with open(path, "rb") as file:
             return file.read(limit)
     except OSError as error:
