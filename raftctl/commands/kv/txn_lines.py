@@ -7,6 +7,7 @@ used, because it lacks $'...' and takes minutes for a value of some MiB.
 import re
 from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Iterator
+from functools import lru_cache
 from typing import IO, Final, NamedTuple
 
 from raftnode.config.errors import UsageError
@@ -112,6 +113,7 @@ def _unquoted(piece: re.Match[bytes]) -> bytes | bytearray:
     return result + text[position:]
 
 
+@lru_cache(maxsize=1024)
 def _unescaped(escape: bytes) -> bytes:
     """Return the bytes for an escape in $'...', given without its backslash."""
     try:
