@@ -1,0 +1,150 @@
+"""Input that is read twice: first it is checked, then it is used.
+
+A pipe is copied to a temporary file only as far as it was read. So a check that fails stops the copy.
+"""
+
+import io
+import os
+import sys
+import tempfile
+from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from typing import TYPE_CHECKING, Final
+
+from raftctl.inspect.altered import PACKINGS, compressed, unused
+from raftctl.local.whole_file import cannot_read, cannot_write
+from raftnode.config.errors import ConditionFalse, UsageError
+from raftnode.config.streams import write_all
+from raftnode.config.text import quote_path
+
+if TYPE_CHECKING:
+    from _typeshed import WriteableBuffer
+
+CHUNK_BYTES: Final = 256 * 1024
+
+
+class Copy:
+    """A temporary file without a name. The caller closes it. Raises CommandError."""
+
+    def __init__(self) -> None:
+        with _copy_errors():
+            self._file = tempfile.TemporaryFile(buffering=0)  # noqa: SIM115
+        self.descriptor = self._file.fileno()
+
+    def append(self, data: bytes) -> None:
+        """Add data at the end."""
+        with _copy_errors():
+            write_all(self.descriptor, data)
+
+    def close(self) -> None:
+        """Delete the file."""
+        self._file.close()
+
+
+@contextmanager
+def _copy_errors() -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        failure = cannot_write(f"a copy of the input to {tempfile.tempdir or 'TMPDIR'}", error)
+        failure.next_step = "set TMPDIR to a directory with room, or name a file"
+        raise failure from error
+
+
+class _CopiedPipe(io.RawIOBase):
+    """A pipe that can seek back to what was already read."""
+
+    def __init__(self, pipe: io.BufferedIOBase) -> None:
+        self._pipe = pipe
+        self._copy = Copy()
+        self._position = 0
+        self._has_ended = False
+        """A named pipe may get another writer later. Its data was not checked."""
+
+    def readable(self) -> bool:
+        return True
+
+    def seekable(self) -> bool:
+        return True
+
+    def seek(self, offset: int, whence: int = os.SEEK_SET) -> int:
+        assert whence != os.SEEK_END, "the end of a pipe is not known"
+        self._position = offset + (self._position if whence == os.SEEK_CUR else 0)
+        return self._position
+
+    def readinto(self, buffer: "WriteableBuffer") -> int:
+        view = memoryview(buffer)
+        data = os.pread(self._copy.descriptor, len(view), self._position)
+        if not data and not self._has_ended:
+            data = self._pipe.read1(len(view))
+            self._has_ended = not data
+            self._copy.append(data)
+        view[: len(data)] = data
+        self._position += len(data)
+        return len(data)
+
+    def close(self) -> None:
+        self._copy.close()
+        super().close()
+
+
+class InputFile:
+    """A file of UTF-8 text. `file` is its name on the command line. Raises CommandError."""
+
+    def __init__(self, source: io.BufferedIOBase, file: str) -> None:
+        self._source = source
+        self.name = "standard input" if file == "-" else file
+        begin = self.read_part()
+        _check_encoding(begin, "" if file == "-" else file)
+        self._start = len(BOM_UTF8) if begin.startswith(BOM_UTF8) else 0
+        self.rewind()
+
+    def rewind(self) -> None:
+        """Go to the beginning, after a byte order mark."""
+        self._source.seek(self._start)
+
+    def read_part(self) -> bytes:
+        """Return the next bytes as soon as there are any; b"" at the end."""
+        try:
+            return self._source.read1(CHUNK_BYTES)
+        except OSError as error:
+            raise cannot_read(self.name, error) from error
+
+    def read_line(self, bytes_max: int) -> bytes:
+        """Return the next line with its end, or the first bytes of a longer one; b"" at the end."""
+        try:
+            return self._source.readline(bytes_max)
+        except OSError as error:
+            raise cannot_read(self.name, error) from error
+
+
+def _check_encoding(begin: bytes, path: str) -> None:
+    for packing in PACKINGS:
+        if begin.startswith(packing.begin):
+            raise compressed(path, packing)
+    if begin.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
+        files = f" {quote_path(path)} >{quote_path(unused(path))}" if path else ""
+        raise ConditionFalse(
+            f"{path or 'standard input'} is in UTF-16",
+            "it must be in UTF-8; an editor or PowerShell has converted it",
+            f"convert it back: iconv -f UTF-16 -t UTF-8{files}",
+            code="E_DAMAGED",
+        )
+
+
+@contextmanager
+def open_input(file: str) -> Iterator[InputFile]:
+    """Open a file; - is standard input. Raises CommandError."""
+    if file == "-" and (sys.stdin is None or sys.stdin.isatty()):
+        why = "it is closed" if sys.stdin is None else "it is a terminal"
+        raise UsageError("there is nothing to read on standard input", why, "redirect it, or name a file")
+    with ExitStack() as stack:
+        try:
+            source = sys.stdin.buffer if file == "-" else stack.enter_context(open(file, "rb"))
+        except OSError as error:
+            raise cannot_read(file, error) from error
+        assert isinstance(source, io.BufferedIOBase), "both are buffered"
+        if file == "-" or not source.seekable():
+            source = stack.enter_context(io.BufferedReader(_CopiedPipe(source), CHUNK_BYTES))
+        yield InputFile(source, file)
