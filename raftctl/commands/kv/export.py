@@ -1,20 +1,21 @@
 """raftctl kv export."""
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from typing import Annotated, Final
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
-from raftctl.commands.kv.export_file import ExportWriter, Item, seekable
+from raftctl.commands.kv.export_file import ExportWriter, Item
+from raftctl.commands.kv.input_file import Copy
 from raftctl.commands.kv.parts import read_with_ttls
 from raftctl.commands.kv.store import resolve_prefix
 from raftctl.commands.kv.values import decode_key
 from raftctl.inspect.snapshot_contents import keys_needed, read_ttls, store_parts
 from raftctl.output.text import escape_key
 from raftnode.client.transport import Deadline
-from raftnode.config.errors import CommandError, ConditionFalse, UsageError
+from raftnode.config.errors import ConditionFalse, UsageError
 from raftnode.wire import kv
 from raftnode.wire.counted import counted
 from raftnode.wire.snapshot import KvBatch
@@ -60,7 +61,7 @@ def export(
     writer = ExportWriter(ctx.output.emit_bytes)
     if snapshot is not None:
         with _as_file(snapshot) as file:
-            _from_snapshot(ctx, file, wanted, writer)
+            _from_snapshot(ctx, file, "standard input" if snapshot == "-" else file, wanted, writer)
     else:
         with ctx.cluster() as cluster:
             _from_cluster(ctx, cluster, resolve_prefix(cluster, wanted, "linearizable", hex_=hex_), writer)
@@ -118,23 +119,20 @@ def _as_file(snapshot: str) -> Iterator[str]:
     if snapshot != "-":
         yield snapshot
         return
-    with seekable(snapshot) as copy:
-        path = f"/proc/self/fd/{copy.fileno()}"
-        try:
-            yield path
-        except CommandError as error:
-            if path in error.what:
-                error.what = error.what.replace(path, "standard input")
-                error.next_step = "give an intact snapshot that is not compressed"
-            raise
+    from raftctl.commands.snapshot.files import read_standard_input
+
+    with closing(Copy()) as copy:
+        # The copy stops at the first wrong block.
+        read_standard_input(copy=copy.append)
+        yield f"/proc/self/fd/{copy.descriptor}"
 
 
-def _from_snapshot(ctx: CommandContext, file: str, prefix: bytes, writer: ExportWriter) -> None:
+def _from_snapshot(ctx: CommandContext, file: str, name: str, prefix: bytes, writer: ExportWriter) -> None:
     from raftctl.commands.snapshot.files import opened, read_snapshot
 
     checked = read_snapshot(ctx, file)
     if machine := checked.contents.machine:
-        raise keys_needed(file, machine, "give a snapshot of the key-value store")
+        raise keys_needed(name, machine, "give a snapshot of the key-value store")
     progress = ctx.progress()
     writer.begin(checked.stored.cluster_id, prefix)
     # The times follow all keys, in the same order. A second reader has each at hand when its key comes.

@@ -108,15 +108,17 @@ def read_snapshot(
 ) -> SnapshotRead:
     """Read all of a snapshot: a file, standard input, or the newest one of a data directory. Raises CommandError."""
     if file == STANDARD_INPUT and data_dir is None:
-        return _read_standard_input(depth, separator.encode())
+        return read_standard_input(depth, separator.encode())
     with opened(file, data_dir) as (stored, chunks):
         with ProgressDisplay("reading", stored.size_bytes, quiet=ctx.output.structured) as progress:
             contents = _contents(stored.path, chunks, depth, separator.encode(), progress.at)
         return SnapshotRead(stored, sha256_of(stored.path), contents)
 
 
-def _read_standard_input(depth: int, separator: bytes) -> SnapshotRead:
-    """Read a snapshot as a stream, because it may be larger than the memory and the disk."""
+def read_standard_input(
+    depth: int = 0, separator: bytes = b"/", copy: Callable[[bytes], None] = lambda data: None
+) -> SnapshotRead:
+    """Read a snapshot as a stream, because it may be larger than the memory and the disk. `copy` gets its bytes."""
     if sys.stdin is None or sys.stdin.isatty():
         raise UsageError(
             "there is no snapshot on standard input",
@@ -131,6 +133,7 @@ def _read_standard_input(depth: int, separator: bytes) -> SnapshotRead:
         while data := stream.read(READ_BYTES):
             digest.update(data)
             passage.feed(data)
+            copy(data)
             yield from reader.feed(data)
         reader.finish()
 
