@@ -68,13 +68,14 @@ def name_alteration(path: str, lacks_bytes: Callable[[], bool] = lambda: False) 
     try:
         yield
     except ConditionFalse as error:
-        if error.code != "E_DAMAGED":
+        # A device such as /dev/zero has no end.
+        if error.code != "E_DAMAGED" or not os.path.isfile(path):
             raise
         passage = Passage()
         with open(path, "rb") as file:
             while data := file.read(READ_BYTES):
                 passage.feed(data)
-                if passage.packing is not None:
+                if passage.packing is not None or 0 < passage.pairs < passage.newlines:
                     break
         cause = explained(error, path, passage, lacks_bytes)
         if cause is None:

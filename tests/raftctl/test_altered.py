@@ -140,3 +140,7 @@ def test_a_bundle_that_was_copied_as_text_is_repaired_by_the_printed_command(bun
     assert got.code == 3
     follow(got.err, "undo it: ")
     assert Path("b.zip.new").read_bytes() == whole
+
+
+def test_a_device_without_an_end_is_not_searched_for_the_cause(cli: Cli) -> None:
+    assert cli("snapshot verify /dev/zero").error == "E_DAMAGED"
