@@ -19,6 +19,8 @@ import pytest
 
 from raftctl.commands.cluster.figures import ratios, read_earlier
 from raftctl.commands.kv.export_file import ExportReader, ExportWriter, Item
+from raftctl.commands.kv.import_formats import READERS, recognize
+from raftctl.commands.kv.input_file import InputFile, open_input
 from raftctl.commands.kv.txn_lines import words_of
 from raftctl.commands.kv.txn_words import transaction
 from raftctl.commands.kv.values import take_value
@@ -41,6 +43,7 @@ from tests.fuzz.corpus import CLUSTER_TOML, corpus
 from tests.fuzz.sealing import sealed_batches, sealed_snapshot, snapshot_blocks
 from tests.fuzz.stored import COMPACTED_TO, data_directory
 from tests.fuzz.target import Target
+from tests.support.import_samples import SAMPLES
 from tests.support.replicas import DATA
 
 CONTEXTS = b"""current = "demo"
@@ -84,6 +87,7 @@ def command_targets(directory: Path) -> list[Target]:
         Target("a transaction", [TRANSACTION], _read_transaction),
         Target("an export", [_export()], _read_export),
         Target("an export, sealed", [_export()], lambda data: _read_export(_with_crcs(data))),
+        Target("files of other programs", [_export(), *SAMPLES.values()], _read_other_formats),
         Target("the state of a watch", [WATCH_STATE], _file(directory / "watch.json", _load_watch_state)),
         Target("an earlier benchmark", [BENCHMARK], _file(directory / "earlier.json", _read_earlier)),
         Target("statuses", statuses, _show_status),
@@ -128,7 +132,20 @@ def _with_crcs(data: bytes) -> bytes:
 
 def _read_export(data: bytes) -> None:
     with contextlib.suppress(CommandError):
-        list(ExportReader(io.BytesIO(data), "-").items())
+        list(ExportReader(InputFile(io.BytesIO(data), "-")).items())
+
+
+def _read_other_formats(data: bytes) -> None:
+    stream = io.TextIOWrapper(io.BytesIO(data))
+    with patch.object(sys, "stdin", stream), contextlib.suppress(CommandError), open_input("-") as source:
+        recognize(source)
+        for kind in READERS.values():
+            try:
+                items = list((reader := kind(source)).items())
+            except CommandError:
+                continue
+            # The second pass writes the keys, so it must give what the first one has checked.
+            assert list(reader.items()) == items
 
 
 def _load_watch_state(path: Path) -> None:

@@ -15,7 +15,7 @@ from zlib import crc32
 import pytest
 from msgspec.structs import replace
 
-from raftctl.commands.kv import export, import_
+from raftctl.commands.kv import export, import_, import_selection
 from raftctl.commands.kv.export_file import ExportWriter, Item
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
@@ -276,7 +276,7 @@ def test_an_import_that_has_stopped_can_be_repeated(
     cluster: FakeCluster, cli: Cli, file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its exit code does not say that nothing was done."""
-    monkeypatch.setattr(import_, "BATCH_KEYS", 2)
+    monkeypatch.setattr(import_selection, "BATCH_KEYS", 2)
     writes = count(1)
     cluster.interfere = lambda _node, request: (
         wire.Failed(0, wire.ErrorCode.NO_SPACE, "full")

@@ -10,25 +10,17 @@ its line, so that an error can name the line. Neither depends on line ends or a 
 """
 
 import hashlib
-import sys
-import tempfile
-from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack, contextmanager
-from functools import partial
-from typing import IO, Annotated, Any, Final, Literal, NamedTuple, TypeVar
+from typing import Annotated, Any, Final, Literal, NamedTuple, TypeVar
 from zlib import crc32
 
 import msgspec
 
-from raftctl.inspect.altered import PACKINGS, compressed, unused
+from raftctl.commands.kv.input_file import CHUNK_BYTES, InputFile
 from raftctl.inspect.data_dir import of_later_version
-from raftctl.local.whole_file import cannot_read, cannot_write
 from raftctl.output.formats import json_text
 from raftctl.output.text import bytes_field
-from raftnode.config.errors import ConditionFalse, UsageError
-from raftnode.config.streams import write_all
-from raftnode.config.text import quote_path
+from raftnode.config.errors import ConditionFalse
 from raftnode.wire import kv
 from raftnode.wire.counted import counted
 
@@ -37,11 +29,13 @@ END_SCHEMA: Final = "raftctl.kv.export.end/1"
 
 LINE_BYTES_MAX: Final = 6 * (kv.KEY_BYTES_MAX + kv.VALUE_BYTES_MAX) + 1024
 """JSON needs up to six bytes for one."""
-CHUNK_BYTES: Final = 256 * 1024
+EMPTY_LINES_MAX: Final = 10_000
+"""Ends an endless stream of empty lines."""
 
 _CRC: Final = b',"crc":"%08x"}'
 _CRC_BYTES: Final = len(_CRC % 0)
 _SCHEMA_FIRST: Final = b'{"schema":'
+_USE_ANOTHER: Final = "use a copy that was not changed, or export again"
 
 T = TypeVar("T")
 
@@ -148,40 +142,22 @@ def _text_or_bytes(data: bytes) -> tuple[str | None, bytes | None]:
         return None, data
 
 
-@contextmanager
-def seekable(file: str) -> Iterator[IO[bytes]]:
-    """Give a file that can be read several times; - is standard input. A pipe is copied to a file without a name.
+def _is_head(line: bytes) -> bool:
+    return line.startswith(b'%s"%s"' % (_SCHEMA_FIRST, SCHEMA.encode()))
 
-    Raises CommandError.
-    """
-    if file == "-" and (sys.stdin is None or sys.stdin.isatty()):
-        why = "it is closed" if sys.stdin is None else "it is a terminal"
-        raise UsageError("there is nothing to read on standard input", why, "redirect it, or name a file")
-    with ExitStack() as stack:
-        try:
-            source: IO[bytes] = sys.stdin.buffer if file == "-" else stack.enter_context(open(file, "rb"))
-        except OSError as error:
-            raise cannot_read(file, error) from error
-        if file == "-" or not source.seekable():
-            try:
-                copy = stack.enter_context(tempfile.TemporaryFile(buffering=0))
-                for data in iter(partial(source.read, CHUNK_BYTES), b""):
-                    write_all(copy.fileno(), data)
-            except OSError as error:
-                failure = cannot_write(f"a copy of the input to {tempfile.gettempdir()}", error)
-                failure.next_step = "set TMPDIR to a directory with room, or name a file"
-                raise failure from error
-            source = stack.enter_context(open(copy.fileno(), "rb", closefd=False))
-        yield source
+
+class NotAsWritten(ConditionFalse):
+    """A file is not an export as it was written. It may have been edited on purpose, or have another format."""
+
+    code = "E_DAMAGED"
 
 
 class ExportReader:
-    """Reads an export, and checks it. `file` is its name on the command line. Raises CommandError."""
+    """Reads an export, and checks it. Raises CommandError."""
 
-    def __init__(self, source: IO[bytes], file: str) -> None:
+    def __init__(self, source: InputFile) -> None:
         self._source = source
-        self._path = "" if file == "-" else file
-        self.name = self._path or "standard input"
+        self.name = source.name
         self.number = 0
         """The number of the line that was read last."""
         self.revision = 0
@@ -197,40 +173,30 @@ class ExportReader:
             self._check_line(line)
             if line.startswith(_SCHEMA_FIRST):
                 self._check_end(line, count, digest.hexdigest())
-                if next(lines, None) is not None:
-                    raise self._damaged("it follows the export's last line", "import one export at a time")
+                if following := next(lines, b""):
+                    why = "it follows the export's last line"
+                    raise (
+                        self._damaged(why, "import one export at a time") if _is_head(following) else self._changed(why)
+                    )
                 return
             digest.update(line)
             digest.update(b"\n")
             yield self._item(self._decoded(_lines, line))
-        raise self._cut("its last line, with the checksum, is missing")
+        raise self._cut("its last line, with the checksum, is missing", NotAsWritten)
 
     def _lines(self) -> Iterator[bytes]:
         """Give the lines that are not empty, without their ends."""
-        try:
-            self._source.seek(0)
-            if self._source.read(len(BOM_UTF8)) != BOM_UTF8:
-                self._source.seek(0)
-            self.number = 0
-            while line := self._source.readline(LINE_BYTES_MAX):
-                self.number += 1
-                if line := line.rstrip(b"\r\n"):
-                    yield line
-        except OSError as error:
-            raise cannot_read(self.name, error) from error
+        self._source.rewind()
+        self.number = last = 0
+        while line := self._source.read_line(LINE_BYTES_MAX):
+            self.number += 1
+            if line := line.rstrip(b"\r\n"):
+                last = self.number
+                yield line
+            elif self.number - last > EMPTY_LINES_MAX:
+                raise self._damaged(f"it has more than {EMPTY_LINES_MAX} empty lines in a row")
 
     def _head(self, line: bytes) -> _FirstLine:
-        for packing in PACKINGS:
-            if line.startswith(packing.begin):
-                raise compressed(self._path, packing)
-        if line.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
-            files = f" {quote_path(self._path)} >{quote_path(unused(self._path))}" if self._path else ""
-            raise ConditionFalse(
-                f"{self.name} is in UTF-16",
-                "an export is in UTF-8; an editor or PowerShell has converted it",
-                f"convert it back: iconv -f UTF-16 -t UTF-8{files}",
-                code="E_DAMAGED",
-            )
         if not line:
             raise self._cut("it is empty")
         try:
@@ -238,11 +204,10 @@ class ExportReader:
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
             head = _FirstLine("")
         if head.schema.partition("/")[0] != SCHEMA.partition("/")[0]:
-            raise ConditionFalse(
+            raise NotAsWritten(
                 f"{self.name} is not an export, or its beginning is missing",
                 f"line {self.number} does not have the schema {SCHEMA}",
                 "make one: raftctl kv export; from a backup: raftctl kv export --snapshot SNAPSHOT",
-                code="E_DAMAGED",
             )
         if head.schema != SCHEMA:
             raise self._later(f"has the schema {head.schema[:40]}, and this program reads {SCHEMA}")
@@ -252,23 +217,23 @@ class ExportReader:
     def _check_line(self, line: bytes) -> None:
         if line[-_CRC_BYTES:] == _CRC % crc32(line[:-_CRC_BYTES]):
             return
-        if not line.endswith(b'"}') and not self._source.read(1):
+        if not line.rstrip().endswith(b"}") and not self._source.read_line(1):
             raise self._cut("it ends in the middle of that line")
         try:
             line.decode()
         except UnicodeDecodeError:
             raise self._damaged("the line is not UTF-8: an editor may have saved it in another encoding") from None
-        raise self._damaged("the line was changed: it does not match its checksum")
+        raise self._changed("the line was changed: it does not match its checksum")
 
     def _check_end(self, line: bytes, count: int, sha256: str) -> None:
-        if line.startswith(b'%s"%s"' % (_SCHEMA_FIRST, SCHEMA.encode())):
+        if _is_head(line):
             raise self._damaged("another export begins there, and the one before it has no end")
         end = self._decoded(_ends, line)
         if count != end.keys + end.changes:
             had = counted(end.keys + end.changes, "line")
-            raise self._damaged(f"lines before it were removed or added: the export had {had} of keys, and has {count}")
+            raise self._changed(f"lines before it were removed or added: the export had {had} of keys, and has {count}")
         if sha256 != end.sha256:
-            raise self._damaged("lines before it were moved or replaced: they do not match its SHA-256")
+            raise self._changed("lines before it were moved or replaced: they do not match its SHA-256")
         self.revision = end.revision
 
     def _decoded(self, decoder: "msgspec.json.Decoder[T]", line: bytes) -> T:
@@ -288,9 +253,12 @@ class ExportReader:
     def _later(self, problem: str) -> ConditionFalse:
         return of_later_version(self.name, f"line {self.number} {problem}")
 
-    def _cut(self, why: str) -> ConditionFalse:
+    def _cut(self, why: str, kind: type[ConditionFalse] = ConditionFalse) -> ConditionFalse:
         what = f"{self.name} is cut short at line {self.number or 1}"
-        return ConditionFalse(what, why, "the export or its copy did not finish: make it again", code="E_DAMAGED")
+        return kind(what, why, "the export or its copy did not finish: make it again", code="E_DAMAGED")
 
-    def _damaged(self, why: str, advice: str = "use a copy that was not changed, or export again") -> ConditionFalse:
+    def _changed(self, why: str) -> NotAsWritten:
+        return NotAsWritten(f"{self.name} is damaged at line {self.number}", why, _USE_ANOTHER)
+
+    def _damaged(self, why: str, advice: str = _USE_ANOTHER) -> ConditionFalse:
         return ConditionFalse(f"{self.name} is damaged at line {self.number}", why, advice, code="E_DAMAGED")

@@ -1,7 +1,8 @@
 """raftctl kv import."""
 
 from collections.abc import Iterable, Iterator
-from contextlib import closing
+from contextlib import closing, contextmanager
+from itertools import groupby
 from os.path import commonprefix
 from typing import Annotated, Any, Final
 
@@ -10,25 +11,34 @@ from msgspec.structs import replace
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
-from raftctl.commands.kv.export_file import ExportReader, Item, seekable
+from raftctl.commands.kv.export_file import ExportReader, Item, NotAsWritten
+from raftctl.commands.kv.import_formats import READERS, FormatReader, recognize
+from raftctl.commands.kv.import_selection import Selection
+from raftctl.commands.kv.input_file import InputFile, open_input
+from raftctl.commands.kv.json_stream import WrongFormat
 from raftctl.commands.kv.parts import read_with_ttls
 from raftctl.commands.kv.pipeline import Pipeline
 from raftctl.commands.kv.store import DRY_RUN, evaluate, stopped_halfway
 from raftctl.commands.kv.values import decode_text, kv_result
 from raftctl.output.report import Report
 from raftctl.output.text import escape_key
+from raftctl.view.keys import readable_prefixes
 from raftnode.client.transport import Deadline
-from raftnode.config.errors import CommandError, NotFound, UsageError
+from raftnode.config.errors import CommandError, UsageError
 from raftnode.config.interrupts import tell_if_interrupted
 from raftnode.wire import kv
 from raftnode.wire.counted import counted
 
-BATCH_KEYS: Final = 1000
-BATCH_BYTES: Final = 1024 * 1024
-"""How much is compared and written at once. A larger key is a batch by itself."""
 ENTRY_KEYS: Final = 100
 """How many keys one transaction writes."""
 
+FORMAT = Opt(
+    "--format",
+    "What wrote the file: export (kv export), consul (consul kv export), etcd (etcdctl get -w json), json (one object "
+    "of keys and values) or jsonl (kv list -o jsonl, or an edited export).",
+    "WORD",
+    ("export", *READERS),
+)
 FROM = Opt("--from", "Only the keys that begin with this; without it, the export's prefix.", "PREFIX")
 TO = Opt("--to", "Replace that beginning with this.", "PREFIX")
 EXPIRING = Opt(
@@ -45,8 +55,9 @@ Put = kv.Put | kv.PutExpiring
 @command("kv import", connects=True, timeout=30.0)
 def import_(
     ctx: CommandContext,
-    file: Annotated[str, Arg("FILE", "What kv export wrote; - is standard input.")],
+    file: Annotated[str, Arg("FILE", "An export, or a file in another --format; - is standard input.")],
     *,
+    format_: Annotated[str, FORMAT] = "export",
     from_: Annotated[str | None, FROM] = None,
     to: Annotated[str | None, TO] = None,
     if_absent: Annotated[bool, Opt("--if-absent", "Leave existing keys as they are.")] = False,
@@ -54,10 +65,24 @@ def import_(
     hex_: Annotated[bool, Opt("--hex", "The prefixes are given in hexadecimal.")] = False,
     dry_run: Annotated[bool, DRY_RUN] = False,
 ) -> None:
-    """Write the keys of an export. Other keys stay.
+    """Write the keys of an export, or of a file from Consul, etcd or another program. Other keys stay.
 
-    The whole export is checked first. If it was cut, changed, or made by a later version, the exit code is 3, and
-    nothing is written. For that, a pipe is copied to TMPDIR. Line ends of Windows do no harm.
+    The whole file is checked first. If it is invalid, or if an export was cut, changed, or made by a later version, the
+    exit code is 3, and nothing is written. For that, a pipe is copied to TMPDIR as it is read. Nothing is written
+    either if your certificate or token does not allow one of the keys. Files are in UTF-8. Line ends of Windows do no
+    harm.
+
+    Only an export has checksums. In the other formats, a key that is there twice is an error:
+
+    - consul: The output of `consul kv export`. A folder is a key with an empty value. Flags are dropped, with a
+      warning. If the file has locks, give --expiring skip or permanent.
+    - etcd: The output of `etcdctl get --prefix PREFIX -w json`. Output of --keys-only, or output that --limit has cut,
+      is refused. If a key has a lease, give --expiring skip or permanent.
+    - json: One object, such as {"a/1": "x", "a/2": 5}. Numbers, true and false are stored as they are written. Null,
+      arrays and objects are refused. The output of `kv list -o json` is also read.
+    - jsonl: An object for each key, with the fields of an export: key or key_b64, value or value_b64, and perhaps
+      ttl_ms. This reads an export that you have edited, and `kv list -o jsonl`. A list has no times to live, so its
+      keys become permanent, even locks.
 
     The keys are written in many steps, which other clients can see. Keys that already have their value are not written,
     unless the export has a time to live for them. So if an import stops, run it again. --timeout is for each step.
@@ -70,18 +95,14 @@ def import_(
 
     Example: raftctl kv import users.jsonl --from users/ --to old/users/
     """
-    with seekable(file) as source:
-        reader = ExportReader(source, file)
-        old = reader.prefix if from_ is None else decode_text(from_, hex_=hex_, what="prefix")
-        new = old if to is None else decode_text(to, hex_=hex_, what="prefix")
-        chosen = _Selection(reader, old, new, expiring)
-        chosen.check(ctx)
-        if from_ and not chosen.matches:
-            raise NotFound(
-                f"no key in {reader.name} begins with '{escape_key(old)}'",
-                f"it has the keys that begin with '{escape_key(reader.prefix)}'" if reader.prefix else "it was checked",
-                "correct --from, or leave it out",
-            )
+    old, new = (None if text is None else decode_text(text, hex_=hex_, what="prefix") for text in (from_, to))
+    with open_input(file) as source:
+        with _name_format(ctx, source, format_):
+            reader = ExportReader(source) if format_ == "export" else READERS[format_](source)
+            chosen = Selection(reader, old, new, expiring)
+            chosen.check(ctx)
+        if isinstance(reader, FormatReader) and reader.warning:
+            ctx.note(f"warning: {reader.warning}")
         with ctx.cluster() as cluster, closing(Pipeline(ctx, cluster)) as pipeline:
             run = _Import(
                 ctx, cluster, pipeline, if_absent=if_absent, permanent=expiring == "permanent", dry_run=dry_run
@@ -101,67 +122,24 @@ def import_(
     ctx.output.emit(Report("kv.import", *ctx.changed(run.written > 0, text, **counts, export_revision=reader.revision)))
 
 
-class _Selection:
-    """The writes for an export: one for each chosen key that exists at the export's revision."""
-
-    def __init__(self, reader: ExportReader, old: bytes, new: bytes, expiring: str) -> None:
-        self._reader = reader
-        self._old, self._new = old, new
-        self._expiring = expiring
-        self._last_line: dict[bytes, int] = {}
-        """The keys that changed during the export, each with the line that counts."""
-        self._lines = 1
-        self.matches = False
-        self.skipped = 0
-        self.shortest: kv.PutExpiring | None = None
-        """A write with the shortest time to live; None: no write has one."""
-
-    @property
-    def share(self) -> float:
-        """How much of the export was given, from 0 to 1."""
-        return self._reader.number / self._lines
-
-    def check(self, ctx: CommandContext) -> None:
-        """Read all of the export. Raises CommandError if it cannot be imported."""
-        progress, reader = ctx.progress(), self._reader
-        for key, _, ttl_ms, revision in reader.items():
-            if not reader.number % BATCH_KEYS:
-                progress(f"checking {reader.name}: line {reader.number}")
-            if not key.startswith(self._old):
-                continue
-            self.matches = True
-            if revision:
-                self._last_line[key] = reader.number
-            if not 0 < (size := len(key) - len(self._old) + len(self._new)) <= kv.KEY_BYTES_MAX:
-                raise UsageError(
-                    f"the key in line {reader.number} would have {size} bytes",
-                    f"a key has from 1 to {kv.KEY_BYTES_MAX} bytes",
-                    "give another --to",
-                )
-            if ttl_ms and self._expiring == "keep" and (self.shortest is None or ttl_ms < self.shortest.ttl_ms):
-                self.shortest = kv.PutExpiring(self._new + key[len(self._old) :], b"", ttl_ms)
-        self._lines = reader.number
-
-    def batches(self) -> Iterator[list[Item]]:
-        """Give the chosen keys under their new names, some at a time."""
-        batch: list[Item] = []
-        size = 0
-        reader, cut = self._reader, len(self._old)
-        for key, value, ttl_ms, _ in reader.items():
-            is_last = self._last_line.get(key, reader.number) == reader.number
-            if value is None or not is_last or not key.startswith(self._old):
-                continue
-            if ttl_ms and self._expiring == "skip":
-                self.skipped += 1
-                continue
-            key = self._new + key[cut:]
-            if batch and (len(batch) == BATCH_KEYS or size + len(key) + len(value) > BATCH_BYTES):
-                yield batch
-                batch, size = [], 0
-            batch.append(Item(key, value, ttl_ms))
-            size += len(key) + len(value)
-        if batch:
-            yield batch
+@contextmanager
+def _name_format(ctx: CommandContext, source: InputFile, given: str) -> Iterator[None]:
+    """If the block refuses a file that another --format would read, put that command into the error."""
+    try:
+        yield
+    except (NotAsWritten, WrongFormat) as error:
+        found, description = recognize(source) or ("", "")
+        if given != "export":
+            if found not in ("", given) and (found, given) != ("export", "jsonl"):
+                error.next_step += f"; if it is {description}, run: {ctx.again(format_=found)}"
+        elif found == "export":
+            error.next_step += f"; if you edited it on purpose: {ctx.again(format_='jsonl')}"
+        elif found:
+            again = f"give its --format: {ctx.again(format_=found)}"
+            raise WrongFormat(f"{source.name} is not an export", f"it looks like {description}", again) from error
+        else:
+            error.next_step = f"for other data, give --format {'|'.join(READERS)}; or {error.next_step}"
+        raise
 
 
 class _Import:
@@ -183,13 +161,15 @@ class _Import:
         self._if_absent = if_absent
         self._dry_run = dry_run
         self._permanent = permanent
+        self._prefixes = readable_prefixes(cluster.call_any, named=ctx.trust is not None)
         self.seen = self.written = self.still_expiring = 0
         self.first_expiring = b""
         """The first key that has a time to live only in the cluster."""
 
-    def write_all(self, chosen: _Selection) -> None:
+    def write_all(self, chosen: Selection) -> None:
         """Raises CommandError."""
         progress, again = self._ctx.progress(), f"run it again for the rest: {self._ctx.again()}"
+        self._check_access(chosen)
         has_ttls = self._cluster.leader_status(self._ctx.timeout).level >= kv.LATER_LEVEL
         if chosen.shortest is not None:
             self._check_ttl(chosen.shortest)
@@ -210,6 +190,15 @@ class _Import:
                 if self._pipeline.has_written:
                     raise stopped_halfway(f"the import stopped {done()}", error, again) from error
                 raise
+
+    def _check_access(self, chosen: Selection) -> None:
+        """If a key is outside the caller's prefixes, let a node refuse it before anything is written."""
+        if b"" in self._prefixes:
+            return
+        outside = next((item.key for item in chosen.items() if not item.key.startswith(self._prefixes)), None)
+        self._cluster.deadline = Deadline(self._ctx.timeout)
+        if outside is not None:
+            evaluate(self._cluster, outside, kv.Put(outside, b""))
 
     def _check_ttl(self, put: kv.PutExpiring) -> None:
         try:
@@ -247,7 +236,11 @@ class _Import:
 
     def _present(self, keys: list[bytes]) -> Iterator[tuple[kv.KeyValue, bool]]:
         """Give those of these sorted keys that the cluster has, and perhaps others, each with whether it expires."""
-        # The caller may have the right to read only some prefixes.
+        # The caller may have the right to read only some prefixes, so no read may span two of them.
+        for _, group in groupby(keys, lambda key: next(filter(key.startswith, self._prefixes), b"")):
+            yield from self._present_in_range(list(group))
+
+    def _present_in_range(self, keys: list[bytes]) -> Iterator[tuple[kv.KeyValue, bool]]:
         prefix = commonprefix([keys[0], keys[-1]]) or b""  # noqa: RUF071
         while keys:
             self._cluster.deadline = Deadline(self._ctx.timeout)
