@@ -32,13 +32,7 @@ from raftnode.wire.counted import counted
 ENTRY_KEYS: Final = 100
 """How many keys one transaction writes."""
 
-FORMAT = Opt(
-    "--format",
-    "What wrote the file: export (kv export), consul (consul kv export), etcd (etcdctl get -w json), json (one object "
-    "of keys and values) or jsonl (kv list -o jsonl, or an edited export).",
-    "WORD",
-    ("export", *READERS),
-)
+FORMAT = Opt("--format", "The file's format. For an edited export, give jsonl.", "WORD", ("export", *READERS))
 FROM = Opt("--from", "Only the keys that begin with this; without it, the export's prefix.", "PREFIX")
 TO = Opt("--to", "Replace that beginning with this.", "PREFIX")
 EXPIRING = Opt(
