@@ -48,13 +48,6 @@ _OF_OTHERS: Final = {"member.impaired": "member", "member.recovered": "member", 
 
 CHANGE: Final = "change"
 
-_WARNINGS: Final = frozenset({"access.denied", "peer.refused", "snapshot.failed", "tls.reload_failed"}) | {
-    "tls.expiring",
-    "tls.expired_peer",
-    "tls.useless_revocation",
-}
-"""Events that are complete reports in themselves."""
-
 _FAULTS: Final = {
     "node.stopped": "run",
     "node.failed": "run",
@@ -111,7 +104,7 @@ class Case:
     others: Others = field(default_factory=Others)
     """The other nodes that could not help while it made writes impossible."""
     kind: str = ""
-    """Empty: a node's trouble. CHANGE: a member's change. Else a type in _WARNINGS."""
+    """Empty: a node's trouble. CHANGE: a member's change."""
     unconfirmed: float = float("-inf")
     """When a leader was elected that has not reported yet whether the node is still impaired."""
     away: float = 0.0
@@ -259,7 +252,7 @@ class Cases:
         self.stopping: dict[str, float] = {}
         """When a leader began to stop, which takes seconds if no other node takes over."""
         self._latest: dict[tuple[str, str, str], Case] = {}
-        """The latest case by the node, the kind, and the fault, or the subject of a warning."""
+        """The latest case by the node, the kind, and the fault."""
         self._apart: dict[str, list[Case]] = {}
         """Each node's cases of the fault "apart"."""
         self._runs, self._added = runs, added
@@ -297,8 +290,6 @@ class Cases:
                 self.add(node, event, at)
         elif event.type in MEMBER_CHANGES:
             self._take_change(event, at)
-        elif event.type in _WARNINGS:
-            self.add(event.node, event, at, event.type)
         elif event.type == "peer.connected":
             self._connected.setdefault(str(data.get("peer")), at)
         elif event.type == "peer.disconnected":
@@ -329,10 +320,9 @@ class Cases:
                 contact.begun = min(at, contact.refused_at)
                 contact.last = contact.last if contact.having("node.refused") else at
         fault = "" if kind else _fault(event)
-        about = str(event.data.get("caller", event.data.get("peer", ""))) if kind in _WARNINGS else fault
-        case = self._latest.get((node, kind, about))
+        case = self._latest.get((node, kind, fault))
         if case is None or not self._joins(case, event, at):
-            case = self._begin(Case(node, begun, at, kind=kind, fault=fault, gaps=self._runs.gaps(node)), about)
+            case = self._begin(Case(node, begun, at, kind=kind, fault=fault, gaps=self._runs.gaps(node)))
         case.begun, case.last = min(case.begun, begun), max(case.last, at)
         case.events.append(event)
         case.closes(_CLOSES.get(event.type, ""), at)
@@ -370,7 +360,7 @@ class Cases:
             is_next = any(earlier.type == _COMPLETES.get(event.type) for earlier in case.events)
             return at - case.last <= (REPEAT_S if is_next else JOIN_S)
         repeats = event.type == case.events[-1].type == "node.refused"
-        patience = REPEAT_S if case.kind or repeats else JOIN_S
+        patience = REPEAT_S if repeats else JOIN_S
         begins = event.type in _BEGINS and not (case.fault == "full" and event.type == "member.impaired")
         # If the new leader has heard from the node, the earlier trouble had ended.
         has_answered = heard_ago(event) is not None and _begun(event, at) > case.unconfirmed + LOOK_S
@@ -427,7 +417,7 @@ class Cases:
         near = [] if is_start else self._apart.setdefault(way.node, [])
         case = next((c for c in reversed(near) if c.is_near(begun, ended)), None)
         if case is None:
-            case = self._begin(Case(way.node, begun, ended, fault="apart", gaps=self._runs.gaps(way.node)), "apart")
+            case = self._begin(Case(way.node, begun, ended, fault="apart", gaps=self._runs.gaps(way.node)))
             near.append(case)
         case.begun, case.last = min(case.begun, begun), max(case.last, ended)
         case.events += way.events
@@ -438,12 +428,12 @@ class Cases:
             case.open.add("impaired")
         return case
 
-    def _begin(self, case: Case, about: str) -> Case:
+    def _begin(self, case: Case) -> Case:
         """Add a new case, which becomes the latest one unless it is old."""
         self.found.append(case)
-        latest = self._latest.get((case.node, case.kind, about))
+        latest = self._latest.get((case.node, case.kind, case.fault))
         if latest is None or latest.last <= case.last:
-            self._latest[case.node, case.kind, about] = case
+            self._latest[case.node, case.kind, case.fault] = case
         return case
 
     def leader_elected(self, leader: str, at: float, term: int) -> None:

@@ -60,9 +60,6 @@ def tell(case: Case, heard: Collection[str]) -> Story | None:
         return None
     if case.kind == CHANGE:
         return about_members(case)
-    if case.kind:
-        times = f", {len(case.events)} times" if len(case.events) > 1 else ""
-        return Story(case.kind, f"{case.node} recorded {case.kind}{times}: {_details(case.events)}")
     starts = case.having("node.started")
     story = _about_cluster(case, starts) if starts and not case.node else None
     refusal = _about_refusal(case)
@@ -480,12 +477,3 @@ def reason_of(event: EventRecord) -> str:
 def _host(client: object) -> str:
     """Return a client's address without its port, which differs with each command."""
     return str(client).rpartition(":")[0] or str(client)
-
-
-def _details(events: Sequence[EventRecord]) -> str:
-    """Return the fields of the last event, and those that are not the same in all events."""
-    last = events[-1].data
-    shared = [name for name in last if all(event.data.get(name) == last[name] for event in events)]
-    same = " ".join(f"{name}={last[name]}" for name in shared)
-    other = " ".join(f"{name}={value}" for name, value in last.items() if name not in shared)
-    return "; ".join(part for part in (same, f"the last one: {other}" if other else "") if part)

@@ -116,7 +116,7 @@ def find_incidents(events: Sequence[EventRecord]) -> list[Incident]:
         node.wiped          it was started without the data that it had
         writes.stopped      a leader could commit nothing for a moment, and no other event says more
         node.paused, node.unreachable, node.impaired, node.refused, storage.full, storage.slow
-        members.changed     and the types of events that are warnings, such as access.denied
+        events.not_saved, members.changed
     """
     events = with_names(events)
     cases = _sort(events)

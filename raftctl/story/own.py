@@ -64,7 +64,7 @@ class _Record:
         self._open: dict[str, _Line] = {}
         """The states that have not ended: "stopped", "full" and "seeks"."""
         self._simple = Cases(Runs(), {})
-        """Pauses, slow disks, refusals and warnings, whose events are complete reports."""
+        """Pauses, slow disks and refusals, whose events are complete reports."""
         self._before = ""
         """The leader that the node lost last; empty: it has had none since its start."""
         self._why: list[EventRecord] = []

@@ -1,4 +1,4 @@
-"""Finds problems in the nodes' statuses: failed connections, an unreachable leader, and copied or replaced data."""
+"""Finds problems in nodes' statuses: failed connections, an unreachable leader, copied, replaced or damaged data."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
@@ -8,6 +8,7 @@ from raftctl.output.text import escape_text
 from raftnode.config.text import name_list
 from raftnode.wire.address import cannot_connect
 from raftnode.wire.common import MemberStatus, NodeStatus
+from raftnode.wire.counted import counted
 from raftnode.wire.hello import DISTRUST
 from raftnode.wire.tolerance import MemberState
 
@@ -226,6 +227,28 @@ def replaced_problems(statuses: Sequence[NodeStatus]) -> list[Problem]:
         "stop all writes, and save that data: see THE MAJORITY IS LOST in raft-operations(7)"
     )
     return [Problem(REPLACED, "", text)]
+
+
+DAMAGED: Final = "storage.damaged"
+"""A node has a damaged file that it has not healed yet. It works, but could not start again."""
+
+
+def describe_damage(file: str, reason: str) -> str:
+    """Return what is wrong with a file. The advice at the end of `reason` is left out: it is for a failed start."""
+    what = reason.partition("; ")[0]
+    return what if file in what else f"{file}: {what}"
+
+
+def damage_problems(statuses: Iterable[NodeStatus]) -> Iterator[Problem]:
+    """Give a problem for each node with damaged files."""
+    for status in statuses:
+        if files := status.damaged_files:
+            first = describe_damage(*next(iter(files.items())))
+            text = (
+                f"{status.node_name} has {counted(len(files), 'damaged file')} ({first}); do not restart it before it "
+                "has healed itself; if this lasts, see: raftctl doctor"
+            )
+            yield Problem(DAMAGED, status.node_name, escape_text(text))
 
 
 def _dial_refusal(status: NodeStatus, member: int) -> str:

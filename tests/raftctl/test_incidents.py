@@ -574,23 +574,6 @@ def test_a_leader_whose_events_begin_later_is_told_as_lost() -> None:
         assert "; nobody could write for about " in text.rpartition("was elected")[2]
 
 
-def test_requests_of_different_callers_are_told_apart() -> None:
-    """And what only the last of several events has is not said of all."""
-    last = timeline(morning_after(nothing))[-1]
-    asked = [("app", "Write"), ("backup", "Read"), ("app", "Read"), ("app", "Write")]
-    denied = [
-        msgspec.structs.replace(
-            last, cursor=f"1:{number}", type="access.denied", data={"caller": caller, "request": request}
-        )
-        for number, (caller, request) in enumerate(asked, 900)
-    ]
-    texts = [incident.text for incident in find_incidents(denied)]
-    assert texts == [
-        f"{last.node} recorded access.denied, 3 times: caller=app; the last one: request=Write",
-        f"{last.node} recorded access.denied: caller=backup request=Read",
-    ]
-
-
 def test_a_refusal_after_an_election_is_not_its_cause() -> None:
     """The leader was killed, and came back with the data of another cluster."""
     events = timeline(morning_after(killed_for_good))

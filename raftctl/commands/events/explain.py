@@ -9,6 +9,7 @@ from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.commands.events.records import NODE, event_record, gap_record
 from raftctl.commands.events.stream import StreamedEvent, read_range
+from raftctl.commands.events.unexplained import with_unexplained
 from raftctl.commands.events.when import SINCE, UNTIL, Range, chosen_range
 from raftctl.inspect.data_dir import DATA_DIR
 from raftctl.output.output import note
@@ -51,6 +52,9 @@ def explain(
     sentence rests on recorded events. An incident that is partly between --since and --until is shown completely. -o
     json and -o jsonl add the events of each incident, and when it made writes impossible.
 
+    A damaged file is an incident until the node has healed it. A warning or an error that belongs to no other incident
+    is shown with its fields, and repeated ones share a line. So is a type of event that this version does not know.
+
     With --node or --data-dir, or if most voters do not answer, it shows only what each node recorded. A node's
     events do not show what happened to the others, nor all times without writes: `outages_known` is then false.
 
@@ -70,6 +74,7 @@ def explain(
     is_partial = bool(missing_nodes(events)) if node is not None or data_dir is not None else is_minority(events)
     events = events if is_partial else without_late_leaders(events)
     all_incidents = find_own_incidents(events) if is_partial else find_incidents(events)
+    all_incidents = with_unexplained(all_incidents, events, is_blind=is_partial)
     incidents = [incident for incident in all_incidents if _is_within(incident, range)]
     outages = outages_of(all_incidents)
     quiet = "" if incidents else _nothing(range, events[0].ts if events else "")
