@@ -10,7 +10,7 @@ from typing import Final
 from raftctl.diagnosis.findings import MANUAL, MANUAL_PAGE, Facts, Finding, Severity, by_urgency, find_large_files
 from raftctl.output.text import human_duration
 from raftctl.view.cluster_view import CUT_OFF, DOWN, FOREIGN, FULL, Member, foreign_options
-from raftctl.view.problems import COPIED, REPLACED, SETTLED_MS, Problem, reach_table, replaced_data
+from raftctl.view.problems import COPIED, DAMAGED, REPLACED, SETTLED_MS, Problem, reach_table, replaced_data
 from raftctl.view.take import UNKNOWN_DIR
 from raftnode.config.cluster_file import join_command, move_away
 from raftnode.config.text import quote
@@ -51,7 +51,7 @@ def member_findings(facts: Facts) -> Iterator[Finding]:
         if problem.code == REPLACED:
             evidence = tuple(effect.text for effect in isolated)
             yield Finding(Severity.CRITICAL, REPLACED, "", problem.text, *_save_the_rest(facts), evidence)
-        elif problem in isolated:
+        elif problem in isolated or problem.code == DAMAGED:
             continue
         elif problem.code == COPIED:
             yield _copy_finding(facts, problem)
