@@ -8,7 +8,7 @@ from itertools import chain
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from raftctl.cli.context import CommandContext
-from raftctl.diagnosis import members, nodes, record, settings, votes
+from raftctl.diagnosis import damage, members, nodes, record, settings, votes
 from raftctl.diagnosis.findings import Facts, Finding, Severity, by_urgency, count_findings, for_program, worst
 from raftctl.view.cluster_view import HEALTHY, View
 from raftctl.view.take import UNKNOWN_DIR
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 Check = Callable[[Facts], Iterator[Finding]]
 
-HEALTH: Final[tuple[Check, ...]] = (members.member_findings, members.cluster_findings)
+HEALTH: Final[tuple[Check, ...]] = (members.member_findings, members.cluster_findings, damage.find_damaged_files)
 """The checks of `cluster health`."""
 
 CHECKS: Final[tuple[Check, ...]] = (
@@ -41,6 +41,7 @@ CHECKS: Final[tuple[Check, ...]] = (
     nodes.find_slow_disks,
     nodes.find_wrong_clocks,
     *HEALTH,
+    damage.find_recorded_damage,
     nodes.find_small_disks,
     nodes.find_slow_links,
     settings.find_different_settings,

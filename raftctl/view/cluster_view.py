@@ -12,6 +12,7 @@ from raftctl.view.problems import (
     Problem,
     connection_problems,
     copy_problems,
+    damage_problems,
     followed_leader,
     replaced_data,
     replaced_problems,
@@ -107,10 +108,17 @@ class Member(NamedTuple):
         return "out of disk space" if self.state == FULL else self.state
 
     @property
+    def is_damaged(self) -> bool:
+        """Whether it reports damaged files, with which it could not start again."""
+        return self.status is not None and bool(self.status.damaged_files)
+
+    @property
     def state_text(self) -> str:
-        """Its state for people, which says if a healthy member has no leader or is drained."""
+        """Its state for people, which says if a healthy member has damaged files, has no leader or is drained."""
         if self.state != HEALTHY:
             return self.state
+        if self.is_damaged:
+            return "damaged"
         return "no-leader" if self.is_leaderless else "drained" if self.drained else HEALTHY
 
     @property
@@ -144,6 +152,7 @@ class Member(NamedTuple):
             "snapshot_index": status.snapshot_index if status else None,
             "tls": tls_record(status.tls) if status else None,
             "reload_failures": status.reload_failures if status else None,
+            "damaged_files": status.damaged_files if status else None,
             "drained": self.drained,
             "priority": status.priority if status else None,
             "level": status.level if status else None,
@@ -314,7 +323,8 @@ def build_view(
     quorum = len(voters) // 2 + 1
     # Nodes with the old data refuse those of a new cluster, so this is not a network problem.
     causes = replaced or connections
-    found = [*copy_problems(statuses), *causes, *certificate_problems(statuses, now), *reload_problems(statuses)]
+    found = [*copy_problems(statuses), *causes, *damage_problems(reporting)]
+    found += [*certificate_problems(statuses, now), *reload_problems(statuses)]
     if alone:
         health, problems = "no-quorum", tuple(_cut_off_problems(alone, members, quorum, silent, found))
     else:

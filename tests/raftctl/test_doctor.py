@@ -1197,9 +1197,9 @@ def test_doctor_breaks_its_lines_between_words(well: FakeCluster, columns: int) 
 
 def test_every_check_is_in_the_table() -> None:
     """A function that looks for something and is not called finds nothing."""
-    from raftctl.diagnosis import members, nodes, record, settings, votes
+    from raftctl.diagnosis import damage, members, nodes, record, settings, votes
 
-    modules = (members, nodes, record, settings, votes)
+    modules = (damage, members, nodes, record, settings, votes)
     written = {
         f
         for m in modules

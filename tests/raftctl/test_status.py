@@ -303,6 +303,7 @@ def test_status_asks_every_member_from_one_endpoint(cluster: FakeCluster, cli: C
         "snapshot_index",
         "tls",
         "reload_failures",
+        "damaged_files",
         "drained",
         "priority",
         "level",
