@@ -7,6 +7,7 @@ import pytest
 
 from raftnode.wire import client as wire
 from tests.raftctl.conftest import Cli
+from tests.raftctl.test_damage import damage_n3
 from tests.support.fake_node import FakeCluster, Reply
 
 
@@ -109,3 +110,22 @@ def test_a_snapshot_of_all_members_and_of_one_is_refused(cluster: FakeCluster, c
     got = cli("snapshot trigger --all --node n2")
     assert (got.code, cluster.count(wire.TriggerSnapshot)) == (2, 0)
     assert "--all and --node exclude each other" in got.err
+
+
+@pytest.mark.parametrize("kind", ["voter", "learner"])
+def test_a_member_with_damaged_files_cannot_be_stopped(cluster: FakeCluster, cli: Cli, kind: str) -> None:
+    """It would not start again. It still works, so it counts for the others."""
+    damage_n3(cluster)
+    assert cli("member can-stop n2").code == 0
+    if kind == "learner":
+        assert cli("member demote n3").code == 0
+    got = cli("member can-stop n3 -o json")
+    assert (got.code, got.error, got.json["can_stop"]) == (6, "E_REFUSED", False)
+    assert "damaged" in got.json["reasons"][0]
+
+
+def test_drain_waits_until_a_member_has_healed_its_files(cluster: FakeCluster, cli: Cli) -> None:
+    """A script restarts the member as soon as the command succeeds."""
+    damage_n3(cluster)
+    got = cli("member drain n3 --timeout 0.5s")
+    assert (got.code, "damaged" in got.err) == (7, True)

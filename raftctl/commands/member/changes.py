@@ -217,12 +217,19 @@ class Stop(NamedTuple):
 
     @property
     def allowed(self) -> bool:
-        """Whether the others can work without it."""
-        return not self.votes or (self.left >= self.quorum and not self.joint)
+        """Whether the others can work without it, and it could start again."""
+        return not self.member.is_damaged and (not self.votes or (self.left >= self.quorum and not self.joint))
+
+    @property
+    def damage(self) -> list[str]:
+        """The reason why it could not start again, if there is one."""
+        return [f"{self.member.name} has damaged files, and would not start again"] if self.member.is_damaged else []
 
     @property
     def arithmetic(self) -> str:
         """The numbers behind the verdict, in words."""
+        if self.damage:
+            return "; ".join([*self.damage, *self.reasons])
         if not self.votes:
             return f"it is {with_article(self.member.kind)}, which does not count for the quorum"
         reasons = [
@@ -236,6 +243,8 @@ class Stop(NamedTuple):
     @property
     def next_step(self) -> str:
         """The advice if the member cannot be stopped."""
+        if self.damage:
+            return "repeat this when it has healed itself; if that does not happen, see: raftctl doctor"
         if self.voters - 1 < self.quorum:
             return "the cluster is too small to spare a voter; add one: raftctl member add NAME --address HOST:PORT"
         return "repeat this when the others are back; see them: raftctl status"
@@ -249,7 +258,7 @@ class Stop(NamedTuple):
             "voters_left": self.left,
             "quorum": self.quorum,
             "joint": self.joint,
-            "reasons": list(self.reasons),
+            "reasons": [*self.damage, *self.reasons],
         }
 
 

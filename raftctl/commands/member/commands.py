@@ -297,20 +297,21 @@ def can_stop(ctx: CommandContext, member: Annotated[str, MEMBER]) -> None:
     """Say whether the cluster keeps working while a member is stopped. The exit code is the verdict.
 
     It counts only voters that have answered since the command began, have caught up and are not drained. A learner or
-    an observer can always be stopped.
+    an observer does not count for the quorum. No member can be stopped while it has damaged files, because it would not
+    start again.
 
     - 0: It can be stopped now.
     - 3: There is no such member.
     - 4: No node answers.
     - 5: There is no leader, so the answer is not known.
-    - 6: The others would not be a quorum.
+    - 6: The others would not be a quorum, or the member has damaged files.
 
     Example: raftctl member can-stop n2 && echo "n2 can be stopped"
     """
     with ctx.cluster() as cluster:
         view = take_view(cluster, ROUND_S)
         stop = evaluate_stop(view, find_one_member(view, member))
-        if stop.votes and view.leader is None:
+        if stop.votes and not stop.damage and view.leader is None:
             view = view_with_leader(cluster)
             stop = evaluate_stop(view, find_one_member(view, member))
     name = stop.member.name
@@ -319,7 +320,7 @@ def can_stop(ctx: CommandContext, member: Annotated[str, MEMBER]) -> None:
     text = f"{verdict}: {stop.arithmetic}" if stop.allowed else verdict
     ctx.output.emit(Report("member.can_stop", data, printable(text), names=[name] * stop.allowed))
     if not stop.allowed:
-        raise RefusedError(verdict, stop.arithmetic, stop.next_step, code="E_QUORUM")
+        raise RefusedError(verdict, stop.arithmetic, stop.next_step, code="E_REFUSED" if stop.damage else "E_QUORUM")
 
 
 def _check_can_lead(member: Member, leader: NodeStatus) -> None:
