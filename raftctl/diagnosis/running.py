@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from raftctl.diagnosis import nodes, settings
+from raftctl.diagnosis.damage import find_damaged_files
 from raftctl.diagnosis.findings import (
     AT_AUTHORITY,
     MANUAL_PAGE,
@@ -274,6 +275,8 @@ def diagnose_running(directory: NodeDirectory, node: RunningNode) -> Iterator[Fi
         text = f"the disk of {status.node_name} is full: it takes no entries"
         large = find_large_files(process.data_dir)
         yield Finding(Severity.CRITICAL, "disk.full", status.node_name, text, large, status.node_name)
+    for damaged in find_damaged_files(Facts(time.time(), build_view([status]))):
+        yield damaged._replace(next=f"{damaged.next} -e {quote(node.address)}{_with(node)}")
     if node.copied_on:
         text = describe_copies(status.node_name, node.copied_on)
         yield Finding(

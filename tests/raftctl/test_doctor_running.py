@@ -302,3 +302,10 @@ def test_an_address_that_the_machine_has_lost_is_named(cli: Cli, here: Here, mon
     _, found = examine(cli, here)
     assert found["code"] == "address.gone"
     assert "raftctl member update n1 --address " in found["evidence"][1]
+
+
+def test_a_node_with_damaged_files_is_not_to_be_restarted(cli: Cli, here: Here) -> None:
+    here.fields["damaged_files"] = {"/d/wal/segment-000000000001.wal": "wrong checksum"}
+    _, found = examine(cli, here)
+    assert (found["code"], "do not restart" in found["text"]) == ("storage.damaged", True)
+    assert found["next"].endswith(f" -e {here.node.address}")
