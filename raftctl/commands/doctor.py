@@ -45,8 +45,8 @@ def doctor(
     - warning: It works, but needs attention soon.
     - note: Worth knowing. Nothing is wrong. Without other findings, notes are on standard error.
 
-    It checks the members and their votes, the leader and the latest elections, disks, clocks, connections,
-    certificates, versions, settings and backups.
+    It checks the members and their votes, the leader and the latest elections, disks, damaged files, clocks,
+    connections, certificates, versions, settings and backups.
 
     With --data-dir it checks one node, without asking other machines; run it on that node's machine. It checks the
     data, the settings, the certificate and the disk. If the node has ended, it says why, and whether anything prevents

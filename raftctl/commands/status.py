@@ -46,6 +46,7 @@ def status(
     - unreachable: It answers the other members, but not us.
 
     A healthy member that is drained is shown as drained: see raftctl member drain. In JSON it has `drained`.
+    A member with damaged files is shown as damaged until it has healed them. Do not restart it before then.
     While no leader is known, a member without another problem is shown as no-leader. In JSON it is `healthy`.
 
     The states of a member that does not count as up are:
@@ -64,10 +65,12 @@ def status(
     member can return to that version.
 
     Problems are reported on standard error. Even if all nodes are up, the cluster is degraded if a node's certificate
-    ends within 14 days, or its authority within 30 days. It is also degraded if a node cannot use its new settings or
-    TLS files and continues with the old ones. If a client's certificate ends soon, that is only a warning.
+    ends within 14 days, or its authority within 30 days. It is also degraded if a node has damaged files, or cannot use
+    its new settings or TLS files and continues with the old ones. If a client's certificate ends soon, that is only a
+    warning.
 
-    In JSON, a member that answers has `reload_failures` (why it still uses old settings or files), and `tls` with:
+    In JSON, a member that answers has `damaged_files` (the reason for each path), `reload_failures` (why it still uses
+    old settings or files), and `tls` with:
 
     - mode: required, optional or off, as in node.toml(5).
     - until: When its certificate ends, or its authority if that is earlier.

@@ -41,6 +41,7 @@ _STYLES: Final = {
     "DEGRADED": "bold yellow",
     "lagging": "yellow",
     "no-leader": "yellow",
+    "damaged": "red",
     "isolated": "red",
     "rejected": "red",
     "foreign": "red",

@@ -25,7 +25,7 @@ def health(ctx: CommandContext, *, check: Annotated[bool, CHECK] = False) -> Non
 
     - 0: OK.
     - 1: There are warnings.
-    - 2: A voter is down, the cluster does not work, or no node answers.
+    - 2: A voter is down, a node has damaged files, the cluster does not work, or no node answers.
     - 3: Unknown, for example because of a wrong option.
 
     Example: raftctl cluster health || notify-the-operator
