@@ -6,20 +6,26 @@ at once.
 
 import threading
 import time
+from collections.abc import Sequence
 from contextlib import AbstractContextManager
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftctl.cli.context import CommandContext
-from raftctl.commands.events.records import event_row
+from raftctl.commands.events.routine import Routine
+from raftctl.commands.events.sentences import sentence, type_and_fields
 from raftctl.commands.events.stream import EventStream, StreamedEvent
+from raftctl.commands.events.table import LEVEL_STYLES, day_and_time, level_of
 from raftctl.commands.events.when import Range
 from raftctl.output.report import Report
-from raftctl.output.screen import Page, Screen
-from raftctl.output.text import human_duration, with_local_times
+from raftctl.output.screen import LogLine, Page, Screen
+from raftctl.output.table import column_widths
+from raftctl.output.terminal import padded
+from raftctl.output.text import escape_text, human_duration, with_local_times
 from raftctl.view.cluster_view import View
 from raftctl.view.top import IMPORTANCE, ORDERS, Sample, Sampler, top_report
 from raftnode.config.errors import CommandError, Unreachable
 from raftnode.config.values import rfc3339
+from raftnode.wire.counted import counted
 
 TICK_S: Final = 0.25
 """How often the screen is redrawn, because ages grow and the terminal's size may change."""
@@ -27,10 +33,17 @@ TICK_S: Final = 0.25
 EVENTS_MAX: Final = 100
 
 
-class SamplingThread(threading.Thread):
-    """Keeps the newest sample and the last events, until the process ends."""
+class Remark(NamedTuple):
+    """A message about the events, such as a gap, and when it came."""
 
-    def __init__(self, sampler: Sampler, every: float) -> None:
+    ts: str
+    text: str
+
+
+class SamplingThread(threading.Thread):
+    """Keeps the newest sample and the last events, until the process ends. `wide`: also the routine events."""
+
+    def __init__(self, sampler: Sampler, every: float, *, wide: bool = False) -> None:
         super().__init__(daemon=True)
         self.latest: tuple[float, Sample] | None = None
         """The newest sample, and when it was complete."""
@@ -38,8 +51,11 @@ class SamplingThread(threading.Thread):
         """When the nodes stopped answering, and why; None if one answers."""
         self.failure: Exception | None = None
         """What ended the thread."""
-        self.events: tuple[StreamedEvent | str, ...] = ()
-        """The last events, newest first. A text is a remark about them."""
+        self.events: tuple[StreamedEvent | Remark, ...] = ()
+        """The last events, newest first."""
+        self.is_wide = wide
+        self.folded = 0
+        """How many routine events were left out."""
         self.events_missing = ""
         """Why events are missing."""
         self.goes_on = threading.Event()
@@ -49,6 +65,7 @@ class SamplingThread(threading.Thread):
         self._every = every
         self._stream = EventStream(sampler.cluster, "", None, Range(), say=self._remark)
         self._sources: set[int] = set()
+        self._routine = Routine()
 
     def run(self) -> None:
         """Ask the nodes, and raise nothing."""
@@ -87,22 +104,24 @@ class SamplingThread(threading.Thread):
         else:
             found, _ = self._stream.wait(0.0)
         for item in found:
-            if isinstance(item, StreamedEvent):
-                self._add(item)
-            else:
+            if not isinstance(item, StreamedEvent):
                 self._remark(item.text)
+            elif not self.is_wide and self._routine.covers(item.event):
+                self.folded += 1
+            else:
+                self._add(item)
 
     def _remark(self, text: str) -> None:
-        self._add(f"{with_local_times(rfc3339(time.time()))[11:19]}  {text}")
+        self._add(Remark(rfc3339(time.time()), text))
 
-    def _add(self, item: StreamedEvent | str) -> None:
+    def _add(self, item: StreamedEvent | Remark) -> None:
         self.events = (item, *self.events)[:EVENTS_MAX]
 
 
 def draw_live(ctx: CommandContext, on: AbstractContextManager[Screen], every: float) -> None:
     """Show the cluster until the user quits. Raises CommandError, KeyboardInterrupt."""
     # Not closed: the thread may still wait for an answer when the command ends.
-    watcher = SamplingThread(Sampler(ctx.cluster(), ctx.timeout), every)
+    watcher = SamplingThread(Sampler(ctx.cluster(), ctx.timeout), every, wide=ctx.output.format == "wide")
     orders = list(ORDERS)
     with on as screen:
         watcher.start()
@@ -139,14 +158,24 @@ def page(watcher: SamplingThread, order: str, now: float, clock: float) -> Page:
     notes += [watcher.events_missing] if watcher.events_missing else []
     report = top_report(sample, order)
     title = f"{silent}{report.title}  {today[11:19]}  answered {human_duration(sample.age)} ago"
-    events = [event_line(event, today) for event in watcher.events]
-    return Page(report._replace(title=title), IMPORTANCE, keys, notes, events)
+    log = event_lines(watcher.events, today[:10], wide=watcher.is_wide)
+    if watcher.folded:
+        log.insert(0, LogLine("", f"{counted(watcher.folded, 'routine event')} folded; -o wide shows all", "dim"))
+    return Page(report._replace(title=title), IMPORTANCE, keys, notes, log)
 
 
-def event_line(shown: StreamedEvent | str, today: str) -> str:
-    """Return an event on one line, with its time if it is from `today`, else with its date."""
-    if isinstance(shown, str):
-        return shown
-    time_of_event, node, _, kind, data, _ = event_row(shown)
-    ts = with_local_times(time_of_event)
-    return f"{ts[11:19] if ts[:10] == today[:10] else ts[:10]}  {node}  {kind}  {data}"
+def event_lines(events: Sequence[StreamedEvent | Remark], today: str, *, wide: bool) -> list[LogLine]:
+    """Return a line for each event, with its time if it is from `today`, else with its date."""
+    rows = [_cells(shown, today, wide=wide) for shown in events]
+    widths = column_widths(["", "", "error"], [row[:-1] for row in rows])
+    return [LogLine(padded(row[:-1], widths), row[-1], LEVEL_STYLES.get(row[2], "")) for row in rows]
+
+
+def _cells(shown: StreamedEvent | Remark, today: str, *, wide: bool) -> tuple[str, str, str, str]:
+    """Return the time, the node, the level and the text."""
+    day, clock = day_and_time(shown.ts if isinstance(shown, Remark) else shown.event.ts)
+    when = clock if day in ("", today) else day
+    if isinstance(shown, Remark):
+        return when, "", "", with_local_times(shown.text)
+    event = shown.event
+    return when, escape_text(event.node), level_of(event), type_and_fields(event) if wide else sentence(event)

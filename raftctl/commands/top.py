@@ -24,6 +24,8 @@ def top(
     - p: Pause, or go on.
     - s: Sort the members by another column: id, state (unhealthy members first), lag, fsync, reads or round trip.
 
+    The last events are below the table, newest first, as in `events tail`. Only -o wide shows the routine ones.
+
     A narrow terminal shows the most important columns. An unknown figure is `-`. In addition to the columns of `raftctl
     status`, there are:
 

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from raftctl.output.report import Column, Json, Report, StreamedList
     from raftctl.output.screen import Screen
     from raftctl.output.table import TableWriter
+    from raftctl.output.terminal import FlowingTable
 
 T = TypeVar("T")
 
@@ -42,6 +43,11 @@ class Output:
     def structured(self) -> bool:
         """Whether the output is for programs."""
         return self.format in ("json", "jsonl", "yaml")
+
+    @property
+    def is_terminal_table(self) -> bool:
+        """Whether the output is a table on a terminal. Only people read that, so it may change between versions."""
+        return self.format in ("table", "wide") and sys.stdout.isatty()
 
     @property
     def pipe(self) -> int | None:
@@ -138,7 +144,17 @@ class Output:
             return
         if self._stream is None:
             self._stream = self._writer(columns, is_stream=True)
-        for line in self._stream.lines([row]):
+        self.emit_lines(self._stream.lines([row]))
+
+    def flowing_table(self, header: Sequence[str], widths: Sequence[int] = ()) -> "FlowingTable":
+        """Return a table for a terminal. Print its lines with `emit_lines()`."""
+        from raftctl.output.terminal import FlowingTable
+
+        return FlowingTable(header, color=self._wants_color(), widths=widths)
+
+    def emit_lines(self, lines: Iterable[str]) -> None:
+        """Print the next lines of a stream unchanged. Raises OutputFailed, and ReaderGone to end the stream."""
+        for line in lines:
             _line(line)
         sys.stdout.flush()
 
@@ -165,7 +181,7 @@ class Output:
 
     def screen(self) -> "AbstractContextManager[Screen] | None":
         """Return the screen on which tables replace each other; None if they are printed one after the other."""
-        if self.format not in ("table", "wide") or not sys.stdout.isatty() or os.environ.get("TERM") == "dumb":
+        if not self.is_terminal_table or os.environ.get("TERM") == "dumb":
             return None
         from raftctl.output.screen import full_screen
 
@@ -176,14 +192,26 @@ class Output:
             title = printable(report.title, keep="\n")
             if sys.stdout.isatty():
                 title = with_local_times(title)
+            if report.columns and self.is_terminal_table:
+                from raftctl.output.terminal import wrapped_title
+
+                title = wrapped_title(title)
             if self._wants_color():
                 from raftctl.output.table import painted_title
 
                 title = painted_title(title)
             _line(title)
         if report.columns:
-            for text in self._writer(report.columns).lines(report.rows):
+            for text in self._table_lines(report):
                 _line(text)
+
+    def _table_lines(self, report: "Report") -> Iterator[str]:
+        writer = self._writer(report.columns)
+        if not self.is_terminal_table or not writer.header:
+            return writer.lines(report.rows)
+        from raftctl.output.terminal import whole_table
+
+        return whole_table(writer.header, [writer.cells(row) for row in report.rows], color=self._wants_color())
 
     def _writer(self, columns: "Sequence[Column]", *, is_stream: bool = False) -> "TableWriter":
         from raftctl.output.table import TableWriter
@@ -216,6 +244,13 @@ def note(*lines: str) -> None:
     if sys.stderr.isatty():
         lines = tuple(map(with_local_times, lines))
     print(*map(printable, lines), sep="\n", file=sys.stderr, flush=True)
+
+
+def note_wrapped(text: str) -> None:
+    """Print a message like `note()`; on a terminal, broken between words. Not for commands that users may paste."""
+    from raftctl.output.table import fold, terminal_columns
+
+    note(*fold(with_local_times(text), terminal_columns()) if sys.stderr.isatty() else [text])
 
 
 def draw_progress(line: str) -> None:

@@ -17,7 +17,8 @@ from rich.table import Table
 from rich.text import Text
 
 from raftctl.output.report import Report
-from raftctl.output.table import cells, column_widths, fit, most_important, rich_table, rich_title
+from raftctl.output.table import GAP, cells, column_widths, fit, most_important, rich_table, rich_title
+from raftctl.output.terminal import hanging
 from raftnode.config.text import printable
 
 SIZE: Final = (80, 24)
@@ -26,6 +27,18 @@ SIZE: Final = (80, 24)
 ENDING: Final = frozenset({signal.SIGINT, signal.SIGTERM, signal.SIGHUP})
 NOTED: Final = (*ENDING, signal.SIGTSTP, signal.SIGWINCH)
 """The signals that wait until the screen is drawn, because the terminal can only be restored between two drawings."""
+
+
+NUMBER_WIDTH: Final = 7
+"""A longer number does not displace a column. The columns move closer together instead."""
+
+
+class LogLine(NamedTuple):
+    """A line below the table. Its text continues on the next lines, right of `start`."""
+
+    start: str
+    text: str
+    style: str = ""
 
 
 class Page(NamedTuple):
@@ -38,8 +51,8 @@ class Page(NamedTuple):
     """A line below the title that explains the keys."""
     notes: Sequence[str]
     """Texts below the table, which are wrapped if they are long."""
-    log: Sequence[str]
-    """Lines below the notes, which are cut if they are long."""
+    log: Sequence[LogLine]
+    """Lines below the notes."""
 
 
 class Screen:
@@ -75,7 +88,11 @@ class Screen:
             *([Text()] if page.notes else []),
             *(Text(printable(note)) for note in page.notes),
             Text(),
-            *(Text(printable(line), no_wrap=True, overflow="ellipsis") for line in page.log),
+            *(
+                Text(line, style=style)
+                for start, text, style in page.log[: console.height]
+                for line in hanging(printable(start), printable(text), console.width)
+            ),
         ]
         self._live.update(Group(*parts), refresh=True)
 
@@ -84,9 +101,16 @@ class Screen:
         header, rows = cells(page.report, wide=True)
         widths = [max(w, self._widths.get(n, 0)) for n, w in zip(header, column_widths(header, rows), strict=True)]
         self._widths = dict(zip(header, widths, strict=True))
-        shown = most_important(header, widths, page.importance, room)
+        counted = [
+            min(width, max(NUMBER_WIDTH, len(name))) if any(row[at].isdigit() for row in rows) else width
+            for at, (name, width) in enumerate(self._widths.items())
+        ]
+        wanted = {header[at] for at in most_important(header, counted, page.importance, room)}
+        importance = [name for name in page.importance if name in wanted]
+        gap = GAP if len(most_important(header, widths, importance, room)) == len(wanted) else 1
+        shown = most_important(header, widths, importance, room, gap)
         chosen = [[row[at] for at in shown] for row in (header, *rows[:count])]
-        return rich_table(chosen[0], chosen[1:], fit([widths[at] for at in shown], room))
+        return rich_table(chosen[0], chosen[1:], fit([widths[at] for at in shown], room), gap)
 
     def key(self, seconds: float) -> str:
         """Return the key that is pressed within this time; "" for none, or if the screen must be redrawn.

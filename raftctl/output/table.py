@@ -56,7 +56,7 @@ _STYLES: Final = {
     "warning": "bold yellow",
 }
 
-_CODES: Final = {"bold": "1", "red": "31", "green": "32", "yellow": "33"}
+_CODES: Final = {"bold": "1", "dim": "2", "red": "31", "green": "32", "yellow": "33"}
 
 
 class TableWriter:
@@ -77,47 +77,53 @@ class TableWriter:
     ) -> None:
         self._shown = [i for i, c in enumerate(columns) if wide or not c.wide]
         self._times = [i for i, c in enumerate(columns) if c.is_time and local_times]
-        self._header = [columns[i].name for i in self._shown]
+        self.header = [columns[i].name for i in self._shown]
         self._room = terminal_columns() if color else None
         self._width_max = CELL_ALIGNED if is_stream else None
         self._widths: list[int] = []
 
     def lines(self, rows: Sequence[Sequence[str | None]]) -> Iterator[str]:
         """Give the lines of the next rows."""
-        if not self._header:
+        if not self.header:
             return
-        texts = [self._cells(row) for row in rows]
+        texts = [self.cells(row) for row in rows]
         is_first = not self._widths
-        widths = column_widths(self._header, texts)
+        widths = column_widths(self.header, texts)
         if self._width_max is not None:
             widths = [min(width, self._width_max) for width in widths]
         self._widths = widths if is_first else list(map(max, widths, self._widths))
         if self._room is None:
             if is_first:
-                yield aligned(self._header, self._widths)
+                yield aligned(self.header, self._widths)
             for cells in texts:
                 yield aligned(cells, self._widths)
             return
         fitted = fit(self._widths, self._room)
         if is_first:
-            yield aligned(self._header, fitted, ["bold"] * len(fitted))
+            yield aligned(self.header, fitted, ["bold"] * len(fitted))
         for cells in texts:
             yield from self._folded(cells, fitted)
 
-    def _cells(self, row: Sequence[str | None]) -> list[str]:
+    def cells(self, row: Sequence[str | None]) -> list[str]:
+        """Return the texts of a row's cells in the columns of the header."""
         if self._times:
             row = [with_local_times(cell) if i in self._times and cell else cell for i, cell in enumerate(row)]
         return [_text(row[i]) for i in self._shown]
 
     def _folded(self, cells: Sequence[str], fitted: Sequence[int]) -> Iterator[str]:
         """Give a row's lines. A cell that did not widen its column stays whole: the terminal breaks its line."""
-        styles = [_STYLES.get(cell, "") for cell in cells]
+        styles = state_styles(cells)
         parts = [
             fold(cell, width) if width < whole and width < cell_width(cell) <= whole else [cell]
             for cell, width, whole in zip(cells, fitted, self._widths, strict=True)
         ]
         for line in zip_longest(*parts, fillvalue=""):
             yield aligned(line, fitted, styles)
+
+
+def state_styles(cells: Sequence[str]) -> list[str]:
+    """Return the style of each cell: a state has a color."""
+    return [_STYLES.get(cell, "") for cell in cells]
 
 
 def cells(report: "Report", *, wide: bool) -> tuple[list[str], list[list[str]]]:
@@ -131,15 +137,16 @@ def _text(cell: str | None) -> str:
     return "-" if cell is None else printable(cell)
 
 
-def aligned(row: Sequence[str], widths: Sequence[int], styles: Sequence[str] = ()) -> str:
+def aligned(row: Sequence[str], widths: Sequence[int], styles: Sequence[str] = (), gap: int = GAP) -> str:
     """Return a row as a line, with these widths and styles."""
     blanks = [" " * (w - cell_width(c)) for c, w in zip(row, widths, strict=True)]
     if any(styles):
-        row = [_painted(c, style) for c, style in zip(row, styles, strict=True)]
-    return "  ".join(map(str.__add__, row, blanks)).rstrip()
+        row = [painted(c, style) for c, style in zip(row, styles, strict=True)]
+    return (" " * gap).join(map(str.__add__, row, blanks)).rstrip()
 
 
-def _painted(text: str, style: str) -> str:
+def painted(text: str, style: str) -> str:
+    """Return a text in a style, such as "bold red"."""
     return f"\x1b[{';'.join(_CODES[word] for word in style.split())}m{text}\x1b[0m" if text and style else text
 
 
@@ -158,8 +165,8 @@ def plain_lines(report: "Report", *, wide: bool) -> list[str]:
     return [*title, *TableWriter(report.columns, wide=wide).lines(report.rows)]
 
 
-def fold(text: str, width: int) -> list[str]:
-    """Return a text as lines of at most this width, broken between words where that is possible."""
+def fold(text: str, width: int, separators: str = "") -> list[str]:
+    """Return a text as lines of at most this width, broken between words, or else after one of the `separators`."""
     lines = []
     begin = 0
     while begin < len(text):
@@ -169,6 +176,8 @@ def fold(text: str, width: int) -> list[str]:
             lines.append(text[begin:space])
             begin = space + 1
         else:
+            if end < len(text):
+                end = max((text.rfind(mark, begin + 1, end) + 1 for mark in separators), default=0) or end
             lines.append(text[begin:end])
             begin = end
     return lines or [""]
@@ -188,9 +197,14 @@ def fit(widths: Sequence[int], room: int) -> list[int]:
     Ids, indexes and times stay whole: only columns of long cells shrink, the widest first, to no less than
     half of CELL_WHOLE.
     """
-    fitted = list(widths)
     least = [width if width <= CELL_WHOLE else CELL_WHOLE // 2 for width in widths]
-    excess = sum(widths) + GAP * len(widths) - room
+    return shrunk(widths, least, room - GAP * len(widths))
+
+
+def shrunk(widths: Sequence[int], least: list[int], total: int) -> list[int]:
+    """Return widths that add up to at most `total` if `least` allows it. The widest shrinks first."""
+    fitted = list(widths)
+    excess = sum(widths) - total
     while excess > 0 and fitted != least:
         widest = max((at for at in range(len(fitted)) if fitted[at] > least[at]), key=fitted.__getitem__)
         fitted[widest] -= 1
@@ -198,12 +212,14 @@ def fit(widths: Sequence[int], room: int) -> list[int]:
     return fitted
 
 
-def most_important(header: Sequence[str], widths: Sequence[int], importance: Sequence[str], room: int) -> list[int]:
+def most_important(
+    header: Sequence[str], widths: Sequence[int], importance: Sequence[str], room: int, gap: int = GAP
+) -> list[int]:
     """Return the positions of the columns that fit into `room`, chosen by importance. The first is always there."""
     chosen: list[int] = []
     for name in importance:
         at = header.index(name)
-        room -= min(widths[at], CELL_WHOLE // 2 if widths[at] > CELL_WHOLE else widths[at]) + GAP * bool(chosen)
+        room -= min(widths[at], CELL_WHOLE // 2 if widths[at] > CELL_WHOLE else widths[at]) + gap * bool(chosen)
         if room < 0 and chosen:
             break
         chosen.append(at)
@@ -240,7 +256,7 @@ def _column_width(cells: list[int]) -> int:
 def painted_title(title: str) -> str:
     """Return a report's title with its states in color."""
     for word, style in _STYLES.items():
-        title = title.replace(f" {word} ", f" {_painted(word, style)} ")
+        title = title.replace(f" {word} ", f" {painted(word, style)} ")
     return title
 
 
@@ -254,12 +270,12 @@ def rich_title(title: str) -> "Text":
     return text
 
 
-def rich_table(header: Sequence[str], rows: Sequence[Sequence[str]], widths: Sequence[int]) -> "Table":
+def rich_table(header: Sequence[str], rows: Sequence[Sequence[str]], widths: Sequence[int], gap: int) -> "Table":
     """Return the table with its states in color, for a screen."""
     from rich.table import Table
     from rich.text import Text
 
-    table = Table(box=None, pad_edge=False, padding=(0, GAP, 0, 0), header_style="bold")
+    table = Table(box=None, pad_edge=False, padding=(0, gap, 0, 0), header_style="bold")
     for name, width in zip(header, widths, strict=True):
         table.add_column(name, overflow="fold", no_wrap=False, width=width)
     for row in rows:

@@ -6,8 +6,10 @@ import signal
 import threading
 
 import pytest
+from msgspec.structs import replace
 
-from raftnode.wire.client import GetStatus, TriggerSnapshot
+from raftctl.commands.events.sentences import sentence
+from raftnode.wire.client import GetStatus, StatusResult, TriggerSnapshot
 from tests.raftctl.test_streams import event
 from tests.support.fake_node import HANG_UP, FakeCluster
 from tests.support.processes import READY_SECONDS, python_module
@@ -24,15 +26,44 @@ from tests.support.terminal import Terminal
 )
 def test_the_screen_fits_its_terminal(cluster: FakeCluster, columns: int, command: str, header: str) -> None:
     """No line is broken, the most important figures are there, and the newest event is the first."""
-    cluster.events = [event(1, 1), event(2, 2, "role.changed", to="x" * 300)]
-    with Terminal(*command.split(), columns=columns) as terminal:
-        lines = terminal.wait_for("role.changed").splitlines()
+    cluster.events = [event(1, 1), event(2, 2, "storage.news", to="a long text " * 10)]
+    with Terminal(*command.split(), columns=columns, environment={"TZ": "UTC"}) as terminal:
+        lines = terminal.wait_for("term 7").splitlines()
         at = next(at for at, line in enumerate(lines) if line.startswith("NAME"))
         assert lines[at].startswith(header)
         assert [line.split()[:1] for line in lines[at + 1 : at + 5]] == [["n1"], ["n2"], ["n3"], []]
-        assert [line.split()[2] for line in lines[at + 5 :]] == ["role.changed", "leader.changed"]
+        assert " ".join(lines[at + 5 :]).split() == [
+            *f"2026-11-23 n2 - storage.news from=null to={'a long text ' * 10}".split(),
+            *f"2026-11-23 n1 info {sentence(cluster.events[0])}".split(),
+        ]
         terminal.type("q")
         assert terminal.end() == 0
+
+
+def test_long_indexes_cost_no_column(cluster: FakeCluster) -> None:
+    """After a restore, an index has 16 digits."""
+    headers = []
+    for index in (7, 1798308436000034):
+
+        def answer(node: int, request: object, index: int = index) -> StatusResult | None:
+            status = replace(cluster.status(node), commit_index=index, applied_index=index)
+            members = [replace(member, match_index=index) for member in status.members]
+            return StatusResult(0, replace(status, members=members)) if isinstance(request, GetStatus) else None
+
+        cluster.interfere = answer
+        with Terminal("top") as terminal:
+            lines = terminal.wait_for(lambda text: re.search(r"^n3 .*\ds$", text, re.MULTILINE)).splitlines()
+        headers.append(lines[4].split())
+        assert str(index) in lines[5].split()
+    assert headers[0] == headers[1]
+
+
+@pytest.mark.parametrize(("form", "shown"), [("table", 0), ("wide", 9)])
+def test_routine_events_do_not_displace_an_error(cluster: FakeCluster, form: str, shown: int) -> None:
+    """Only -o wide shows them."""
+    cluster.events = [event(1, 1, "quorum.lost"), *(event(2, n, "peer.connected") for n in range(1, 10))]
+    with Terminal("top", "-o", form) as terminal:
+        assert terminal.wait_for("n1  error").count("peer.connected") == shown
 
 
 def test_keys_and_another_size_are_followed_at_once(cluster: FakeCluster) -> None:

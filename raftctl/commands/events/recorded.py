@@ -9,9 +9,10 @@ from raftctl.cli.options import FOLLOW
 from raftctl.cluster import Cluster
 from raftctl.commands.events.records import COLUMNS, NODE, TYPE, check_type, event_record, event_row, gap_record
 from raftctl.commands.events.stream import EventStream, LostEvents, StreamedEvent, or_offline, read_range
+from raftctl.commands.events.table import EventTable
 from raftctl.commands.events.when import SINCE, UNTIL, chosen_range
 from raftctl.inspect.data_dir import DATA_DIR
-from raftctl.output.output import note
+from raftctl.output.output import note, note_wrapped
 from raftctl.output.report import Report, StreamedList
 from raftnode.client.transport import Deadline
 from raftnode.config.errors import NotFound, Unreachable
@@ -40,12 +41,17 @@ def list_events(
 
     A time without a zone is local. If a node no longer has all events since then, the command says so.
 
+    A terminal shows a sentence for each event and folds the routine ones, as in `events tail`.
+
     Example: raftctl events list --since 10m --type 'leader.*'
     """
     found = read_range(ctx, chosen_range(ctx, since, until), type_, node=node, data_dir=data_dir)
     gaps, events = found.gaps, found.events
     if not events:
         check_type(type_)
+    if ctx.output.is_terminal_table:
+        EventTable(ctx.output, folds=not type_, cursors=True).show([*gaps, *events], last=limit)
+        return
     events = events[max(0, len(events) - limit) :] if limit is not None else events
     data = {"events": [], "gaps": [gap_record(gap) for gap in gaps]}
     around = Report("events.list", data, columns=COLUMNS, items="events", item_schema="event")
@@ -55,7 +61,7 @@ def list_events(
         StreamedList[StreamedEvent](around, event_record, event_row, lambda event: event.cursor), parts
     )
     for gap in gaps:
-        note(gap.text)
+        note_wrapped(gap.text)
 
 
 POLL_S: Final = 3.0
@@ -80,6 +86,11 @@ def tail(
     Members that join or come back later are included. To continue a stream where it ended, give --since the cursor of
     its last event. A time without a zone is local.
 
+    A terminal shows each event as a sentence with its level: info, warn or error. Routine events are folded into a line
+    that counts them, and -n does not count them. They are connections between members, the steps of an election,
+    snapshots, background checks, and news that another node has already reported. Warnings and errors are never folded,
+    and with --type nothing is. -o wide shows every event with its type and all its fields.
+
     In a pipe, each line is a JSON object. If a node no longer has some of the events, a record with the schema
     raftctl.gap/1 says so.
 
@@ -93,21 +104,24 @@ def tail(
         found = stream.read_all()
         if not any(isinstance(item, StreamedEvent) for item in found):
             check_type(type_)
+        last = found if since is not None else found[max(0, len(found) - lines) :]
         if since is None:
-            found = found[max(0, len(found) - lines) :]
-            shown = [item.event.ts for item in found if isinstance(item, StreamedEvent)]
+            shown = [item.event.ts for item in last if isinstance(item, StreamedEvent)]
             stream.new_nodes_since = max(shown, default=rfc3339(time.time()))
-        _emit(ctx, found)
+        table = EventTable(ctx.output, folds=not type_) if ctx.output.is_terminal_table else None
+        table.show(found, last=lines if since is None else None) if table else _emit(ctx, last)
         cluster.end_with(ctx.output.pipe)
         known = Deadline(POLL_S)
         while follow and (left := _seconds_until(range.until)) > 0:
             found, all_answer = stream.wait(min(POLL_S, left))
-            _emit(ctx, found)
+            table.follow(found) if table else _emit(ctx, found)
             if not all_answer:
                 cluster.pause(RETRY_S)
             if known.passed or not all_answer:
                 _look_again(cluster, stream, ctx.timeout)
                 known = Deadline(POLL_S)
+        if table:
+            table.show([])
 
 
 def _seconds_until(moment: float | None) -> float:

@@ -4,8 +4,8 @@ from fnmatch import fnmatchcase
 from typing import Any, Final
 
 from raftctl.cli.command import Opt
+from raftctl.commands.events.sentences import fields_text
 from raftctl.commands.events.stream import LostEvents, StreamedEvent
-from raftctl.output.formats import json_text
 from raftctl.output.report import Column
 from raftctl.output.text import escape_text
 from raftnode.config.errors import UsageError
@@ -55,13 +55,12 @@ def event_record(shown: StreamedEvent) -> dict[str, Any]:
 def event_row(shown: StreamedEvent) -> list[str]:
     """Return an event's cells in `COLUMNS`."""
     event = shown.event
-    data = " ".join(f"{k}={v if isinstance(v, str) else json_text(v)}" for k, v in event.data.items())
     return [
         escape_text(event.ts),
         escape_text(event.node),
         str(event.term),
         escape_text(event.type),
-        escape_text(data),
+        fields_text(event),
         shown.cursor,
     ]
 

@@ -16,7 +16,7 @@ from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster, command_error
 from raftctl.commands.events.when import Range, format_cursor, parse_cursor
 from raftctl.inspect.data_dir import storage_errors
-from raftctl.output.output import note
+from raftctl.output.output import note_wrapped
 from raftctl.story.clocks import LATE_S, ClockComparison, compare_clocks, wrong_clocks
 from raftctl.story.timeline import in_order, node_id_of, seconds_of, sequence_of
 from raftctl.view.cluster_view import View, find_one_member
@@ -118,10 +118,10 @@ def read_events(data_dir: str, types: str, range: Range) -> list[LostEvents | St
     if not os.path.isdir(directory):
         with storage_errors():
             read_identity(data_dir)
-        note(f"{data_dir} has no events: its node has not run, or was of a version that keeps none")
+        note_wrapped(f"{data_dir} has no events: its node has not run, or was of a version that keeps none")
     files = EventFiles(directory, RealFilesystem())
     if files.problem:
-        note(f"some events cannot be read: {files.problem}")
+        note_wrapped(f"some events cannot be read: {files.problem}")
     begin = "" if range.since is None else rfc3339(range.since)
     end = "~" if range.until is None else rfc3339(range.until)
     found: list[LostEvents | StreamedEvent] = []
@@ -166,7 +166,7 @@ class EventStream:
         types: str,
         node: str | None,
         range: Range,
-        say: Callable[[str], None] = note,
+        say: Callable[[str], None] = note_wrapped,
         about: Range | None = None,
     ) -> None:
         self._cluster = cluster
