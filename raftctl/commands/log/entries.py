@@ -3,6 +3,7 @@
 import hashlib
 from base64 import b64encode
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from functools import partial
 from itertools import chain
 from typing import Annotated, Any, Final
@@ -34,12 +35,13 @@ from raftctl.commands.log.source import (
     in_parts,
     log_source,
 )
+from raftctl.commands.log.table import entry_table
 from raftctl.commands.patience import LONG_POLL_S, Patience
 from raftctl.inspect.data_dir import DATA_DIR
 from raftctl.inspect.log_entries import data_of
 from raftctl.local.whole_file import FORCE, MODE, STANDARD_OUTPUT, Write, check_target, destination
 from raftctl.output.formats import json_text, with_schema
-from raftctl.output.report import Column, Report, StreamedList
+from raftctl.output.report import Report, StreamedList
 from raftctl.output.text import escape_text
 from raftnode.config.errors import NotFound, UsageError
 from raftnode.config.values import WHOLE_MAX
@@ -71,6 +73,19 @@ def range_(
     With --where, --term, --key and --session, only entries that meet all of these conditions are shown. A conditional
     write has an entry even if its condition was false. With --raw, the exit code is 3 if there is no value.
 
+    On a terminal, the summary of a conditional write or an increment begins with its outcome:
+
+    - applied: The condition was true.
+    - not applied: The entry changed nothing, because its condition was false or it was refused.
+    - else branch applied: The conditions of a transaction were false, and its other operations were applied.
+    - partly applied: Only some of the keys expired. The others had been written again.
+    - changed nothing: A transaction changed no key, and would not have to if its conditions were true.
+    - outcome unknown: The leader no longer has the changes of that time, or cannot be asked.
+
+    The log has no results, so the outcomes come from the leader's recent changes. That needs the right to read keys,
+    and does not work with --data-dir or --bundle. A table in a pipe and JSON have no outcomes. On a terminal, only -o
+    wide shows the session of a write.
+
     A change of the members is shown as `+n4 learner`, `n4 learner -> voter` or `-n2`. If the members before the change
     are not known, as at the beginning of a log, all members are listed.
 
@@ -93,6 +108,10 @@ def range_(
             for view in chain.from_iterable(parts):
                 ctx.output.emit_bytes(chosen.value(view))
                 values += 1
+        elif ctx.output.is_terminal_table:
+            with entry_table(ctx, source) as table:
+                for part in parts:
+                    table.show(part)
         else:
             ctx.output.emit_list(_listing(source, lo, hi), parts)
         if hi > source.last_index:
@@ -146,7 +165,7 @@ def tail(
     -f is not possible.
 
     With --where, --term, --key, --session and --raw, the last N entries that meet all conditions are shown. `log range`
-    explains the conditions.
+    explains the conditions, and how a terminal shows whether a conditional write was applied.
 
     Example: raftctl log tail -f --from 1042 -o jsonl
       raftctl log tail -n 3 --key greeting
@@ -161,7 +180,7 @@ def tail(
             )
         _show_directory(ctx, data_dir, node, from_, lines, chosen)
         return
-    with ctx.cluster() as cluster:
+    with ctx.cluster() as cluster, _printer(ctx, chosen, None) as show:
         cluster.end_with(ctx.output.pipe)
         log = MemberLog(ctx, cluster, address_to_ask(cluster, node))
         if from_ is None:
@@ -169,12 +188,12 @@ def tail(
         ask = Patience(ctx, cluster).ask if follow else _ask_once
         shown = 0
         for record in _follow(log, from_, ask, follow=follow):
-            if not isinstance(record, LogEntryView):
+            if isinstance(record, dict):
                 text = f"-- entries {record['from']} to {record['to']} are gone --"
                 ctx.note(text) if raw else ctx.output.emit_record("gap", record, text)
-            elif chosen.matches(record):
-                _show(ctx, record, chosen, entry_record(record), COLUMNS, entry_row(record))
-                shown += 1
+            elif views := list(chosen.select(record)):
+                show(views)
+                shown += len(views)
     if raw and not shown:
         raise no_value()
 
@@ -183,32 +202,38 @@ def _show_directory(
     ctx: CommandContext, data_dir: str, node: str | None, first: int | None, lines: int, chosen: EntryFilter
 ) -> None:
     """Show the last entries of a data directory. Raises CommandError."""
-    with log_source(ctx, node, data_dir) as source:
+    with log_source(ctx, node, data_dir) as source, _printer(ctx, chosen, source) as show:
         if first is None:
             first = chosen.first_of_last(source.read, lines, source.first_index, source.last_index)
         shown = 0
-        for view in chosen.select(source.read(first, source.last_index)):
-            _show(ctx, view, chosen, source.record(view), source.columns, source.row(view))
-            shown += 1
+        for views in in_parts(chosen.select(source.read(first, source.last_index))):
+            show(views)
+            shown += len(views)
     if source.damage is not None:
         raise source.damage
     if chosen.raw and not shown:
         raise no_value()
 
 
-def _show(
-    ctx: CommandContext,
-    view: LogEntryView,
-    chosen: EntryFilter,
-    record: dict[str, Any],
-    columns: Sequence[Column],
-    row: Sequence[str],
-) -> None:
-    """Show an entry as `record` or `row`; with --raw, only its value."""
-    if chosen.raw:
-        ctx.output.emit_bytes(chosen.value(view))
-    else:
-        ctx.output.emit_row("log.entry", record, columns, row, str(view.entry.index))
+@contextmanager
+def _printer(
+    ctx: CommandContext, chosen: EntryFilter, source: LogSource | None
+) -> Iterator[Callable[[Sequence[LogEntryView]], None]]:
+    """Give the function that prints the next entries of a stream. Without a `source`, they are a member's."""
+    if ctx.output.is_terminal_table and not chosen.raw:
+        with entry_table(ctx, source) as table:
+            yield table.show
+        return
+    record, columns, row = (source.record, source.columns, source.row) if source else (entry_record, COLUMNS, entry_row)
+
+    def show(views: Sequence[LogEntryView]) -> None:
+        for view in views:
+            if chosen.raw:
+                ctx.output.emit_bytes(chosen.value(view))
+            else:
+                ctx.output.emit_row("log.entry", record(view), columns, row(view), str(view.entry.index))
+
+    yield show
 
 
 def _ask_once(call: Callable[[], LogResult], **_: int) -> LogResult:
@@ -217,8 +242,8 @@ def _ask_once(call: Callable[[], LogResult], **_: int) -> LogResult:
 
 def _follow(
     log: MemberLog, index: int, ask: Callable[..., LogResult], *, follow: bool
-) -> Iterator[LogEntryView | dict[str, Any]]:
-    """Give the entries from `index` on, and a record for those that were discarded before they could be read."""
+) -> Iterator[list[LogEntryView] | dict[str, Any]]:
+    """Give pages of entries from `index` on, and a record for entries that were discarded before they were read."""
     wait_ms = round(LONG_POLL_S * 1000) if follow else 0
     while True:
         try:
@@ -229,7 +254,7 @@ def _follow(
             yield {"from": index, "to": first - 1}
             index = first
             continue
-        yield from result.entries
+        yield result.entries
         if result.entries:
             index = result.entries[-1].entry.index + 1
         if not follow and index > result.commit_index:

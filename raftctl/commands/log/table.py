@@ -1,0 +1,107 @@
+"""The table of log entries on a terminal. It also says whether a conditional write was applied."""
+
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from typing import Final
+
+from raftctl.cli.context import CommandContext
+from raftctl.commands.log.outcomes import APPLIED, UNKNOWN, RecentChanges, is_conditional, outcome
+from raftctl.commands.log.source import COLUMNS, LogSource, entry_row
+from raftctl.inspect.log_entries import OPERATIONS, left_out, operation
+from raftctl.output.output import Output, note_wrapped
+from raftctl.output.terminal import Row
+from raftctl.output.text import escape_key
+from raftnode.wire import kv
+from raftnode.wire.client import LogEntryView
+from raftnode.wire.entries import OpenEntry, decode_entry
+from raftnode.wire.frame import FrameError
+
+MAY_BE_CONDITIONAL: Final = frozenset(OPERATIONS.values()) - {OPERATIONS[kv.Renew], OPERATIONS[kv.Clock]}
+"""The operations of which a bundle without values does not show whether they had a condition."""
+
+SESSION: Final = r" \[session \d+ #\d+\]$"
+"""The end of a summary, which only -o wide shows."""
+
+
+class EntryTable:
+    """Prints entries in the order of the log. Without a `source`, they are committed entries of a member."""
+
+    def __init__(self, output: Output, source: LogSource | None, changes: RecentChanges | None) -> None:
+        self._output = output
+        self._is_wide = output.format == "wide"
+        self._row = source.row if source else entry_row
+        header = [column.name for column in (source.columns if source else COLUMNS)]
+        kind = len("configuration" if self._is_wide else "command")
+        self._table = output.flowing_table(header, [0, 0, kind])
+        self._changes = changes
+        self._has_unknown = False
+
+    def show(self, views: Sequence[LogEntryView]) -> None:
+        """Print the next entries."""
+        self._output.emit_lines(self._table.lines([self._terminal_row(view) for view in views]))
+
+    def explain(self) -> None:
+        """Explain unknown outcomes if any was shown."""
+        if self._has_unknown:
+            note_wrapped(
+                f"{UNKNOWN}: the log does not record whether a condition was true, "
+                "and a running leader remembers only its recent changes"
+            )
+
+    def _terminal_row(self, view: LogEntryView) -> Row:
+        index, term, kind, *numbers, summary = self._row(view)
+        command, result = _command(view), ""
+        if command is not None:
+            summary = _with_readable_keys(summary, command)
+            if is_conditional(command):
+                result = outcome(command, self._changes.of(view.entry.index) if self._changes else None)
+        elif left_out(view) and operation(view) in MAY_BE_CONDITIONAL:
+            result = UNKNOWN
+        self._has_unknown |= result == UNKNOWN
+        if not self._is_wide:
+            kind, summary = kind.replace("configuration", "config"), re.sub(SESSION, "", summary)
+        cells = [index, term, kind, *numbers, f"{result}: {summary}" if result else summary]
+        return Row(cells, "" if result in ("", APPLIED) else "yellow")
+
+
+@contextmanager
+def entry_table(ctx: CommandContext, source: LogSource | None) -> Iterator[EntryTable]:
+    """Give the table for the entries of `source`, or of a member. An empty table still has its header."""
+    with ExitStack() as stack:
+        changes = None
+        if ctx.recording is None and (source is None or source.data_dir is None):
+            changes = RecentChanges(lambda: stack.enter_context(ctx.cluster()), uses_tls=ctx.trust is not None)
+        table = EntryTable(ctx.output, source, changes)
+        yield table
+        table.show([])
+        table.explain()
+
+
+def _command(view: LogEntryView) -> kv.KvCommand | None:
+    """Return the key-value command in an entry, if it has one."""
+    if not view.entry.is_command or left_out(view):
+        return None
+    try:
+        entry = decode_entry(view.entry.data)
+        return None if isinstance(entry, OpenEntry) else kv.decode_command(entry.command)
+    except FrameError:
+        # Another state machine has written the entry.
+        return None
+
+
+def _with_readable_keys(summary: str, command: kv.KvCommand) -> str:
+    """Return a summary with its keys as `kv list` shows them. A node escapes every byte that is not ASCII."""
+    keys = (command.prefix,) if isinstance(command, kv.DeletePrefix) else kv.written_keys(command)
+    for key in keys:
+        if not key.isascii():
+            summary = summary.replace(kv.printable(key), _quoted(key))
+    return summary
+
+
+def _quoted(key: bytes) -> str:
+    """Return a key in quotes. A long key is shortened as in a node's summary, but not inside a character."""
+    end = kv.DESCRIBED_BYTES_MAX
+    while 0 < end < len(key) and key[end] & 0xC0 == 0x80:
+        end -= 1
+    return '"' + escape_key(key[:end]).replace('"', '\\"') + ('"...' if end < len(key) else '"')
