@@ -390,6 +390,20 @@ def test_what_settles_within_the_timeout_is_no_difference(written: FakeCluster, 
     assert len(asked) >= 3
 
 
+def test_a_new_leader_first_commits_the_entries_of_its_predecessor(written: FakeCluster, cli: Cli) -> None:
+    """They may have been acknowledged, although no status shows them as committed."""
+    asked = Counter[int]()
+
+    def interfere(node: int, request: Any) -> Reply | None:
+        asked[node] += 1
+        if asked[node] > 1 or not isinstance(request, wire.GetStatus):
+            return None
+        return wire.StatusResult(0, msgspec.structs.replace(written.status(node), commit_index=3, applied_index=3))
+
+    written.interfere = interfere
+    assert cli("cluster verify -o json").json["index"] == 12
+
+
 def test_what_all_have_when_the_last_has_caught_up_is_compared(written: FakeCluster, cli: Cli) -> None:
     """The cluster goes on while a member is waited for, and may discard what was committed in the beginning."""
     asked = Counter[int]()

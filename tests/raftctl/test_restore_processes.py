@@ -80,5 +80,6 @@ def restore_and_read(
         assert (entries[0]["index"], entries[0]["kind"]) == (index + 1, "noop")
         assert cli(f"log range {index} {index}").code == 3
         assert {s.cluster_id for s in old.statuses().values()} == {"restored"}
+        assert cli("cluster verify -o name").out == "equal\n"
     finally:
         old.kill()

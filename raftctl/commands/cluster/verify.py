@@ -4,20 +4,14 @@ from typing import Any, Final
 
 from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
-from raftctl.cluster import Cluster
-from raftctl.inspect.comparison import Comparison, Difference, Side
+from raftctl.inspect.comparison import Difference
+from raftctl.inspect.verification import DIFFERS, EQUAL, UNCHECKED, Verification, verify_members
 from raftctl.output.report import Column, Report, table_rows
 from raftctl.output.text import escape_text
-from raftctl.view.cluster_view import FOREIGN, Member, View
+from raftctl.view.cluster_view import Member, View
 from raftctl.view.problems import replaced_problems
-from raftctl.view.take import view_with_leader
 from raftnode.config.errors import ConditionFalse, NoLeaderError, Unreachable
 from raftnode.config.text import quote
-from raftnode.wire.client import NodeStatus
-from raftnode.wire.counted import counted
-
-POLL_S: Final = 0.1
-EQUAL, DIFFERS, UNCHECKED = "equal", "differs", "unchecked"
 
 
 @command("cluster verify", connects=True, timeout=30.0)
@@ -27,9 +21,11 @@ def verify(ctx: CommandContext) -> None:
     It first compares the members' cluster, configuration, term and instance. Then it compares every log entry that all
     members still have and that was committed at the start. Last, it compares every key with its value and revisions,
     which also covers entries that are no longer in the logs. Sessions are not compared, because nodes do not show them.
-    The index of the configuration is compared only if both nodes still have that entry, because a node that began with
-    a snapshot has its configuration from the snapshot. Embedded nodes have no keys: it compares digests of their
-    machines.
+    Embedded nodes have no keys: it compares digests of their machines.
+
+    Equal members may show different indexes of the configuration, because a node that was started from a snapshot
+    shows that snapshot's index. A member that has not caught up with an election or a membership change is unchecked,
+    not different.
 
     The command only reads, and clients may continue to write: committed entries never change, and the members' keys are
     compared as of the same entry. If constant writes prevent that, each member's keys are compared with the leader's
@@ -40,7 +36,7 @@ def verify(ctx: CommandContext) -> None:
 
     - 0: All are equal.
     - 3: Something differs. The output names the members, and the first log entry or key that differs.
-    - 4: A member could not be read completely. It counts as unchecked, never as equal.
+    - 4: A member is behind, or could not be read completely. It counts as unchecked, never as equal.
     - 5: There is no leader.
 
     The fields of the JSON are:
@@ -55,131 +51,10 @@ def verify(ctx: CommandContext) -> None:
 
     Example: raftctl cluster verify --timeout 1m
     """
-    report = ctx.progress()
     with ctx.cluster() as cluster:
-        view, target = _settle(ctx, cluster)
-        view = _with_own_names(view)
-        sides, differences = _sides(view, target)
-        # The cluster continued while some members caught up, so compare everything that all of them have now.
-        target = min((r for m in view.members if (r := _reached(m)) >= target), default=target)
-        comparison = Comparison(cluster, sides, ctx.timeout, report)
-        comparison.differences.extend(differences)
-        comparison.identify()
-        comparison.compare_logs(max(m.status.first_log_index for m in view.members if m.status is not None), target)
-        (comparison.compare_machines if view.is_embedded else comparison.compare_keys)()
-    verdicts = {m.name: _verdict(m.name, comparison) for m in view.members}
-    ctx.output.emit(_report(view, target, comparison, verdicts))
-    _check_equal(view, comparison, verdicts)
-
-
-def _settle(ctx: CommandContext, cluster: Cluster) -> tuple[View, int]:
-    """Wait until all members agree and have applied everything that is committed now, or until the time is over."""
-    view = view_with_leader(cluster)
-    assert view.leader is not None, "view_with_leader returns a view with a leader"
-    target = view.leader.commit_index
-    report = ctx.progress()
-    while waiting := [text for m in view.members if (text := _unsettled(view, m, target))]:
-        report(f"still waiting: {'; '.join(waiting)}")
-        if not cluster.deadline.pause(POLL_S):
-            break
-        view = view_with_leader(cluster)
-    return view, target
-
-
-def _with_own_names(view: View) -> View:
-    """Return the view, with ids instead of names that several members share. Commands accept ids too."""
-    names = [m.name for m in view.members]
-    return view._replace(
-        members=tuple(m._replace(name=str(m.id)) if names.count(m.name) > 1 else m for m in view.members)
-    )
-
-
-def _unsettled(view: View, member: Member, target: int) -> str:
-    """Return why to keep waiting for a member; "" if it has caught up or is down."""
-    if member.status is None:
-        return f"{member.name} does not answer" if member.up else ""
-    return "; ".join(d.text for d in _state_differences(view, member)) or _behind(member, target)
-
-
-def _reached(member: Member) -> int:
-    """Return the last entry that a member has committed and applied; -1 if it does not answer."""
-    status = member.status
-    return -1 if status is None else min(status.commit_index, status.applied_index)
-
-
-def _behind(member: Member, target: int) -> str:
-    reached = _reached(member)
-    return f"{member.name} has applied {reached} of the {counted(target, 'entry')}" if reached < target else ""
-
-
-def _state_differences(view: View, member: Member) -> list[Difference]:
-    """Return the differences between a member's status and the leader's."""
-    leader, status = view.leader, member.status
-    assert leader is not None, "view_with_leader returns a view with a leader"
-    assert status is not None, "only members that answer are asked"
-    found = []
-    if status.term != leader.term:
-        text = f"{member.name} is in term {status.term}, {leader.node_name} leads in term {leader.term}"
-        found.append(Difference("term", (member.name,), text))
-    if _membership(status) != _membership(leader):
-        look = f"raftctl member list -e {quote(member.address)}"
-        text = f"{member.name} and {leader.node_name} list different members: see {look}"
-        found.append(Difference("configuration", (member.name,), text))
-    elif _entries_differ(status, leader):
-        text = (
-            f"{member.name} has the configuration of entry {status.configuration_index}, {leader.node_name} "
-            f"that of entry {leader.configuration_index}"
-        )
-        found.append(Difference("configuration", (member.name,), text, index=status.configuration_index))
-    return found
-
-
-def _membership(status: NodeStatus) -> tuple[Any, ...]:
-    return (status.joint, sorted((m.id, m.name, m.address, m.kind) for m in status.members))
-
-
-def _entries_differ(status: NodeStatus, leader: NodeStatus) -> bool:
-    """Return whether two nodes have their configurations from different entries of the log.
-
-    A node that began with a snapshot has its configuration from there, so only entries that both still have count.
-    """
-    both_have = max(status.first_log_index, leader.first_log_index)
-    return (
-        status.configuration_index != leader.configuration_index
-        and min(status.configuration_index, leader.configuration_index) >= both_have
-    )
-
-
-def _sides(view: View, target: int) -> tuple[list[Side], list[Difference]]:
-    """Return the members to compare, the leader first, and the differences that their statuses show."""
-    differences: list[Difference] = []
-    sides = []
-    for member in sorted(view.members, key=lambda m: m.role != "leader"):
-        side = Side(member.id, member.name, member.address)
-        sides.append(side)
-        if member.status is None:
-            side.unchecked = f"it is {member.condition}"
-            if member.state == FOREIGN:
-                text = f"another cluster answers at {member.address}, the address of {member.name}"
-                differences.append(Difference("cluster_id", (member.name,), text))
-        else:
-            side.unchecked = _behind(member, target)
-            differences += _state_differences(view, member)
-    instances: dict[str, list[str]] = {}
-    for member in view.members:
-        if member.status is not None:
-            instances.setdefault(member.status.instance_id, []).append(member.name)
-    for instance, names in instances.items():
-        if len(names) > 1:
-            text = f"{', '.join(names)} are all instance {instance}: one data directory is a copy of another"
-            differences.append(Difference("instance_id", tuple(names), text, undecided=True))
-    return sides, differences
-
-
-def _verdict(name: str, comparison: Comparison) -> str:
-    if any(name in d.members for d in comparison.differences):
-        return DIFFERS
-    return UNCHECKED if any(s.unchecked for s in comparison.sides if s.name == name) else EQUAL
+        found = verify_members(cluster, ctx.timeout, ctx.progress())
+    ctx.output.emit(_report(found))
+    _check_equal(found)
 
 
 COLUMNS: Final = (
@@ -191,9 +66,9 @@ COLUMNS: Final = (
 )
 
 
-def _report(view: View, target: int, comparison: Comparison, verdicts: dict[str, str]) -> Report:
-    values = set(verdicts.values())
-    verdict = "different" if DIFFERS in values else UNCHECKED if UNCHECKED in values else EQUAL
+def _report(found: Verification) -> Report:
+    view, target, comparison = found
+    verdict, verdicts = found.verdict, found.verdicts
     reasons = {s.name: s.unchecked for s in comparison.sides}
     log, keys = comparison.log, comparison.keys
     # A digest stands for the whole cluster only if all members are equal.
@@ -238,8 +113,9 @@ def _member_record(member: Member, verdict: str, reason: str) -> dict[str, Any]:
     }
 
 
-def _check_equal(view: View, comparison: Comparison, verdicts: dict[str, str]) -> None:
+def _check_equal(found: Verification) -> None:
     """Raise CommandError if a member differs or could not be checked."""
+    view, comparison, verdicts = found.view, found.comparison, found.verdicts
     unchecked = [f"{s.name}: {s.unchecked}" for s in comparison.sides if s.unchecked]
     if comparison.differences:
         difference = comparison.differences[-1]
