@@ -23,9 +23,10 @@ from typing import NamedTuple, get_args
 from raftnode.client.fanout import ask_all
 from raftnode.client.transport import Deadline
 from raftnode.wire.client import GetStatus
+from tests.faults.clusters import proxied_cluster, running_cluster
 from tests.support.callers import ENDLESS, MANY_THREADS, Again, Burst, Callers, ClientKind, ClockWatcher, Ended, callers
-from tests.support.processes import ProcessCluster, running_cluster
-from tests.support.proxy import ProxyNetwork, proxied_cluster
+from tests.support.processes import ProcessCluster
+from tests.support.proxy import ProxyNetwork
 
 ALLOWED_S = 0.1
 ALLOWED_MANY_S = 1.0

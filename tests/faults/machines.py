@@ -81,6 +81,11 @@ class Machines:
         assert not check or done.returncode == 0, (command, done.stderr)
         return done.stdout
 
+    def verify(self) -> None:
+        """Fail unless `cluster verify` says EQUAL."""
+        verdict = self.type(1, f"raftctl cluster verify -e 10.9.8.11:{PORT} -o name")
+        assert verdict == "equal\n"
+
     def examine(self, machine: int, code: str) -> dict[str, Any]:
         """Let doctor look at the node's directory until its first finding is `code`; "": until it finds nothing."""
         deadline = Deadline(PATIENCE)

@@ -12,7 +12,8 @@ from raftnode.wire.client import Answer, AnyRequest, decode_answer
 from raftnode.wire.frame import FrameDecoder, encode_frame
 from raftnode.wire.hello import PROTOCOL_VERSION, Hello, Welcome, decode_hello_answer
 from raftnode.wire.kv import Changes, CompareAndSet, Get, encode
-from tests.support.processes import MEMORY_MAX, PATIENT, ProcessCluster, running_cluster
+from tests.faults.clusters import running_cluster
+from tests.support.processes import MEMORY_MAX, PATIENT, ProcessCluster
 from tests.support.scale import DEEP, SECONDS_MAX
 
 pytestmark = [

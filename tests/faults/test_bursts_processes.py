@@ -9,9 +9,9 @@ import pytest
 
 from raftnode.daemon.places import CONNECTIONS_RESERVED
 from tests.benchmarks.connections import BURST, serve_burst
-from tests.support.processes import PATIENT, running_cluster
+from tests.faults.clusters import running_cluster, running_target
+from tests.support.processes import PATIENT
 from tests.support.scale import scaled
-from tests.support.target import running_target
 
 pytestmark = pytest.mark.alone
 

@@ -11,9 +11,9 @@ import pytest
 
 from raftnode.client import AsyncClient
 from raftnode.client.errors import ClientError
-from tests.support.processes import ProcessCluster, running_cluster
+from tests.faults.clusters import running_cluster, running_target
+from tests.support.processes import ProcessCluster
 from tests.support.scale import BUSY_SECONDS, SECONDS_MAX
-from tests.support.target import running_target
 
 pytestmark = [pytest.mark.alone, pytest.mark.timeout(SECONDS_MAX)]
 

@@ -14,9 +14,10 @@ from raftnode.client.transport import Deadline
 from raftnode.config.errors import EXIT_FALSE, EXIT_REFUSED
 from raftnode.wire import kv
 from raftnode.wire.client import ErrorCode, Failed, Write, Written
+from tests.faults.clusters import running_cluster
 from tests.faults.disk import failing_fdatasync, set_read_only, small_disk
 from tests.support.load import TOTAL, Load, load
-from tests.support.processes import READY_SECONDS, ProcessCluster, running_cluster
+from tests.support.processes import READY_SECONDS, ProcessCluster
 from tests.support.scale import FAULT_ROUNDS, SECONDS_MAX
 
 pytestmark = [pytest.mark.timeout(SECONDS_MAX)]
@@ -128,7 +129,6 @@ def test_a_leader_without_room_serves_reads_says_so_and_catches_up(tmp_path: Pat
             cluster.wait_for("n1 has room", lambda found: found["n1"].storage_state == "ok")
             clients.progress(10)
         cluster.wait_caught_up()
-        cluster.kill()
 
 
 def lead_with(cluster: ProcessCluster, name: str) -> None:
@@ -173,7 +173,7 @@ def test_a_read_only_disk_stops_the_start_with_a_clear_reason(tmp_path: Path) ->
             assert "Read-only file system" in cluster.log_text("n1")
             assert str(disk) in cluster.log_text("n1")
             clients.progress(10)
-        cluster.kill()
+        cluster.raftctl("member", "remove", "n1", "--yes")
 
 
 def test_a_data_directory_that_goes_away_stops_the_node(tmp_path: Path) -> None:
@@ -200,3 +200,4 @@ def test_a_data_directory_that_goes_away_stops_the_node(tmp_path: Path) -> None:
         assert f"raftctl member remove {victim} --yes" in end
         assert "; then: raftnode join" in end
         clients.progress(10)
+        cluster.raftctl("member", "remove", victim, "--yes")

@@ -20,13 +20,13 @@ from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.values import rfc3339
 from raftnode.storage.format import format_node
 from raftnode.wire.client import NodeStatus
+from tests.faults.clusters import proxied_cluster, running_cluster, running_target
 from tests.faults.disk import small_disk
 from tests.faults.test_disk_processes import fill_up, lead_with
 from tests.support.certificates import DAY, authority
-from tests.support.processes import ProcessCluster, running_cluster
-from tests.support.proxy import ProxyNetwork, proxied_cluster
+from tests.support.processes import ProcessCluster
+from tests.support.proxy import ProxyNetwork
 from tests.support.scale import SECONDS_MAX
-from tests.support.target import running_target
 
 pytestmark = [pytest.mark.timeout(SECONDS_MAX)]
 
@@ -75,6 +75,9 @@ def ward(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ward]:
     with proxied_cluster(tmp_path_factory.mktemp("ward"), settings=SETTINGS) as (cluster, network):
         lead_with(cluster, "n1")
         yield Ward(cluster, network)
+        if 3 not in network.proxies:
+            # The last faults take n3's address away for good.
+            cluster.raftctl("member", "remove", "n3", "--yes")
 
 
 def restart(ward: Ward, name: str, *program: str) -> None:
@@ -283,6 +286,7 @@ def test_a_clock_that_is_years_off_is_to_be_set(tmp_path: Path) -> None:
             assert deadline.pause()
         cluster.wait_for("the others notice it", lambda found: any(3 in s.cannot_dial for s in found.values()))
         first = examine(cluster, "--credentials", str(target.admin))[0]
+        cluster.kill("n3")
     assert (first["code"], first["subject"], first["next"]) == ("clock.wrong", "n3", "timedatectl set-ntp true")
 
 
@@ -305,5 +309,10 @@ def test_a_healthy_cluster_with_tls_is_left_in_peace_until_a_certificate_ends(tm
         cluster.signal("n3", signal.SIGHUP)
         cluster.wait_for("it has ended", lambda found: certificate_end(found["n3"]) < rfc3339(time.time()))
         first = examine(cluster, *credentials)[0]
+        authority().issue(tls, "raft://test/node/n3")
+        cluster.signal("n3", signal.SIGHUP)
+        cluster.wait_for(
+            "it is renewed", lambda found: "n3" in found and certificate_end(found["n3"]) > rfc3339(time.time())
+        )
     assert (first["severity"], first["code"], first["subject"]) == ("critical", "certificate.ended", "n3")
     assert first["next"].startswith("raftctl tls renew n3")

@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.processes import ProcessCluster, running_cluster
+from tests.faults.clusters import running_cluster
+from tests.support.processes import ProcessCluster
 from tests.support.scale import DEATH_SECONDS
 
 COMMANDS = (

@@ -21,11 +21,12 @@ from raftnode.daemon.places import connections_possible
 from raftnode.wire.frame import FrameDecoder, encode_frame
 from raftnode.wire.hello import PROTOCOL_VERSION, Hello, Rejected, Welcome, decode_hello_answer
 from raftnode.wire.tls import RECORDS_EMPTY_MAX, Context, Credentials, TlsError, TlsStream
+from tests.faults.clusters import running_target
 from tests.support.certificates import Authority, authority
 from tests.support.key_updates import key_updates
 from tests.support.processes import MEMORY_MAX, PATIENT
 from tests.support.scale import FLOOD_CALLERS, SECONDS_MAX, scaled
-from tests.support.target import Target, running_target
+from tests.support.target import Target
 
 pytestmark = [pytest.mark.alone, pytest.mark.timeout(SECONDS_MAX)]
 

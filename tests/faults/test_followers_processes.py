@@ -13,6 +13,7 @@ import pytest
 
 from raftnode.client import AsyncClient, Change, Client
 from raftnode.testing.cluster import RaftCluster, running_cluster
+from tests.faults.clusters import assert_members_equal
 from tests.support.programs import in_threads
 from tests.support.scale import FOLLOWED_SECONDS, SECONDS_MAX
 
@@ -106,6 +107,7 @@ def test_followers_miss_no_change_and_invent_none(tmp_path: Path) -> None:
             lambda: copy(endpoints),
             lambda: disturb(cluster, ended),
         )
+        assert_members_equal(cluster._nodes)
     print(f"{faults} faults, {len(written)} writes, {len(seen)} changes, {len(copies)} copies, seed {SEED}")
     assert seen == seen_in_steps
     assert [change.revision for change in seen] == sorted({change.revision for change in seen})

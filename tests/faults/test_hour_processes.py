@@ -17,6 +17,7 @@ import pytest
 from raftctl.commands.cluster.figures import Figures
 from raftctl.commands.cluster.load import IDLE_S, Driver, Lane, Load
 from tests.benchmarks import costs
+from tests.faults.clusters import assert_members_equal
 from tests.support.processes import ProcessCluster
 from tests.support.scale import DEEP
 
@@ -84,6 +85,7 @@ def loaded_cluster() -> Iterator[Loaded]:
             yield loaded
         finally:
             driver.close()
+        assert_members_equal(cluster)
 
 
 def take_answers(lanes: list[Lane], until: float) -> None:

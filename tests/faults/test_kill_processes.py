@@ -7,8 +7,8 @@ import pytest
 
 from raftnode.storage.event_files import EventFiles
 from raftnode.storage.filesystem import RealFilesystem
+from tests.faults.clusters import running_cluster
 from tests.support.load import load
-from tests.support.processes import running_cluster
 from tests.support.scale import DEATHS_AT_ONCE, FAULT_ROUNDS, KILLS, SECONDS_MAX
 
 SEED = 1

@@ -20,6 +20,7 @@ from pathlib import Path
 import pytest
 
 from raftnode.client import Client
+from tests.faults.clusters import assert_members_equal
 from tests.faults.lock_hosts import HOSTS, Fault, Line, LockHosts
 from tests.support.processes import READY_SECONDS, ProcessCluster, frozen, python_module
 from tests.support.scale import FAULT_ROUNDS, SECONDS_MAX, counted, scaled
@@ -116,6 +117,7 @@ def test_one_host_at_a_time_has_the_lock(tmp_path: Path, seed: int) -> None:
             hosts.wait_for_work()
             tokens = hosts.tokens()
         assert tokens == sorted(tokens)
+        assert_members_equal(cluster)
     finally:
         cluster.kill(*cluster.names)
 
@@ -200,6 +202,7 @@ def test_jobs_on_three_machines_never_overlap(tmp_path: Path) -> None:
                     stack.enter_context(hosts.fault(name, HOSTS if whom == "all" else (one[whom],)))
                 time.sleep(dice.uniform(scaled(1, 0.2), scaled(1.2, 2.5)) * hosts.ttl)
             hosts.wait_for_job()
+        hosts.verify()
 
     lines, elections = hosts.lines(), [at for at, _ in hosts.elections()]
     late = set(late_lines(lines))

@@ -33,6 +33,7 @@ def machines(tmp_path: Path) -> Iterator[Machines]:
             for machine in (1, 2, 3):
                 found.examine(machine, "")
             yield found
+            found.verify()
         finally:
             found.end()
 

@@ -7,8 +7,9 @@ from pathlib import Path
 import pytest
 
 from raftnode.wire.client import NodeStatus
+from tests.faults.clusters import running_cluster
 from tests.support.load import Load, load
-from tests.support.processes import ProcessCluster, running_cluster
+from tests.support.processes import ProcessCluster
 from tests.support.scale import FAULT_ROUNDS, SECONDS_MAX, scaled
 
 REPLACED_SECONDS_MAX = 10.0

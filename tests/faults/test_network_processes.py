@@ -7,9 +7,10 @@ from pathlib import Path
 import pytest
 
 from raftnode.client.transport import Deadline
+from tests.faults.clusters import proxied_cluster
 from tests.support.load import Load, load
 from tests.support.processes import READY_SECONDS, ProcessCluster
-from tests.support.proxy import Faults, ProxyNetwork, proxied_cluster
+from tests.support.proxy import Faults, ProxyNetwork
 from tests.support.scale import FAULT_ROUNDS, SECONDS_MAX
 
 NODES = (1, 2, 3)

@@ -19,9 +19,10 @@ from raftnode.client.guard import ClusterGuard
 from raftnode.client.transport import Deadline
 from raftnode.wire import kv
 from raftnode.wire.client import Write, Written
+from tests.faults.clusters import proxied_cluster
 from tests.faults.disk import failing_fdatasync, small_disk
 from tests.support.processes import READY_SECONDS, ProcessCluster
-from tests.support.proxy import ProxyNetwork, proxied_cluster
+from tests.support.proxy import ProxyNetwork
 from tests.support.scale import DEEP, SECONDS_MAX
 
 pytestmark = [pytest.mark.timeout(SECONDS_MAX)]
@@ -275,4 +276,3 @@ def test_explain_tells_for_how_long_a_majority_had_no_room(tmp_path: Path) -> No
             disks_full(Scene(cluster, network, tmp_path, leader, [name for name in cluster.names if name != leader]))
             writers.progress()
             compare(cluster, writers, begun)
-        cluster.kill()

@@ -13,9 +13,9 @@ from raftnode.client.guard import ClusterGuard
 from raftnode.client.transport import Deadline
 from raftnode.wire import kv
 from raftnode.wire.client import Read
+from tests.faults.clusters import proxied_cluster
 from tests.support.load import CLIENTS, TOTAL, Load, load
 from tests.support.processes import READY_SECONDS, ProcessCluster
-from tests.support.proxy import proxied_cluster
 from tests.support.scale import FAULT_ROUNDS, PAUSE_SECONDS, SECONDS_MAX
 
 pytestmark = [pytest.mark.timeout(SECONDS_MAX)]

@@ -13,8 +13,9 @@ from pathlib import Path
 import pytest
 
 from raftnode.client import Client
+from tests.faults.clusters import running_cluster
 from tests.faults.deadlines import SETTINGS
-from tests.support.processes import READY_SECONDS, ProcessCluster, python_module, running_cluster
+from tests.support.processes import READY_SECONDS, ProcessCluster, python_module
 from tests.support.scale import SECONDS_MAX, SHARED_FAULTS, SHARED_WRITES, scaled
 from tests.support.sharing import ENOUGH, PROGRAMS, TIMEOUT_S, Notes
 

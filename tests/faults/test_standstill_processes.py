@@ -6,8 +6,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from raftnode.client import Client
+from tests.faults.clusters import running_cluster
 from tests.faults.disk import failing_fdatasync
-from tests.support.processes import READY_SECONDS, running_cluster
+from tests.support.processes import READY_SECONDS
 
 STOPPED_SECONDS = 2.5
 SYNC_MICROSECONDS = 800_000

@@ -35,12 +35,13 @@ from raftnode.wire.hello import PROTOCOL_VERSION, Hello, Rejected, Welcome, deco
 from raftnode.wire.identity import ROLES
 from raftnode.wire.peer import PeerRequest
 from raftnode.wire.tls import Context, Credentials, TlsError, TlsStream
+from tests.faults.clusters import running_target
 from tests.replica.test_access import ALLOWED, SAMPLES
 from tests.support.certificates import Authority
 from tests.support.processes import ProcessCluster
 from tests.support.replicas import failed
 from tests.support.scale import SECONDS_MAX
-from tests.support.target import PATIENCE, Target, running_target
+from tests.support.target import PATIENCE, Target
 
 pytestmark = [pytest.mark.timeout(SECONDS_MAX)]
 

@@ -7,9 +7,10 @@ from pathlib import Path
 import pytest
 
 from raftnode.client.trust import Trust
+from tests.faults.clusters import running_cluster
 from tests.support.certificates import Authority, authority
 from tests.support.load import load
-from tests.support.processes import ProcessCluster, running_cluster
+from tests.support.processes import ProcessCluster
 from tests.support.scale import SECONDS_MAX
 
 pytestmark = [pytest.mark.timeout(SECONDS_MAX)]

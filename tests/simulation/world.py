@@ -4,7 +4,7 @@ Every event is checked as it happens. tests/support/replicas.py: the core's inva
 before it is durable, the same commands in the same order on every machine. checks.py: every result, answer, commit,
 snapshot and new leader against a reference model of the whole log. evidence.py: what a leader decides and says about
 the members. survival.py: what a node still knows when it starts again. In the end everything is healed, and the cluster
-has to come to rest: see `_recover` and `_check`.
+has to come to rest: see `_recover`, `_check` and `_verify`.
 """
 
 import random
@@ -23,6 +23,7 @@ from raftnode.storage.data_dir import DataDirError
 from raftnode.storage.filesystem import NoSpaceError
 from raftnode.storage.snapshot_file import SnapshotDamaged
 from raftnode.storage.wal import WalDamaged
+from raftnode.wire.client import GetStatus, StatusResult
 from raftnode.wire.entries import WriteEntry, decode_entry
 from tests.simulation.checks import Checks
 from tests.simulation.clients import HistoryClient
@@ -36,6 +37,7 @@ from tests.simulation.trace import Trace
 from tests.simulation.watchers import Auditor, Onlooker, Watcher
 from tests.support.filesystem import SimulatedCrash
 from tests.support.replicas import Cluster, first_configuration
+from tests.support.verification import assert_equal, verify_simulated
 
 EVENTS = 4300
 ELECTION_TIMEOUT_MAX = 0.3
@@ -233,6 +235,7 @@ class World:
                     self.cluster.step()
                 self._recover()
                 self._check()
+                self._verify()
         except Exception as error:
             error.add_note(f"seed {self.seed}: {self.cluster.describe()}")
             raise
@@ -341,3 +344,11 @@ class World:
             self.intruder.check_logs()
         wrong = violations(self.history)
         assert not wrong, "\n".join(map(str, wrong))
+
+    def _verify(self) -> None:
+        """Start the members that were added but never set up, and check that `cluster verify` says EQUAL."""
+        cluster = self.cluster
+        # The operator sets them up when it gets the status.
+        status = self.operator.client.ask(cluster.leader(), GetStatus(self.operator.client.next_id()))
+        assert isinstance(status, StatusResult), status
+        assert_equal(verify_simulated(cluster))
