@@ -23,6 +23,7 @@ from tests.simulation.history import Operation, OperationName, Output, Step
 from tests.simulation.linearizability import violations
 from tests.simulation.lock_rules import EARLIEST, LOCK, RATES, REPORT, TTL, LockRules
 from tests.support.replicas import SETTINGS, Cluster, Node
+from tests.support.verification import assert_equal, verify_simulated
 
 STEPS = 30
 """How many things go wrong in one run."""
@@ -319,6 +320,7 @@ class Locks:
         assert len({cluster.replica(node).machine.digest() for node in cluster.nodes}) == 1, "the states differ"
         wrong = violations(self.history)
         assert not wrong, "\n".join(map(str, wrong))
+        assert_equal(verify_simulated(cluster))
         self.happened.update(event for node in cluster.nodes.values() for event in node.event_types())
         return self.happened
 

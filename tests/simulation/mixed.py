@@ -19,6 +19,7 @@ from raftnode.wire.kv import (
 )
 from tests.support.filesystem import SimulatedCrash
 from tests.support.replicas import SETTINGS, Cluster, Node, Observer
+from tests.support.verification import assert_equal, verify_simulated
 
 STEPS = 60
 """How many things one run does."""
@@ -57,6 +58,7 @@ class MixedVersions(Observer):
         cluster.settle()
         digests = {cluster.replica(node).machine.digest() for node in cluster.nodes}
         assert len(digests) == 1, "the states differ"
+        assert_equal(verify_simulated(cluster))
         self.happened["raised"] += cluster.replica(leader).machine.level == 2
         self.happened.update(f"rejected: {r.code}" for node in cluster.nodes.values() for r in node.rejections)
         for (answer,) in self.client.answers.values():
