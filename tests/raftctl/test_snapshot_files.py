@@ -119,8 +119,14 @@ def test_save_writes_the_file_and_says_what_it_is(
 def test_save_says_by_how_much_it_falls_short_of_the_log(
     cluster: FakeCluster, node: SnapshotNode, tmp_path: Path, cli: Cli
 ) -> None:
-    """snapshot save: a lone survivor applies only what it knows to be committed."""
-    cluster.log = [wire.LogEntryView(LogEntry(2, index, b""), "") for index in range(1, 64)]
+    """snapshot save: the last entries are not committed yet."""
+    cluster.term = 2
+    cluster.log = [wire.LogEntryView(LogEntry(2, index, b""), "") for index in range(1, 61)]
+    cluster.interfere = lambda member, request: (
+        wire.StatusResult(0, msgspec.structs.replace(cluster.status(member), last_log_index=63))
+        if isinstance(request, wire.GetStatus)
+        else node(member, request)
+    )
     assert cli(f"snapshot save {tmp_path / 'a'} --from n2 -o json").json["entries_missing"] == 3
     got = cli(f"snapshot save {tmp_path / 'b'} --from n2")
     assert "ends at entry 60, and the log of n2 ended at entry 63: 3 entries are not in the copy" in got.err
@@ -568,7 +574,7 @@ def test_without_a_leader_the_furthest_member_gives_the_snapshot(
     record = cli(f"snapshot save {tmp_path}/b --timeout 0.2s -o json").json
     assert (record["node"], record["entries_missing"]) == ("n3", 3)
     got = cli("snapshot trigger --timeout 1s")
-    assert (got.code, got.err) == (0, "no node leads: n3 took the snapshot\n")
+    assert (got.code, got.err) == (0, "no node leads: n3 took the snapshot, and up to 3 entries may be missing\n")
     cluster.stop(2)
     got = cli(f"snapshot save {tmp_path}/c --timeout 0.2s")
     assert got.code == 0, got.err
@@ -580,8 +586,8 @@ def test_a_snapshot_that_was_there_is_not_called_taken(cluster: FakeCluster, cli
     got = [cli("snapshot trigger --timeout 1s") for _ in range(2)]
     assert [outcome.out.split("\n")[0] for outcome in got] == ["changed: true", "changed: false"]
     assert [outcome.err.rpartition(": ")[2] for outcome in got] == [
-        "n2 took the snapshot\n",
-        "n2 already had the snapshot\n",
+        "n2 took the snapshot, and no entries are missing\n",
+        "n2 already had the snapshot, and no entries are missing\n",
     ]
 
 

@@ -5,10 +5,21 @@ from typing import Annotated, Any, Final
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
+from raftctl.commands.snapshot.barrier import (
+    Barrier,
+    barrier_of,
+    longest_log,
+    may_miss,
+    retake_if_stale,
+    take_snapshot,
+    view_after_election,
+    why_not_led,
+)
 from raftctl.commands.snapshot.files import FILE, head_record, read_snapshot
 from raftctl.commands.snapshot.nodes import (
     COLUMNS,
-    ask_member,
+    CannotGive,
+    MemberLost,
     ask_watched,
     choose,
     every_answer,
@@ -88,9 +99,12 @@ def trigger(
 ) -> None:
     """Take a snapshot now, and return when it is durable. If the last one is up to date, it reports `changed: false`.
 
+    The snapshot has every write that was acknowledged before the command began, so a member that is behind must catch
+    up first. Without a leader, it has what the member has applied, and a line says what may be missing.
+
     If there is no leader, or it cannot take one, the most up-to-date other member does, and a line says so. With --all
-    or --node, the output has the members that took one. An error names the members that did not; the exit code is 7 if
-    one of them may still do it.
+    or --node, the output has the members that took one. An error names the members that did not, or that stayed behind;
+    the exit code is 7 if one of them may still take one.
 
     Example: raftctl snapshot trigger --node n2
     """
@@ -99,7 +113,8 @@ def trigger(
             "--all and --node exclude each other", "--all means every member that is up", "leave one of them out"
         )
     with ctx.cluster() as cluster:
-        view = take_view(cluster, ROUND_S) if node or all_ else view_with_time_left(cluster)
+        view = view_after_election(cluster) if node or all_ else view_with_time_left(cluster)
+        barrier = barrier_of(view)
         chosen = choose(view, node, all_=all_)
         if dry_run:
             _would_trigger(ctx, chosen)
@@ -112,12 +127,14 @@ def trigger(
         )
         with tell_if_interrupted(lambda: left):
             if node or all_:
-                taken, missing = _take(cluster, chosen)
+                taken, missing = _take(cluster, chosen, barrier)
             else:
                 taken, missing = [_take_on_leader(ctx, cluster, view, chosen[0])], None
-    if not (node or all_) and view.leader is None:
-        member, answer = taken[0]
-        ctx.note(f"{view.without_leader}: {member.name} {'took' if answer.changed else 'already had'} the snapshot")
+    for member, answer in taken:
+        if barrier is None or not barrier.is_covered_by(answer.snapshot):
+            did = "took" if answer.changed else "already had"
+            lacks = may_miss(view, max(longest_log(*view.members) - answer.snapshot.index, 0))
+            ctx.note(f"{why_not_led(view)}{member.name} {did} the snapshot, and {lacks}")
     for member in view.members:
         if all_ and member not in chosen:
             ctx.note(f"{member.absence}: it takes no snapshot")
@@ -140,7 +157,7 @@ def _take_on_leader(ctx: CommandContext, cluster: Cluster, view: View, leader: M
 
     def take(member: Member) -> SnapshotTaken:
         with reported(f"{member.name} is taking a snapshot"):
-            return ask_member(cluster, member, TriggerSnapshot(0))
+            return take_snapshot(cluster, member, barrier_of(view))
 
     try:
         return given_by_any(ctx, cluster, leader, take)
@@ -161,8 +178,10 @@ def _unknown(member: Member, why: str, look: str) -> UnknownOutcomeError:
     )
 
 
-def _take(cluster: Cluster, chosen: list[Member]) -> tuple[list[tuple[Member, SnapshotTaken]], CommandError | None]:
-    """Return the answers, and the error for the members that gave none; None if all answered.
+def _take(
+    cluster: Cluster, chosen: list[Member], barrier: Barrier | None
+) -> tuple[list[tuple[Member, SnapshotTaken]], CommandError | None]:
+    """Return the answers, and the error for the members that gave none or stayed behind; None if all did well.
 
     Raises that error if there is no answer.
     """
@@ -175,6 +194,16 @@ def _take(cluster: Cluster, chosen: list[Member]) -> tuple[list[tuple[Member, Sn
             errors.append(_unknown(member, str(failure), f"{LIST} --node {quote(member.name)}"))
         elif (error := missing_answer(member, found)) is not None:
             errors.append(error)
+        else:
+            try:
+                with reported(f"{member.name} is taking a snapshot"):
+                    found.answers[member.address] = retake_if_stale(
+                        cluster, member, barrier, found.answers[member.address]
+                    )
+            except MemberLost as lost:
+                errors.append(_unknown(member, lost.why, f"{LIST} --node {quote(member.name)}"))
+            except CannotGive as cause:
+                errors.append(cause.error)
     # An unknown outcome decides the exit code, because the other codes mean that nothing was done.
     errors.sort(key=lambda error: not isinstance(error, UnknownOutcomeError))
     if errors:

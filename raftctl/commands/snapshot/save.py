@@ -11,6 +11,15 @@ from typing import Annotated, Final, NamedTuple, TypeVar
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
+from raftctl.commands.snapshot.barrier import (
+    Barrier,
+    barrier_of,
+    longest_log,
+    may_miss,
+    take_snapshot,
+    view_after_election,
+    why_not_led,
+)
 from raftctl.commands.snapshot.files import Backups
 from raftctl.commands.snapshot.nodes import (
     ALL,
@@ -55,9 +64,7 @@ from raftnode.wire.client import (
     ReadSnapshot,
     SnapshotInfo,
     SnapshotPiece,
-    TriggerSnapshot,
 )
-from raftnode.wire.counted import counted
 
 PIECE_BYTES: Final = 512 * 1024
 CONFIRM_S: Final = 5.0
@@ -101,11 +108,15 @@ def save(
 ) -> None:
     """Save a backup of the cluster's state, for snapshot restore.
 
-    It first takes a new snapshot, then copies it. If the connection breaks, the copy continues where it stopped. If
-    there is no leader, or the leader cannot give a snapshot, another member gives it and a line says so, unless you
-    chose a member with --from. The same happens if a member makes no progress for the time of --timeout, so the command
-    may take that long for each member. A copy into a pipe cannot start again from another member. Repeating the command
-    is safe. With --existing, the member that keeps the newest snapshot gives it.
+    It first takes a new snapshot, then copies it. The backup has every write that was acknowledged before the command
+    began. A member that is behind must catch up first; if the one named by --from does not, the exit code is 4. Without
+    a leader, the backup has what one member has applied, and a line says what may be missing. With --existing, no
+    snapshot is taken, and the member that keeps the newest one gives it.
+
+    If the connection breaks, the copy continues where it stopped. If there is no leader, or the leader cannot give a
+    snapshot, another member gives it and a line says so, unless you chose a member with --from. The same happens if a
+    member makes no progress for the time of --timeout, so the command may take that long for each member. A copy into a
+    pipe cannot start again from another member. Repeating the command is safe.
 
     FILE appears only when the copy is complete, on the disk, and checked by reading it again. The output has index,
     term, size and SHA-256 of the file, and how many entries at the end of the member's log are not in it
@@ -156,7 +167,8 @@ def save(
         "a running node chooses the entries",
     )
     with ctx.cluster() as cluster:
-        view = view_with_time_left(cluster) if from_ is None else take_view(cluster, ROUND_S)
+        view = view_with_time_left(cluster) if from_ is None else view_after_election(cluster)
+        barrier = barrier_of(view)
         member = first_member(view, existing=existing) if from_ is None else find_one_member(view, from_)
         backups = None if to is None else Backups.of(view, to, keep)
         if backups is not None:
@@ -168,16 +180,18 @@ def save(
             would_save = partial(_would_save, ctx, cluster, file=file, backups=backups, existing=existing)
             _given(ctx, cluster, member, would_save, existing=existing, only=from_ is not None)
             return
-        save_from = partial(_save_from, ctx, cluster, target=target, existing=existing, only=from_ is not None)
+        save_from = partial(
+            _save_from, ctx, cluster, barrier=barrier, target=target, existing=existing, only=from_ is not None
+        )
         member, (snapshot, sha256) = _given(ctx, cluster, member, save_from, existing=existing, only=from_ is not None)
         if target.is_file:
             _confirm(ctx, cluster, member, snapshot)
         after = _view_after(ctx, cluster)
     name = member.name
-    is_chosen = after is not None and _is_current(after, member, is_named=from_ is not None)
-    others = () if is_chosen else (after or view).members
-    logs = [m.status.last_log_index for m in (member, *others) if m.status]
-    log_end = max(logs, default=0)
+    # Otherwise the member's own log does not show what the copy lacks.
+    had_all = barrier is not None and max(snapshot.index, longest_log(member)) >= barrier.commit_index
+    is_chosen = had_all and after is not None and _is_current(after, member, is_named=from_ is not None)
+    log_end = longest_log(member, *(() if is_chosen else (after or view).members))
     removed, failure = ([], None) if backups is None else backups.remove_old(file)
     missing = max(log_end - snapshot.index, 0)
     emit = ctx.output.emit_beside if file == STANDARD_OUTPUT else ctx.output.emit
@@ -205,8 +219,8 @@ def save(
         )
     elif after is None:
         ctx.note(f"{name} gave the snapshot, and entries may be missing: no member answers any more")
-    elif not is_chosen and ((why := _why_not_led(after)) or missing):
-        ctx.note(f"{why}{name} gave the snapshot, and {_may_miss(after, missing)}")
+    elif not is_chosen and ((why := why_not_led(after)) or missing):
+        ctx.note(f"{why}{name} gave the snapshot, and {may_miss(after, missing)}")
     if failure is not None:
         raise failure
 
@@ -223,28 +237,12 @@ def _view_after(ctx: CommandContext, cluster: Cluster) -> View | None:
         return None
 
 
-def _why_not_led(view: View) -> str:
-    """Return the beginning of a sentence if no leader with a quorum answers; else ""."""
-    if view.leader is None:
-        return f"{view.without_leader}: "
-    return f"{view.leader.node_name} has lost its quorum: " if view.voters_up < view.quorum else ""
-
-
 def _is_current(view: View, giver: Member, *, is_named: bool) -> bool:
     """Return whether the member that gave the snapshot still leads, or was named and is in contact with the leader."""
     now = next((member for member in view.members if member.id == giver.id), None)
-    if now is None or _why_not_led(view):
+    if now is None or why_not_led(view):
         return False
     return now.up if is_named else now.role == giver.role == "leader" and now.term == giver.term
-
-
-def _may_miss(view: View, missing: int) -> str:
-    """Say how many entries a snapshot may lack if no leader gave it: one member may lack committed entries."""
-    answering = sum(m.kind == "voter" and m.status is not None for m in view.members)
-    if answering >= view.quorum:
-        return f"up to {counted(missing, 'entry')} may be missing" if missing else "no entries are missing"
-    known = f"{counted(missing, 'entry')} or more" if missing else "entries"
-    return f"{known} may be missing: most voters do not answer"
 
 
 def _check_words(file: str | None, to: str | None, keep: int | None, data_dir: str | None, *, force: bool) -> None:
@@ -296,7 +294,14 @@ def _given(
 
 
 def _save_from(
-    ctx: CommandContext, cluster: Cluster, member: Member, *, target: _Target, existing: bool, only: bool
+    ctx: CommandContext,
+    cluster: Cluster,
+    member: Member,
+    *,
+    barrier: Barrier | None,
+    target: _Target,
+    existing: bool,
+    only: bool,
 ) -> tuple[SnapshotInfo, str]:
     """Have a member take a snapshot, and copy it. Return its description and its SHA-256.
 
@@ -306,7 +311,7 @@ def _save_from(
     if not existing:
         cluster.deadline = Deadline(ctx.timeout)
         with reported(f"{member.name} is taking a snapshot"):
-            taken = ask_member(cluster, member, TriggerSnapshot(0))
+            taken = take_snapshot(cluster, member, barrier)
         index, term = taken.snapshot.index, taken.snapshot.term
     request = ReadSnapshot(0, index, term, 0, PIECE_BYTES)
     pieces = _pieces(ctx, cluster, member, request, target=target, only=only)
