@@ -7,16 +7,17 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from raftctl.commands.snapshot import rehearse
 from raftctl.commands.snapshot.rehearse import Rehearsal
 from raftctl.inspect.comparison import KeyPage
 from raftctl.local.processes import Child
-from raftnode.wire.client import ErrorCode, Failed, Read
+from raftnode.wire.client import ErrorCode, Failed, GetStatus, LogEntryView, Read, StatusResult
 from raftnode.wire.kv import KeyValue
 from tests.raftctl.conftest import Cli
 from tests.raftctl.data_dirs import flip, log_entries, make_snapshot
-from tests.support.fake_node import FakeCluster
+from tests.support.fake_node import CLUSTER_ID, FakeCluster
 from tests.support.processes import running_cluster
 
 
@@ -62,6 +63,17 @@ def test_a_backup_is_compared_with_its_own_cluster_only(cluster: FakeCluster, tm
     assert (got.code, got.err.endswith(f"raftctl snapshot rehearse --no-compare {file}\n")) == (8, True)
     got = cli(f"snapshot rehearse {file} --credentials {tmp_path / 'nowhere'}")
     assert (got.code, got.err.endswith(f"snapshot rehearse --no-compare {file}\n")) == (2, True)
+
+
+def test_a_new_leader_has_not_lost_what_it_has_yet_to_commit(cluster: FakeCluster, tmp_path: Path, cli: Cli) -> None:
+    """The commit index in its status is below the backup's index."""
+    file = make_snapshot(tmp_path, log_entries(2), CLUSTER_ID).path
+    cluster.log = [LogEntryView(entry, "") for entry in log_entries(2)]
+    cluster.interfere = lambda node, request: (
+        StatusResult(0, replace(cluster.status(node), commit_index=1)) if isinstance(request, GetStatus) else None
+    )
+    got = cli(f"snapshot rehearse {file} -o json")
+    assert (got.code, got.json["live"]["entries_behind"]) == (0, 0)
 
 
 def test_who_may_read_no_keys_is_first_told_to_do_without(cluster: FakeCluster, tmp_path: Path, cli: Cli) -> None:

@@ -190,7 +190,8 @@ def rehearse(
         _live_cluster(ctx, stored.cluster_id, compare=compare) as (live, view),
     ):
         sha256 = sha256_of(file)
-        behind = None if view is None or view.leader is None else view.leader.commit_index - stored.index
+        # A linearizable read, because the commit index in a new leader's status may lag.
+        behind = None if live is None else read_keys(live, b"", ctx.timeout).applied - stored.index
         found = Rehearsal(stored.index)
         if view is not None and view.leader is not None and view.leader.level > 1:
             found.keys_per_entry = CHANGED_KEYS_MAX
