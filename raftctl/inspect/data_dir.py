@@ -37,6 +37,8 @@ class OfflineLog:
     """Entries up to here were discarded because a snapshot covers them."""
     known_committed: int
     """The last entry that the files prove to be committed."""
+    committed_to: int
+    """The last entry of this log that is known to be committed. A snapshot may have replaced the later ones."""
     damage: tuple[str, ...]
     is_whole: bool
     """Whether the unreadable part is not damaged, but was written by a later version."""
@@ -90,10 +92,25 @@ def open_log(data_dir: str) -> Iterator[OfflineLog]:
                 snapshots=tuple((s.index, s.created_at) for s in look.snapshots),
                 compacted_to=look.wal.first_index - 1,
                 known_committed=look.known_committed,
+                committed_to=_committed_to(look),
                 damage=tuple(map(str, look.damage)),
                 is_whole=any(damage.is_whole for damage in look.damage),
                 read=read,
             )
+
+
+def _committed_to(look: Any) -> int:
+    """Return the last entry in the log that is known to be committed.
+
+    A snapshot proves this only for a log that has the snapshot's last entry. If a node ended right after it received a
+    snapshot, its log may still have the uncommitted entries of a deposed leader.
+    """
+    wal = look.wal
+    for snapshot in look.snapshots:
+        at_snapshot = look.entries(snapshot.index, snapshot.index)
+        if snapshot.index > wal.commit_index and any(entry.term == snapshot.term for entry in at_snapshot):
+            return int(snapshot.index)
+    return int(min(wal.commit_index, wal.last_index))
 
 
 @contextmanager

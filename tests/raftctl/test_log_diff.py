@@ -13,7 +13,7 @@ from raftnode.core.types import EntryKind, LogEntry
 from raftnode.storage.wal import Wal
 from raftnode.wire.client import GetLog, LogEntryView, LogResult
 from tests.raftctl.conftest import Cli
-from tests.raftctl.data_dirs import flip, make_data_dir
+from tests.raftctl.data_dirs import flip, log_entries, make_data_dir, make_snapshot
 from tests.raftctl.test_offline import SEGMENT, middle
 from tests.support.fake_node import SILENCE, FakeCluster, Reply
 
@@ -142,6 +142,16 @@ def test_directories_are_compared(tmp_path: Path, cli: Cli, command: str) -> Non
     assert (record["schema"], record["verdict"]) == (f"raftctl.log.{command}/1", "uncommitted")
     assert (record["index"], record["requests"], record["common"]) == (11, 0, {"first": 1, "last": 11})
     assert [log["entry"]["term"] for log in record["logs"]] == [2, 3]
+
+
+@pytest.mark.parametrize("command", ["diff", "bisect"])
+def test_entries_that_a_received_snapshot_replaces_are_not_committed(tmp_path: Path, cli: Cli, command: str) -> None:
+    """n2 ended after it had stored the leader's snapshot, and before it discarded its own end of the log."""
+    one = make_data_dir(tmp_path / "n1", commit=12)
+    other = make_data_dir(tmp_path / "n2", node=2, snapshot=0)
+    replace_end(other, 9, 1)
+    make_snapshot(other / "snapshots", log_entries(12))
+    assert cli(f"log {command} {one} {other} -o name").out == "uncommitted\n"
 
 
 def test_a_damaged_directory_is_never_called_equal(tmp_path: Path, cli: Cli) -> None:

@@ -275,7 +275,7 @@ def _offline(data_dir: str) -> Iterator[LogSource]:
             cluster_id=log.cluster_id,
             first_index=log.first_index,
             last_index=log.last_index,
-            committed_to=min(log.known_committed, log.last_index),
+            committed_to=log.committed_to,
             snapshots=lambda: log.snapshots,
             read=read,
             begins_at=lambda: log.first_index,
