@@ -211,7 +211,7 @@ class Comparison:
 
     def _digests(self, request: Request[D]) -> Answers[D]:
         """Have every member calculate a digest; stop when one fails."""
-        addresses = {s.address for s in self.active}
+        addresses = [s.address for s in self.active]
         return self._cluster.ask(
             addresses, request, Deadline(self._timeout), enough=lambda found: bool(found.failed or found.failures)
         )
