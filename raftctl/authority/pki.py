@@ -25,8 +25,9 @@ from raftctl.authority import certificates
 from raftctl.authority.certificates import Signer
 from raftctl.local.credentials import TOKEN_FILE
 from raftctl.local.whole_file import Write, locked, whole_directory, whole_file
+from raftnode.config import paths
 from raftnode.config.access_file import ACCESS_FILE, AccessList
-from raftnode.config.errors import CommandError, ConditionFalse, RefusedError, UsageError
+from raftnode.config.errors import CommandError, ConditionFalse, RefusedError, UsageError, permission_denied
 from raftnode.config.text import quote
 from raftnode.wire.files import decode_text, open_regular, read_limited
 from raftnode.wire.identity import CLIENT, NODE, Caller, Identity
@@ -52,13 +53,13 @@ class Pki:
         self.access_file = self.directory / ACCESS_FILE
         self.option = f"--pki {quote(self.directory)}"
         """The option that names this directory in a command."""
-        self._damaged: dict[Path, str] = {}
+        self._damaged: dict[Path, TlsError | UsageError] = {}
         """The files of certificates that could not be read, and why."""
 
     @property
     def exists(self) -> bool:
         """Whether the authority was made."""
-        return os.path.exists(self.authorities_file)
+        return paths.exists(self.authorities_file)
 
     @cached_property
     def cluster(self) -> str:
@@ -93,21 +94,38 @@ class Pki:
     @property
     def issued(self) -> list[Certificate]:
         """Every certificate that was issued, including replaced ones; the newest last."""
-        found = [c for path in self.directory.glob(f"{ISSUED}/*.crt") for c in self._owned_in(path)]
+        record = self.directory / ISSUED
+        names = os.listdir(record) if paths.is_directory(record) else []
+        found = [c for name in names if name.endswith(".crt") for c in self._owned_in(record / name)]
         return sorted(found, key=lambda c: (c.not_before, c.serial))
 
     @property
     def current(self) -> dict[str, Certificate]:
         """The certificate that each NAME has now."""
         found = {}
-        for path in sorted([*self.directory.glob("*/node.crt"), *self.directory.glob("*/client.crt")]):
+        for path in self._holders_files(f"{NODE}.crt", f"{CLIENT}.crt"):
             for certificate in self._owned_in(path)[:1]:
                 # Skip leftovers of a crash, which have another name.
                 if certificate.identity.name == path.parent.name:
                     found[path.parent.name] = certificate
         return found
 
-    def damage(self, *names: str) -> ConditionFalse | None:
+    def _holders_files(self, *names: str) -> Iterator[Path]:
+        """Give the files with these names in the directory of each NAME.
+
+        If a directory may not be entered, give the files that it should have. Using them reports the denial.
+        """
+        for holder in sorted(os.listdir(self.directory)) if paths.is_directory(self.directory) else ():
+            files = [self.directory / holder / name for name in names]
+            try:
+                found = list(filter(paths.exists, files))
+            except PermissionError:
+                # Other directories, such as lost+found, do not matter.
+                kinds = {c.identity.kind for c in self.issued if c.identity.name == holder}
+                found = [file for file in files if file.stem in kinds or (kinds and file.name == CA_FILE)]
+            yield from found
+
+    def damage(self, *names: str) -> CommandError | None:
         """Return the error for damaged certificates, which `issued` and `current` leave out; None if there are none.
 
         `names`: look only at the certificates of these holders.
@@ -115,7 +133,9 @@ class Pki:
         found = {path: why for path, why in self._damaged.items() if not names or path.parent.name in names}
         if not found:
             return None
-        path = next(iter(found))
+        path, first = next(iter(found.items()))
+        if isinstance(first, UsageError) and permission_denied(first):
+            return first
         advice = f"restore it, or move {path.parent} out of {self.directory}, then: "
         if path.parent.name == ISSUED:
             advice = f"restore it; its name is the serial number: raftctl tls revoke {quote(path.stem)} {self.option}"
@@ -123,7 +143,7 @@ class Pki:
             advice += f"raftctl tls client {quote(path.parent.name)} --role ROLE {self.option}"
         else:
             advice += f"raftctl tls node {quote(path.parent.name)} {self.option}"
-        reasons = "; ".join(dict.fromkeys(found.values()))
+        reasons = "; ".join(dict.fromkeys(e.reason if isinstance(e, TlsError) else e.why for e in found.values()))
         return ConditionFalse(f"cannot use {', '.join(map(str, found))}", reasons, advice, code="E_DAMAGED")
 
     @cached_property
@@ -197,7 +217,7 @@ class Pki:
         path = self.directory / name
         if damage := self.damage(name):
             raise damage
-        if path.exists() or name in (NEXT_KEY_FILE, ACCESS_FILE, ISSUED):
+        if paths.exists(path) or name in (NEXT_KEY_FILE, ACCESS_FILE, ISSUED):
             raise RefusedError(
                 f"{path} is taken",
                 "existing files are not overwritten",
@@ -208,7 +228,7 @@ class Pki:
     def add_access(self, section: str) -> None:
         """Add a section to access.toml. Its existing text is kept."""
         try:
-            before = decode_text(self.read(self.access_file)) if self.access_file.exists() else _ACCESS_HEAD
+            before = decode_text(self.read(self.access_file)) if paths.exists(self.access_file) else _ACCESS_HEAD
             text = f"{before.rstrip()}\n\n{section}"
             tomllib.loads(text)
         except ValueError as error:
@@ -228,10 +248,10 @@ class Pki:
         """Copy a file to every NAME that has the file `beside`. If one fails, the others still get it."""
         data = self.read(file)
         failures: list[CommandError] = []
-        for path in sorted(self.directory.glob(f"*/{beside}")):
+        for path in self._holders_files(beside):
             target = path.with_name(file.name)
             try:
-                if not target.exists() or self.read(target) != data:
+                if not os.path.exists(target) or self.read(target) != data:
                     self.write(target, data)
             except CommandError as error:
                 failures.append(error)
@@ -248,7 +268,7 @@ class Pki:
             found = [certificate for certificate in self._certificates_in(path) if certificate.identity.name]
         except (TlsError, UsageError) as error:
             # A damaged file must not stop work on the others.
-            self._damaged[path] = error.reason if isinstance(error, TlsError) else error.why
+            self._damaged[path] = error
             return []
         self._damaged.pop(path, None)
         return found
@@ -366,7 +386,7 @@ def forget(pki: Pki, *, dry_run: bool) -> bool:
 
 def _next_signer(pki: Pki) -> Signer | None:
     """Return the authority that will sign next. Ignore a key without a certificate: a killed command left it."""
-    if not pki.next_key_file.exists():
+    if not paths.exists(pki.next_key_file):
         return None
     try:
         return certificates.Signer(pki.read(pki.authorities_file), pki.read(pki.next_key_file))

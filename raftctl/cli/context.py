@@ -26,7 +26,7 @@ from raftctl.local.contexts import (
     missing_config,
 )
 from raftctl.output.output import Output, note, wipe_progress
-from raftnode.config.errors import CommandError, UsageError
+from raftnode.config.errors import CommandError, UsageError, access_error
 from raftnode.config.text import quote
 
 if TYPE_CHECKING:
@@ -395,5 +395,12 @@ def run_command(command: Command, values: dict[str, Any]) -> None:
         error.why = ctx.with_authority(error.why)
         error.next_step = ctx.context_advice(error) + ctx.with_authority(ctx.to_paste(error.next_step))
         raise
+    except PermissionError as error:
+        if error.filename is None:
+            raise
+        from raftnode.storage.ownership import denials_explained
+
+        with denials_explained():
+            raise access_error(error) from error
     finally:
         wipe_progress()

@@ -101,7 +101,7 @@ def _data(directory: NodeDirectory) -> Iterator[Finding]:
     if directory.missing is not None:
         state = "has no data" if os.path.isdir(content.data_dir) else "does not exist"
         advice = [*directory.missing]
-        if Path(content.data_dir, data_files.TLS).is_dir():
+        if os.path.isdir(Path(content.data_dir, data_files.TLS)):
             advice.append(f"a new member gets its data with raftnode join: see ADD A NODE in {MANUAL_PAGE}")
         text = f"{content.data_dir} {state}: its disk may be new or not mounted, or the path is wrong"
         evidence = (*advice, "see which disks there are, and where they are mounted")

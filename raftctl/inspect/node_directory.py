@@ -12,6 +12,7 @@ from raftctl.local.processes import lock_held, locked_by
 from raftnode.config import data_files
 from raftnode.config.access_file import ACCESS_FILE, AccessList
 from raftnode.config.errors import CommandError, ConflictError, UsageError
+from raftnode.config.paths import exists, is_directory
 from raftnode.config.settings import NodeSettings, SettingsError, read_values
 from raftnode.wire.files import open_regular
 
@@ -123,7 +124,10 @@ class NodeDirectory:
 
 
 def read_node_directory(data_dir: str) -> NodeDirectory:
-    """Read all of a data directory, even if it is damaged. Raises CommandError if permission is denied."""
+    """Read all of a data directory, even if it is damaged.
+
+    Raises CommandError or PermissionError if this user may not read it.
+    """
     foreign, missing = _find_foreign(data_dir), None
     try:
         with storage_errors():
@@ -134,6 +138,8 @@ def read_node_directory(data_dir: str) -> NodeDirectory:
         if foreign is None:
             raise
         content = Survivor(data_dir, UNUSABLE, (error.what,))
+    if foreign is None:
+        _check_readable(data_dir)
     settings_problem, access, tls = "", AccessList(), Path(data_dir, data_files.TLS)
     try:
         read_settings(data_dir)
@@ -156,6 +162,17 @@ def read_node_directory(data_dir: str) -> NodeDirectory:
         missing,
         _find_obstacle(data_dir, runs=process.process is not None) if process is not None and may_start else None,
     )
+
+
+def _check_readable(data_dir: str) -> None:
+    """Raise PermissionError if this user may not read a file of another user's node. The node itself may be fine."""
+    if not is_directory(data_dir) or os.stat(data_dir).st_uid == os.geteuid():
+        return
+    tls_files = (os.path.join(data_files.TLS, name) for name in ("node.key", "node.crt", "ca.crt", ACCESS_FILE))
+    for name in (data_files.SETTINGS, data_files.LOCK, data_files.EVENTS, *tls_files):
+        path = os.path.join(data_dir, name)
+        if exists(path):
+            os.close(os.open(path, os.O_RDONLY | os.O_NONBLOCK))
 
 
 def _find_obstacle(data_dir: str, *, runs: bool) -> CommandError | None:
@@ -198,7 +215,8 @@ REVOKED: Final = "it was revoked"
 
 def _read_certificate(directory: Path, access: AccessList) -> "tuple[Certificate | None, str]":
     """Return a node's certificate, and why it cannot be used."""
-    if not (directory / "node.crt").exists():
+    if not os.path.exists(directory / "node.crt"):
+        # If the directory may not be entered, the check of the node's start says so.
         return None, ""
     from raftnode.wire.tls import Credentials, CredentialsError
 

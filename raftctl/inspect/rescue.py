@@ -14,6 +14,7 @@ from raftnode.config import data_files
 from raftnode.config.access_file import ACCESS_FILE
 from raftnode.config.cluster_file import ClusterNode, render
 from raftnode.config.errors import CommandError
+from raftnode.config.paths import exists
 from raftnode.config.settings import NodeSettings, SettingsError
 from raftnode.config.text import quote, quote_path
 from raftnode.wire.address import is_loopback, parse_address
@@ -36,13 +37,13 @@ class Protection(NamedTuple):
         """Return the commands that give the new data directory `target` of a node its settings and TLS files."""
         own, tls = self.directories.get(name, ""), quote(f"{target}/{data_files.TLS}")
         files = [
-            quote_path(Path(own, n)) for n in (data_files.SETTINGS, data_files.TLS) if own and Path(own, n).exists()
+            quote_path(Path(own, n)) for n in (data_files.SETTINGS, data_files.TLS) if own and exists(Path(own, n))
         ]
         if files:
             present = Path(self.pki, ACCESS_FILE)
             newer = (
                 [f"cp -p {quote_path(present)} {tls}/"]
-                if Path(own, data_files.TLS).exists() and present.exists()
+                if exists(Path(own, data_files.TLS)) and _may_exist(present)
                 else []
             )
             return [f"cp -Rp {' '.join(files)} {quote(target)}/", *newer]
@@ -57,7 +58,7 @@ class Protection(NamedTuple):
             # Use the authority's file, because a copy may lack the last revocations.
             lists = [Path(self.pki, ACCESS_FILE)]
             lists += [Path(path, data_files.TLS, ACCESS_FILE) for path in self.directories.values()]
-            if access := next((path for path in lists if path.exists()), None):
+            if access := next((path for path in lists if _may_exist(path)), None):
                 found.append(f"cp -p {quote_path(access)} {tls}/")
         return found
 
@@ -77,7 +78,15 @@ def _mode(data_dir: str) -> str:
         mode = NodeSettings.load(Path(data_dir, data_files.SETTINGS)).tls_mode
     except SettingsError:
         mode = ""
-    return mode or ("required" if Path(data_dir, data_files.TLS).exists() else "off")
+    return mode or ("required" if exists(Path(data_dir, data_files.TLS)) else "off")
+
+
+def _may_exist(path: Path) -> bool:
+    """Return whether a file exists, or is hidden from this user. The rescue must not leave out the revocations."""
+    try:
+        return exists(path)
+    except PermissionError:
+        return True
 
 
 def _find_authority(survivors: Sequence[Survivor]) -> str:
@@ -89,7 +98,7 @@ def _find_authority(survivors: Sequence[Survivor]) -> str:
         saved = load_contexts(config_path()).saved.values()
         used += [context.credentials for context in saved if context.cluster_id == survivors[0].cluster_id]
     found = [*beside, *(Path(os.path.abspath(directory)).parent for directory in used if directory)]
-    return next((str(directory) for directory in found if (directory / "ca.key").exists()), PKI)
+    return next((str(directory) for directory in found if os.path.exists(directory / "ca.key")), PKI)
 
 
 SKIP_INDEXES: Final = 1_000_000

@@ -17,6 +17,7 @@ from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.errors import CommandError, ConditionFalse, UsageError
 from raftnode.config.lost_data import ASK_S, LostData, lost_data, no_data_advice
+from raftnode.config.paths import exists, is_directory
 from raftnode.config.settings import NodeSettings, SettingsError
 from raftnode.wire.address import parse_address, parse_member_address
 from raftnode.wire.client import GetStatus
@@ -78,7 +79,7 @@ def local_credentials(file: ClusterFile) -> str:
 def _with_tls(file: ClusterFile) -> list[Path]:
     """Return the data directories whose nodes speak TLS."""
     directories = [n.data_dir for n in file.nodes if n.data_dir is not None]
-    return [d for d in directories if (d / data_files.TLS).exists() and not _is_off(d / data_files.SETTINGS)]
+    return [d for d in directories if exists(d / data_files.TLS) and not _is_off(d / data_files.SETTINGS)]
 
 
 def _is_off(settings: Path) -> bool:
@@ -226,7 +227,7 @@ def explain_missing_data(path: Path) -> tuple[str, str] | None:
     """If this directory is missing or empty, return why no node can start there, and what to do."""
     from raftnode.storage.witnesses import cluster_beside, is_without_data
 
-    if not is_without_data(path) or (path.exists() and not path.is_dir()):
+    if not is_without_data(path) or (exists(path) and not is_directory(path)):
         return None
     found = cluster_beside(path)
     return no_data_advice(path, None if found is None else find_lost_data(*found))

@@ -5,6 +5,7 @@ from typing import Final
 
 from raftnode.client.trust import Trust
 from raftnode.config.denials import unusable_credentials
+from raftnode.config.paths import is_directory
 from raftnode.config.text import nearest
 from raftnode.wire.files import decode_text, exposure, open_regular, read_limited
 from raftnode.wire.tls import CredentialsError
@@ -18,7 +19,7 @@ def load_credentials(directory: str, token_file: str = "") -> Trust:
 
     The token is read only if the directory has no certificate.
     """
-    if not os.path.isdir(directory):
+    if _is_missing(directory):
         what = f"{directory} is not a directory" if os.path.exists(directory) else f"there is no directory {directory}"
         near = _nearest_directory(directory)
         raise unusable_credentials(f"{what}; did you mean {near}?" if near else what)
@@ -32,6 +33,14 @@ def load_credentials(directory: str, token_file: str = "") -> Trust:
     # Raise this outside the handler, so that an unreadable file counts as a problem of the credentials, not of
     # the system.
     raise unusable_credentials(reason)
+
+
+def _is_missing(directory: str) -> bool:
+    try:
+        return not is_directory(directory)
+    except PermissionError:
+        # Reading the files fails too, and gives the reason.
+        return False
 
 
 def _nearest_directory(path: str) -> str:

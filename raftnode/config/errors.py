@@ -232,6 +232,12 @@ def settle_code(error: CommandError) -> None:
         error.exit_code, error.code = _CAUSES[cause]
 
 
+def access_error(error: PermissionError) -> UsageError:
+    """Return the error for a file that this user may not access. Raise it from `error`, which decides the exit code."""
+    advice = "check its permissions, and those of the directories above it"
+    return UsageError(f"cannot access {error.filename}", error.strerror or str(error), advice)
+
+
 def permission_denied(error: BaseException) -> bool:
     """Return whether the operating system denied permission, which caused the error."""
     return system_error(error) in (errno.EACCES, errno.EPERM)

@@ -13,6 +13,7 @@ from raftctl.commands.cluster.securing import issue_all, new_pki, save_context, 
 from raftctl.local.cluster_files import load_cluster_file
 from raftctl.local.whole_file import PUBLIC, locked, whole_file
 from raftctl.output.report import Column, Report
+from raftnode.config import paths
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, render
 from raftnode.config.errors import CommandError, RefusedError, UsageError
 from raftnode.config.text import quote
@@ -59,7 +60,7 @@ def init(
     has_tls = tls if tls is not None else not is_loopback(host)
     path, pki = str(plan.path), None
     with nullcontext() if dry_run else locked(path):
-        exists = os.path.exists(path)
+        exists = paths.exists(path)
         if exists and not if_not_exists:
             raise RefusedError(
                 f"{path} is already there",
@@ -116,7 +117,7 @@ def _plan(directory: str, name: str | None, nodes: int, host: str, base_port: in
 def _make(plan: ClusterFile, pki: "Pki | None", *, turn_tls_off: bool) -> None:
     """Format the data directories, then write cluster.toml: if it exists, the cluster is complete."""
     data = plan.path.parent / "data"
-    if data.is_dir() and os.listdir(data):
+    if paths.is_directory(data) and os.listdir(data):
         raise RefusedError(
             f"{data} is not empty",
             "there is data of a cluster whose cluster.toml is gone",
@@ -125,7 +126,7 @@ def _make(plan: ClusterFile, pki: "Pki | None", *, turn_tls_off: bool) -> None:
         )
     with whole_file(str(plan.path), mode=PUBLIC) as write:
         write(render(plan.name, plan.id, plan.nodes).encode())
-        made = not data.exists()
+        made = not paths.exists(data)
         try:
             for node in plan.nodes:
                 _format(plan, node)

@@ -54,6 +54,7 @@ from raftnode.config.errors import (
 )
 from raftnode.config.interrupts import tell_if_interrupted
 from raftnode.config.lost_data import AS_NEW_MEMBER, MOUNT, format_command
+from raftnode.config.paths import exists
 from raftnode.config.text import quote
 from raftnode.wire.address import same_address
 from raftnode.wire.files import expand_home
@@ -89,7 +90,7 @@ def up(
     """
     file = load_cluster_file(cluster_file, warn=ctx.note)
     picked = _on_this_machine(ctx, file, file.pick(node), is_named=bool(node))
-    founders_and_joined = [n for n in picked if n.kind == "voter" or Path(n.data_path, data_files.IDENTITY).exists()]
+    founders_and_joined = [n for n in picked if n.kind == "voter" or exists(Path(n.data_path, data_files.IDENTITY))]
     chosen = [replace(n, address=listening_address(n)) for n in founders_and_joined]
     deadline = Deadline(ctx.timeout)
     stopped = [n for n in chosen if not lock_held(n.data_path)]

@@ -11,6 +11,7 @@ from raftctl.local.whole_file import whole_file
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.errors import CommandError, RefusedError
+from raftnode.config.paths import exists
 from raftnode.config.settings import template
 from raftnode.config.text import quote
 from raftnode.wire.identity import CLIENT, NODE, Identity
@@ -33,7 +34,7 @@ def new_pki(plan: ClusterFile) -> "Pki":
     except CommandError as error:
         error.next_step += "; or, on a network that you trust, do without: --no-tls"
         raise
-    if pki.directory.exists():
+    if exists(pki.directory):
         raise RefusedError(
             f"{pki.directory} exists already",
             "it may be the authority of a cluster whose cluster.toml is gone",

@@ -17,6 +17,7 @@ from raftnode.client.fanout import Answers
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.errors import CommandError, NotAllowedError
+from raftnode.config.paths import exists
 from raftnode.config.system import machine_id
 from raftnode.config.text import quote, quote_path
 from raftnode.wire.address import is_loopback, parse_address
@@ -106,7 +107,7 @@ class NodeMachines:
 
 def find_cluster_file(ctx: CommandContext, cluster_file: str) -> ClusterFile | None:
     """Return the cluster file, or None if it does not exist. Certificates can be made without it."""
-    if not os.path.exists(cluster_file):
+    if not exists(cluster_file):
         return None
     return load_cluster_file(cluster_file, data_dirs=False, warn=ctx.note)
 

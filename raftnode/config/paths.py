@@ -1,0 +1,23 @@
+"""Looks up paths, and does not take a denied permission for a missing file.
+
+`os.path.exists()` returns False if a directory above the path may not be entered. `Path.exists()` raises an error up to
+Python 3.13, and returns False in later versions.
+"""
+
+import os
+
+
+def exists(path: str | os.PathLike[str]) -> bool:
+    """Return whether a file or a directory has this name. Raises PermissionError if that cannot be known."""
+    try:
+        os.stat(path)
+    except PermissionError:
+        raise
+    except (OSError, ValueError):
+        return False
+    return True
+
+
+def is_directory(path: str | os.PathLike[str]) -> bool:
+    """Return whether this is a directory. Raises PermissionError if that cannot be known."""
+    return exists(path) and os.path.isdir(path)
