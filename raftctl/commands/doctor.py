@@ -1,5 +1,6 @@
 """raftctl doctor: find what is wrong with a cluster."""
 
+import os
 import sys
 from collections.abc import Sequence
 from typing import Annotated, Final
@@ -95,7 +96,7 @@ def doctor(
     try:
         facts = ask_cluster(ctx, ask)
     except Unreachable as error:
-        here = [quote(n.data_path) for n in file.nodes if n.data_dir and n.data_dir.is_dir()] if file else []
+        here = [quote(n.data_path) for n in file.nodes if n.data_dir and os.path.isdir(n.data_dir)] if file else []
         where = " --data-dir ".join(here or [UNKNOWN_DIR])
         place = "" if here else f", with its data directory in place of {UNKNOWN_DIR}"
         error.next_step = f"see why, on the machine of a node{place}: raftctl doctor --data-dir {where}"
@@ -110,7 +111,10 @@ def _emit(ctx: CommandContext, title: str, findings: Sequence[Finding]) -> None:
 
     For people, notes alone go to standard error: nothing is wrong, and standard output stays silent.
     """
-    ready = [f._replace(next=ctx.with_authority(ctx.to_paste(f.next))) for f in findings]
+    ready = [
+        f._replace(next=ctx.with_authority(ctx.to_paste(f.next)), evidence=tuple(map(ctx.to_paste, f.evidence)))
+        for f in findings
+    ]
     if worst(ready) is Severity.NOTE and ctx.output.format in ("table", "wide"):
         width = terminal_width(sys.stderr)
         for found in ready:

@@ -4,6 +4,7 @@ Several problems of one member are one finding: n3 is down, for example, because
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import count
 from pathlib import Path
 from typing import Final
 
@@ -215,6 +216,8 @@ def _finding(facts: Facts, name: str, problems: Sequence[Problem]) -> Finding:
     if word == "down" and member.has_run and process is None and member.address in facts.not_listening:
         start = f"raftnode run --data-dir {quote(facts.data_dir(name))}"
         evidence.append(f"nothing listens at {member.address}; if {name} does not run, on its machine: {start}")
+    if word == "down" and member.has_run and process is None:
+        evidence += _if_it_is_gone(facts, member)
     if word == "cut-off":
         evidence += [p.text for p in facts.view.problems if p.code == "election.silent"]
     is_certain = facts.view.voters_up >= facts.view.quorum and not _is_displaced(facts, member)
@@ -252,6 +255,24 @@ def _finding(facts: Facts, name: str, problems: Sequence[Problem]) -> Finding:
         evidence.append(f"{name} runs as process {process.process}, which should listen at {where}")
     command, on = _way_out(facts, member, word)
     return Finding(severity, main.code, name, text, command, on, tuple(evidence))
+
+
+def _if_it_is_gone(facts: Facts, member: Member) -> Iterator[str]:
+    """Give the steps for a member whose machine will not come back. Without a leader, no member can be changed."""
+    view = facts.view
+    if view.leader is None or view.voters_up < view.quorum:
+        return
+    gone = f"if the machine of {member.name} is gone for good"
+    if member.kind != "voter":
+        yield f"{gone}, remove the member: raftctl member remove {quote(member.name)}"
+        return
+    names = (f"n{number}" for number in count(max(m.id for m in view.members) + 1))
+    new = next(free for free in names if facts.member(free) is None)
+    yield (
+        f"{gone}, replace the member, with the new machine's address in place of HOST:PORT: "
+        f"raftctl member replace {quote(member.name)} {quote(new)} --address HOST:PORT"
+    )
+    yield f"that command says how to start {new}; see also REPLACE A NODE in {MANUAL_PAGE}"
 
 
 def _known_state(facts: Facts, member: Member) -> str:

@@ -606,7 +606,7 @@ def test_a_member_whose_address_is_closed_may_run_at_another_one(cli: Cli, well:
     well.stop(3)
     (found,) = cli("doctor -o json").json["findings"]
     assert found["next"] == "raftctl doctor --data-dir /var/lib/raftnode"
-    assert found["evidence"][-1].endswith(
+    assert found["evidence"][-3].endswith(
         "if n3 does not run, on its machine: raftnode run --data-dir /var/lib/raftnode"
     )
 
