@@ -91,7 +91,8 @@ def _no_leader(error: client.NoLeader) -> NoLeaderError:
     from raftnode.client.fanout import Answers
 
     view = view_of(error.statuses, Answers(error.failures.values()))
-    said = [error.said] if error.said else []
+    # The answer may be as old as the request.
+    said = [f"the last answer was: {error.said}"] if error.said else []
     leader, taker, reasons, advice = view.leader, "no leader took", view.reasons, "see what to do: raftctl doctor"
     if leader is None:
         advice = "see who is up: raftctl status; wait for one: raftctl wait --leader"
@@ -107,7 +108,7 @@ def _no_leader(error: client.NoLeader) -> NoLeaderError:
         reasons = (f"{leader.node_name} leads now, but time ran out",)
         advice = "repeat the command; if it fails again, see why: raftctl doctor"
     return NoLeaderError(
-        f"{taker} the request within {round(error.seconds, 2):g} s", "; ".join([*said, *reasons]), advice
+        f"{taker} the request within {round(error.seconds, 2):g} s", "; ".join([*reasons, *said]), advice
     )
 
 

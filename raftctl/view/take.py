@@ -1,6 +1,5 @@
 """Asks all nodes of a cluster, and reads the answers: the operator's view, clocks, data directories, former members."""
 
-import contextlib
 import time
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
@@ -8,6 +7,7 @@ from typing import Final, NamedTuple
 
 from raftctl.cluster import Cluster, command_error
 from raftctl.view.cluster_view import Member, View, build_view, view_of
+from raftnode.client.cluster import EXPLAIN_S
 from raftnode.client.errors import failed_error
 from raftnode.client.fanout import Answers
 from raftnode.client.nodes import PROOF_S
@@ -136,13 +136,21 @@ def take_view(cluster: Cluster, patience: float | None = None, *, at_least: floa
 
 
 def view_when_led(cluster: Cluster) -> View:
-    """Return the cluster's view as soon as there is a leader, or after LEADER_S, or at the deadline."""
+    """Return the cluster's view as soon as there is a leader, or after LEADER_S, or at the deadline.
+
+    Raises Unreachable if no node answers at the start, or in the end.
+    """
     patience = cluster.deadline.capped(LEADER_S)
     view = take_view(cluster, ROUND_S)
+    silence: Unreachable | None = None
     while view.leader is None and patience.pause(POLL_S):
-        with contextlib.suppress(Unreachable):
-            # If the timeout cuts a round short, the result of an earlier round still counts.
-            view = take_view(cluster, ROUND_S)
+        try:
+            # The last round gets some time too. Otherwise the nodes would seem silent.
+            view, silence = take_view(cluster, ROUND_S, at_least=EXPLAIN_S), None
+        except Unreachable as error:
+            silence = error
+    if silence is not None:
+        raise silence
     return view
 
 

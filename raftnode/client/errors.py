@@ -140,7 +140,8 @@ class NoNodeAnswers(NotDone):
 class NoLeader(NotDone):
     """Nodes answered, but no leader took the request within `seconds`.
 
-    `said` is the last error message of a node ("": none). `statuses` and `failures` show the state of the nodes now.
+    `said` is the last error message of a node ("": none). `statuses` and `failures` show the last known state of
+    the nodes. `statuses` is empty if all nodes have stopped since they answered.
     """
 
     def __init__(

@@ -61,7 +61,10 @@ class KnownNodes:
         self._network = network
         self._explain_s = explain_s
         self._known = dict.fromkeys(endpoints)
-        self._statuses: list[NodeStatus] = []
+        self._has_answered = False
+        """Whether any node has ever answered."""
+        self._statuses: dict[str, NodeStatus] = {}
+        """The last answers by address, without the nodes that have stopped since."""
         self._failures: dict[str, ConnectionFailed] = {}
         self._patience: Deadline | None = None
         """When to stop waiting for silent endpoints: they may be of another cluster. None: no node has answered."""
@@ -104,10 +107,17 @@ class KnownNodes:
             guard.on_left_out(f"asking cluster {guard.cluster_id} without {left_out}, where another cluster answers")
         if probe:
             await self._ask_foreign_ids(found, deadline)
-        self._statuses = [a.status for a in found.answers.values()] or self._statuses
-        # A new dictionary, because another thread may be reading the old one.
-        self._failures = self._failures | found.failures
+        self._remember(found)
         return found
+
+    def _remember(self, found: StatusAnswers) -> None:
+        """Keep what a survey found. If no node answered, it may only have run out of time."""
+        self._has_answered = self._has_answered or bool(found.answers)
+        stopped = {address for address, failure in found.failures.items() if failure.refused}
+        earlier = {address: status for address, status in self._statuses.items() if address not in stopped}
+        # New dictionaries, because another thread may be reading the old ones.
+        self._statuses = {address: answer.status for address, answer in found.answers.items()} or earlier
+        self._failures = {a: f for a, f in (self._failures | found.failures).items() if a not in found.answers}
 
     async def _ask(
         self,
@@ -243,7 +253,7 @@ class KnownNodes:
             # The next request may change something, so later answers must not change the choice of the cluster.
             guard.decide(guard.cluster_id)
         hopeless = [f.refused or f.foreign or isinstance(f, UnknownProtocol) for f in answers.failures.values()]
-        if not self._statuses and hopeless and all(hopeless):
+        if not self._has_answered and hopeless and all(hopeless):
             raise NoNodeAnswers(answers.failures)
         return answers
 
@@ -274,16 +284,16 @@ class KnownNodes:
 
         `said` is the last error message of a node. Without `said` and `explain_s`, the error gives `reason` instead.
         """
-        if not self._statuses:
+        if not self._has_answered:
             return NoNodeAnswers({a: ConnectionFailed(a, "no answer") for a in list(self._known)} | self._failures)
-        statuses, failures = self._statuses, self._failures
         if not self._explain_s:
-            said = said or reason
-        else:
-            found = await self.survey(Deadline(self._explain_s))
-            await self._ask_foreign_ids(found, deadline)
-            statuses, failures = [a.status for a in found.answers.values()] or statuses, found.failures
-        return NoLeader(deadline.seconds, said, statuses, failures)
+            now = said or reason if self._statuses else "no node answers any more"
+            return NoLeader(deadline.seconds, now, list(self._statuses.values()), self._failures)
+        found = await self.survey(Deadline(self._explain_s))
+        await self._ask_foreign_ids(found, deadline)
+        if not found.answers:
+            return NoNodeAnswers(found.failures)
+        return NoLeader(deadline.seconds, said, [a.status for a in found.answers.values()], found.failures)
 
 
 def leader_itself(found: StatusAnswers) -> str:

@@ -10,9 +10,11 @@ from raftctl.commands.member.membership import MemberChange
 from raftctl.output.text import format_bytes
 from raftctl.view.cluster_view import Member, View
 from raftctl.view.take import POLL_S, as_leader_sees
+from raftnode.client.cluster import EXPLAIN_S
 from raftnode.client.fanout import ask_all
 from raftnode.client.transport import Deadline
 from raftnode.config.errors import (
+    CommandError,
     ConflictError,
     NoLeaderError,
     NotAllowedError,
@@ -173,14 +175,26 @@ def change_when_caught_up(
                 hinted = True
             if lost is not None and change.was_made(view):
                 return True
-    if lost is not None:
-        change.fail_unknown(lost)
+        if lost is not None:
+            change.fail_unknown(lost)
+        why, first = f"last known: {known}", "follow it: raftctl status --watch"
+        if (obstacle := _find_obstacle(ctx, cluster, member)) is not None:
+            why, first = f"{obstacle.what}: {obstacle.why}; {why}", obstacle.next_step
     raise UnknownOutcomeError(
-        f"{name} is still a learner after {ctx.timeout:g} s",
-        f"last known: {known}",
-        f"follow it: raftctl status --watch; {_go_on(name, again)}",
-        code="E_TIMEOUT",
+        f"{name} is still a learner after {ctx.timeout:g} s", why, f"{first}; {_go_on(name, again)}", code="E_TIMEOUT"
     )
+
+
+def _find_obstacle(ctx: CommandContext, cluster: Cluster, member: Member) -> CommandError | None:
+    """Repeat the checks of the start after the timeout: the cluster has a leader, and no stranger has the address."""
+    cluster.deadline = Deadline(EXPLAIN_S)
+    try:
+        view = as_leader_sees(cluster)
+        if not member.up:
+            check_stranger(view, member.address, ctx.trust, member.id)
+    except (NoLeaderError, Unreachable, RefusedError) as error:
+        return error
+    return None
 
 
 @contextmanager
