@@ -1,5 +1,7 @@
 """Turns errors of the client library into errors for the user."""
 
+import re
+from collections.abc import Mapping
 from typing import Final
 
 from raftnode import __version__
@@ -25,7 +27,24 @@ from raftnode.wire.common import ErrorCode
 LOOK: Final = "check whether it took effect before trying again"
 WHO_IS_UP: Final = "see who is up: raftctl status; wait for a leader: raftctl wait --leader"
 WHICH: Final = "see which nodes do: raftctl status"
-VERSIONS: Final = "check that all nodes and this program are of the same version: raftctl status -o wide"
+MEMBERS: Final = "see the members: raftctl member list"
+
+_NEXT_STEPS: Final[Mapping[str, str]] = {
+    Refusal.NOT_CAUGHT_UP: "repeat the command when the member has caught up; follow it: raftctl status --watch",
+    Refusal.TAKEN: f"give another name or address; {MEMBERS}",
+    Refusal.INVALID: "correct the name or the address",
+    Refusal.OTHER_KIND: f"give another name, or promote, demote or remove that member; {MEMBERS}",
+    Refusal.IMPOSSIBLE: f"check the change against the voters; {MEMBERS}",
+    Refusal.NO_SUCCESSOR: "start another voter, or add one; see who is up: raftctl status",
+    Refusal.UNFIT: "name another voter, or name none; see which voters are up to date: raftctl status",
+    Refusal.STILL_LEADS: "repeat the command; if it fails again, see why: raftctl events explain --since 10m",
+    Refusal.NOTHING_APPLIED: "repeat the command when there is a leader: raftctl wait --leader",
+    Refusal.DAMAGED: "use another node; see what is damaged, and what to do: raftctl doctor",
+}
+"""What to do after a refusal. `_checked()` has the refusals that need more than a next step."""
+
+_SHORT_TTL: Final = r"the TTL is \S+ s; the least is (\S+) s"
+"""How nodes refuse a TTL that is too short. They give no code for it."""
 
 
 def explain(error: client.ClientError, address: str = "") -> CommandError:
@@ -50,7 +69,7 @@ def explain(error: client.ClientError, address: str = "") -> CommandError:
         case client.NoLeader():
             return _no_leader(error)
         case client.NotDone(reason=reason):
-            return NoLeaderError(reason, "nothing was changed", WHO_IS_UP)
+            return NoLeaderError(reason, "nothing was changed", f"repeat the command; if it fails again, {WHO_IS_UP}")
         case client.OutcomeUnknown(code=ErrorCode.INTERNAL, reason=reason):
             return InternalError(
                 f"the node failed: {reason}",
@@ -145,11 +164,17 @@ def _refused(error: client.Refused) -> CommandError:
                 code="E_COMPACTED",
             )
         case ErrorCode.BAD_REQUEST:
-            next_step = f"fix what it names; if that is right, {VERSIONS}"
+            # A node of another version raises VersionMismatch instead.
+            next_step = "correct the command or its input; repeating it unchanged does not help"
+            if least := re.search(_SHORT_TTL, message):
+                next_step = f"give a TTL of at least {least[1]}s"
             return UsageError(message, "a node refused the request", next_step)
         case ErrorCode.TOO_LARGE:
             return UsageError(
-                message, "a node refused the request for its size", "send less at once", code="E_TOO_LARGE"
+                message,
+                "a node refused the request for its size",
+                "send or read less at once",
+                code="E_TOO_LARGE",
             )
         case ErrorCode.NO_SPACE:
             return RefusedError(
@@ -165,7 +190,7 @@ def _refused(error: client.Refused) -> CommandError:
 
 def _checked(refusal: str, what: str, why: str) -> RefusedError:
     """Return the error for a request that a check of the node refused."""
-    look = "look at the cluster: raftctl status"
+    next_step = _NEXT_STEPS.get(refusal, "look at the cluster: raftctl doctor")
     match refusal:
         case Refusal.QUORUM:
             return RefusedError(what, why, "see who is up: raftctl status; bring a voter back first", code="E_QUORUM")
@@ -179,6 +204,6 @@ def _checked(refusal: str, what: str, why: str) -> RefusedError:
             needs = "the command needs a version that all members know; nothing was done"
             return RefusedError(what, needs, f"{why}; see: raftctl status -o wide")
         case Refusal.NOT_CAUGHT_UP:
-            return NotCaughtUpError(what, why, look)
+            return NotCaughtUpError(what, why, next_step)
         case _:
-            return RefusedError(what, why, look)
+            return RefusedError(what, why, next_step)

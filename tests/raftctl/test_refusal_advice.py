@@ -1,0 +1,41 @@
+"""The next step of an error fits the refusal."""
+
+import pytest
+
+from raftctl.client_errors import explain
+from raftctl.output.text import duration
+from raftnode.client.errors import failed_error
+from raftnode.machine.kv.plans import check_least_ttl
+from raftnode.machine.protocol import CommandRefused
+from raftnode.replica.requests.replies import refusal, refused
+from raftnode.wire import kv
+from raftnode.wire.codes import Refusal
+from raftnode.wire.common import ErrorCode, Failed
+from tests.support.printed_commands import wrong_commands
+
+
+def next_step(failed: Failed) -> str:
+    return explain(failed_error(failed)).next_step
+
+
+@pytest.mark.parametrize("code", list(Refusal))
+def test_every_refusal_has_its_own_next_step(code: Refusal) -> None:
+    """A new code may not fall through to the advice for unknown codes."""
+    advice = next_step(refused(1, code, "what: why"))
+    assert advice != next_step(Failed(1, ErrorCode.REFUSED, "what: why", reason_code="of-a-later-version"))
+    assert list(wrong_commands(advice)) == []
+
+
+@pytest.mark.parametrize("code", list(ErrorCode))
+def test_only_another_version_is_a_reason_to_compare_versions(code: ErrorCode) -> None:
+    advice = next_step(Failed(1, code, "the limit is 0; the least is 1", detail=5))
+    assert "version" not in advice
+    assert list(wrong_commands(advice)) == []
+
+
+@pytest.mark.parametrize("least_ms", [450, 6000, 7500, 90_000])
+def test_the_advice_for_a_short_ttl_has_one_that_is_accepted(least_ms: int) -> None:
+    with pytest.raises(CommandRefused) as caught:
+        check_least_ttl(kv.PutExpiring(b"k", b"v", 1), least_ms)
+    advised = next_step(refusal(1, caught.value)).split()[-1]
+    assert kv.whole_ms(duration(advised)) == least_ms
