@@ -293,6 +293,8 @@ class CommandContext:
 
     def again(self, **changes: Any) -> str:
         """Return this command for pasting, with some values changed. `to_paste` adds the cluster's options."""
+        from raftnode.config.values import format_duration
+
         options: list[str] = []
         arguments: list[str] = []
         program: list[str] = []
@@ -301,7 +303,7 @@ class CommandContext:
             if value == param.default or param in (*CONNECT_PARAMS, BUNDLE_PARAM):
                 continue
             each = value if param.many else [value]
-            texts = [f"{one:g}" if isinstance(one, float) else str(one) for one in each]
+            texts = [format_duration(one) if isinstance(one, float) else str(one) for one in each]
             if param.is_program:
                 # The one argument before it is left out above if it is empty.
                 arguments, program = arguments or [""], ["--", *texts]

@@ -73,7 +73,7 @@ def has_option(words: Sequence[str], *names: str) -> bool:
 _COMMAND: Final = re.compile(r"(?:^|: )(?=(?:raftctl|raftnode) )")
 """Where a command begins in a text."""
 
-_SHELL_WORD: Final = re.compile(r"""(?:'[^']*'|"(?:\\.|[^"\\])*"|\\.|[^\s'"\\])+|['"\\]""")
+_SHELL_WORD: Final = re.compile(r"""(?:\$'(?:[^'\\]|\\.)*'|'[^']*'|"(?:\\.|[^"\\])*"|\\.|[^\s'"\\])+|['"\\]""")
 """A word of a shell command: blanks in quotes do not end it."""
 
 

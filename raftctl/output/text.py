@@ -133,8 +133,8 @@ def _character(found: re.Match[str]) -> str:
     return chr(code if code < 0x80 else 0xDC00 + code)
 
 
-_TIME: Final = r"(?<![^\s(])\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z(?![^\s,;:)])"
-"""A time as `rfc3339()` writes it, but not inside a name."""
+_TIME: Final = r"(?<![^\s(])(?<!--since )(?<!--until )\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z(?![^\s,;:)])"
+"""A time as `rfc3339()` writes it, but not inside a name, and not in a command: a local time is two words."""
 
 
 def with_local_times(text: str) -> str:

@@ -192,7 +192,7 @@ def test_a_backup_fails_if_nobody_can_give_it(
     lose_leader(cluster, node, TriggerSnapshot, SILENCE)
     got = cli(f"snapshot save {tmp_path}/a --from n1 --timeout 2s")
     assert (got.code, "n1 does not answer" in got.err) == (4, True)
-    assert f"take it from another member: raftctl snapshot save --timeout 2 {tmp_path}/a" in got.err
+    assert f"take it from another member: raftctl snapshot save --timeout 2s {tmp_path}/a" in got.err
     cluster.leader = 1
     hung: list[bool] = []
 
