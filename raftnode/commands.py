@@ -13,6 +13,7 @@ from typer.exceptions import TyperException
 import raftnode
 from raftnode.config import data_files
 from raftnode.config.errors import CommandError, UsageError
+from raftnode.config.paths import exists
 from raftnode.config.settings import SETTINGS, NodeSettings, SettingsError, read_values
 from raftnode.config.text import printable, quote
 from raftnode.config.values import parse_positive_duration
@@ -189,7 +190,7 @@ def config_check(
     with denials_explained(str(data_dir or "")):
         values = read_values(path, missing_ok=config is None)
         settings = NodeSettings.from_values(path, values)
-        if data_dir is not None and (data_dir / data_files.IDENTITY).exists():
+        if data_dir is not None and exists(data_dir / data_files.IDENTITY):
             from raftnode.daemon.start_check import check_security
 
             check_security(data_dir, settings)
@@ -198,7 +199,7 @@ def config_check(
         typer.echo(f"{setting.key} = {setting.show(setting.value_in(settings))}  # {origin}")
     for key, reason in settings.long_times:
         _say(f"warning: {key} is very long: {reason}")
-    if data_dir is not None and not (data_dir / data_files.IDENTITY).exists():
+    if data_dir is not None and not exists(data_dir / data_files.IDENTITY):
         _say(f"warning: {data_dir} has no {data_files.IDENTITY}, so no node can run there; only settings were checked")
     if data_dir is not None and (warning := _access_warning(data_dir)):
         _say(f"warning: {warning}")

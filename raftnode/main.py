@@ -4,7 +4,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from raftnode.config.errors import EXIT_INTERRUPTED, EXIT_OK, CommandError, settle_code
+from raftnode.config.errors import EXIT_INTERRUPTED, EXIT_OK, CommandError, access_error, settle_code
 from raftnode.config.streams import ReaderGone, closed_output, open_standard_streams, use_utf8
 from raftnode.wire.files import expand_home
 
@@ -29,6 +29,12 @@ def main() -> None:
         sys.exit(run_node(*paths))
     except CommandError as problem:
         _fail(problem)
+    except PermissionError as error:
+        if error.filename is None:
+            raise
+        denied = access_error(error)
+        denied.__cause__ = error
+        _fail(denied)
     except ReaderGone:
         # The reader has seen enough, as in `raftnode config check ... | head -1`.
         sys.exit(EXIT_OK)

@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final, NoReturn, Self
 
 from raftnode.client.holding import now
+from raftnode.config.paths import exists
 
 PASSED_ON: Final = frozenset(
     {signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2}
@@ -181,7 +182,7 @@ class ProcessTree:
 def check_program(name: str) -> None:
     """Raise the OSError of `ProcessTree` now if there is no such program, or if it cannot be run."""
     places = [name] if "/" in name or not name else [os.path.join(path, name) for path in os.get_exec_path()]
-    found = list(filter(os.path.exists, places))
+    found = list(filter(exists if "/" in name else os.path.exists, places))
     if not any(os.path.isfile(path) and os.access(path, os.X_OK) for path in found):
         code = errno.EACCES if found else errno.ENOENT
         raise OSError(code, os.strerror(code), name)

@@ -23,6 +23,7 @@ from raftctl.output.output import Output
 from raftctl.output.progress import reported
 from raftnode.config.errors import CommandError, ConditionFalse, RefusedError, UsageError
 from raftnode.config.interrupts import interruptible
+from raftnode.config.paths import is_directory
 from raftnode.config.streams import write_all
 from raftnode.config.system import locked_directory
 
@@ -92,7 +93,7 @@ def check_target(path: str, *, replace: bool) -> None:
         if not is_special(path) and not os.access(directory, os.W_OK | os.X_OK):
             if _is_missing(directory):
                 raise OSError(errno.ENOENT, f"{directory} does not exist", directory)
-            number = errno.EACCES if os.path.isdir(directory) else errno.ENOENT
+            number = errno.EACCES if is_directory(directory) else errno.ENOENT
             raise OSError(number, f"{directory} is not a directory you can write to", directory)
 
 

@@ -26,6 +26,7 @@ from raftnode.config.cluster_file import move_away
 from raftnode.config.denials import connection_denied, unusable_credentials
 from raftnode.config.errors import CommandError, ConflictError, Unreachable
 from raftnode.config.interrupts import tell_if_interrupted
+from raftnode.config.paths import exists
 from raftnode.config.text import quote
 from raftnode.core.membership import Configuration, make_configuration
 from raftnode.replica.admission import machine_conflict
@@ -68,7 +69,7 @@ class JoinRequest:
     def tls(self) -> Path | None:
         """The directory with the credentials in use; None: there are none."""
         own = self.data_dir / data_files.TLS
-        return self.credentials or (own if own.exists() else None)
+        return self.credentials or (own if exists(own) else None)
 
     @property
     def options(self) -> str:

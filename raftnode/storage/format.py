@@ -7,6 +7,7 @@ from pathlib import Path
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.errors import CommandError, ConflictError, InternalError, NotFound, RefusedError, UsageError
+from raftnode.config.paths import exists
 from raftnode.config.settings import template
 from raftnode.config.system import locked_directory
 from raftnode.config.text import did_you_mean, nearest
@@ -100,7 +101,7 @@ def format_node(
 def existing_identity(path: Path) -> NodeIdentity | None:
     """Return the identity in a data directory; None if it has none yet. Raises CommandError."""
     try:
-        return read_identity(path) if (path / data_files.IDENTITY).exists() else None
+        return read_identity(path) if exists(path / data_files.IDENTITY) else None
     except DataDirError as error:
         raise data_dir_problem(error) from error
     except (OSError, StorageError) as error:

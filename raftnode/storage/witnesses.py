@@ -7,6 +7,7 @@ from pathlib import Path
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, founders
 from raftnode.config.lost_data import Witness
+from raftnode.config.paths import exists
 from raftnode.core.errors import StorageError
 from raftnode.storage.data_dir import (
     DataDirError,
@@ -31,7 +32,7 @@ def witnesses_here(cluster: ClusterFile, node: ClusterNode) -> dict[int, Witness
 
 def is_without_data(path: Path) -> bool:
     """Return whether a data directory is missing, or has at most settings and certificates."""
-    return not any((path / name).exists() for name in (data_files.IDENTITY, data_files.WAL))
+    return not any(exists(path / name) for name in (data_files.IDENTITY, data_files.WAL))
 
 
 def cluster_beside(path: Path) -> tuple[ClusterFile, ClusterNode] | None:

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+import raftnode.main
 from raftnode.config.paths import exists, is_directory
 from tests.raftctl.conftest import Cli
 from tests.support.permissions import LOOK_UP, OPEN, deny
@@ -48,6 +49,8 @@ def test_a_denial_is_not_a_missing_file(monkeypatch: pytest.MonkeyPatch) -> None
         ("c/pki/n1", "tls status --pki c/pki"),
         ("c/pki/n1", "tls renew --all --pki c/pki --timeout 0.1s"),
         ("c/pki/admin", "tls init --rotate trust --pki c/pki"),
+        ("c/data/n1/events", "events list --data-dir c/data/n1"),
+        ("c/data", "bundle create c/data/x/new.tgz"),
     ],
 )
 def test_a_denial_is_exit_9(cli: Cli, monkeypatch: pytest.MonkeyPatch, closed: str, line: str) -> None:
@@ -82,3 +85,18 @@ def test_another_closed_directory_does_not_disturb_the_authority(cli: Cli, monke
     Path("c/pki/lost+found").mkdir()
     close(monkeypatch, "c/pki/lost+found")
     assert cli("tls status --pki c/pki").code == cli("tls init --rotate trust --pki c/pki").code == 0
+
+
+def test_a_program_behind_a_closed_directory_is_not_missing(cli: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
+    close(monkeypatch, "c")
+    assert cli("lock k -- c/x").code == 126
+
+
+@pytest.mark.parametrize("line", ["config check", "join --cluster {0} --name n2 --address {0} --timeout 0.1s"])
+def test_raftnode_does_not_take_a_closed_directory_for_an_empty_one(monkeypatch: pytest.MonkeyPatch, line: str) -> None:
+    words = line.format(os.environ["RAFTCTL_ENDPOINTS"]).split()
+    monkeypatch.setattr("sys.argv", ["raftnode", *words, "--data-dir", "c/data/n1"])
+    monkeypatch.setattr("raftnode.main.open_standard_streams", lambda: None)
+    close(monkeypatch, "c/data/n1")
+    with pytest.raises(SystemExit, match="9"):
+        raftnode.main.main()

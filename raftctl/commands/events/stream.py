@@ -115,7 +115,11 @@ def read_events(data_dir: str, types: str, range: Range) -> list[LostEvents | St
     from raftnode.storage.filesystem import RealFilesystem
 
     directory = os.path.join(data_dir, data_files.EVENTS)
-    if not os.path.isdir(directory):
+    if os.path.isdir(directory):
+        # `EventFiles` would take a denied permission for an empty directory.
+        with storage_errors():
+            RealFilesystem().list_directory(directory)
+    else:
         with storage_errors():
             read_identity(data_dir)
         note_wrapped(f"{data_dir} has no events: its node has not run, or was of a version that keeps none")
