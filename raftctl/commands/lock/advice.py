@@ -5,10 +5,11 @@ from typing import Final
 
 from raftctl.cluster import Cluster
 from raftctl.commands.kv.parts import read_with_ttls
+from raftctl.commands.kv.store import read
 from raftctl.output.text import escape_key
 from raftnode.client.locking import slot_keys
 from raftnode.client.transport import Deadline
-from raftnode.config.errors import CommandError
+from raftnode.config.errors import CommandError, NoLeaderError, Unreachable
 from raftnode.config.text import quote
 from raftnode.wire import kv
 
@@ -17,8 +18,8 @@ LOOK_S: Final = 1.0
 
 
 def about_key(command: str, key: bytes, options: str = "") -> str:
-    """Return a command about a key, for pasting."""
-    word = quote(escape_key(key))
+    """Return a command about a key, for pasting. It has the key itself, because `lock` does not read escapes."""
+    word = quote(key.decode("utf-8", "surrogateescape"))
     parts = [options, "--", word] if key.startswith(b"-") else [word, options]
     return " ".join(filter(None, ["raftctl", command, *parts]))
 
@@ -28,6 +29,16 @@ def permanence(cluster: Cluster, key: bytes) -> tuple[str, str] | None:
     if not _keys(cluster, kv.List(key, limit=1, keys_only=True)).get(key, True):
         why = f"{escape_key(key)} has no time to live, so it never expires"
         return why, f"use another KEY; or, if nothing needs this one: {about_key('kv delete', key)}"
+    return None
+
+
+def outage(cluster: Cluster, key: bytes) -> CommandError | None:
+    """Return why this key cannot be read now, if there is no leader. The last known holder may then be out of date."""
+    cluster.deadline = Deadline(LOOK_S)
+    try:
+        read(cluster, kv.Get(key), kv.GetResult, "linearizable")
+    except (NoLeaderError, Unreachable) as error:
+        return error
     return None
 
 

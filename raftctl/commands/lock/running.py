@@ -9,7 +9,7 @@ from typing import Final, NamedTuple, NoReturn
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster, command_error
-from raftctl.commands.lock.advice import about_key, permanence
+from raftctl.commands.lock.advice import about_key, outage, permanence
 from raftctl.commands.lock.environment import environment_for, outer_lock
 from raftctl.commands.programs import explained, tell_systemd
 from raftctl.local.process_tree import PASSED_ON, ProcessTree, can_see_processes, check_program
@@ -188,6 +188,9 @@ class Runner:
             raise command_error(contender.failure)
         if terms.busy_exit is not None:
             raise ExitWith(terms.busy_exit)
+        if terms.wait and (cause := outage(self._cluster, next(iter(contender.taken)))):
+            why = f"{cause.what}: {cause.why}; before that, it was held by {holders()}"
+            raise LockTakenError(f"{key} was not free in time", why, cause.next_step)
         why, next_step = f"held by {holders()}", "to wait longer, give --wait"
         if terms.slots == 1 and (lasting := permanence(self._cluster, terms.key)):
             why, next_step = f"{why}; {lasting[0]}", lasting[1]

@@ -1,0 +1,34 @@
+"""The messages of raftctl lock are true when they are printed, and their commands work."""
+
+from typing import Any
+
+from hypothesis import given, settings
+
+from raftctl.commands.kv.values import decode_key
+from raftctl.commands.lock.advice import about_key
+from raftnode.wire import client as wire
+from tests.raftctl.conftest import Cli
+from tests.raftctl.test_lock import take
+from tests.raftctl.test_present_causes import fall_silent
+from tests.raftctl.test_round_trips import KEYS, pasted
+from tests.support.fake_node import FakeCluster
+
+
+@settings(max_examples=30)
+@given(KEYS.filter(lambda key: b"\0" not in key))
+def test_the_command_that_shows_the_holder_has_the_same_key(key: bytes) -> None:
+    """A command line cannot hold a zero byte, so no key of raftctl lock has one."""
+    assert decode_key(pasted(about_key("lock", key))["key"], hex_=False) == key
+
+
+def test_an_outage_during_the_wait_is_named(cli: Cli) -> None:
+    """Nobody knows who has the lock now. The outage still counts as waiting."""
+
+    def is_waiting(request: Any) -> bool:
+        return isinstance(request, wire.Watch)
+
+    with FakeCluster(level=2) as cluster:
+        take(cluster, b"h2", b"k")
+        fall_silent(cluster, is_waiting)
+        got = cli(f"lock k -e {cluster.endpoints} --wait 0.3s -- true")
+    assert (got.code, "no node answers" in got.err, "k is taken" in got.err) == (124, True, False)
