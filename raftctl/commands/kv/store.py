@@ -84,6 +84,26 @@ def resolve_key(cluster: Cluster, key: bytes, consistency: str = "linearizable",
     return found[0] if found else key
 
 
+def key_to_write(ctx: CommandContext, key: bytes, *, hex_: bool, must_exist: bool = False) -> bytes:
+    """Return the key that a write changes. If it `must_exist`, it may be typed as `kv list` prints it.
+
+    Otherwise the word is the key itself, so that the write never replaces the value of another key. A warning says if
+    the word also is how an existing key is printed.
+    """
+    if hex_ or (shown := key_shown_as(key)) is None:
+        return key
+    with ctx.cluster() as cluster:
+        if not _exists(cluster, shown, "linearizable") or _exists(cluster, key, "linearizable"):
+            return key
+    if must_exist:
+        return shown
+    ctx.note(
+        f"warning: the backslashes are part of the new key; the key that is printed as '{escape_key(shown)}' is "
+        f"another one, which --hex names as {shown.hex()}"
+    )
+    return key
+
+
 def resolve_prefix(cluster: Cluster, prefix: bytes, consistency: str, *, hex_: bool) -> bytes:
     """Return the prefix that was typed: this word, or if no key begins with it, what `kv list` prints as this word."""
     if hex_ or (shown := key_shown_as(prefix)) is None:

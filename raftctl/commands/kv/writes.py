@@ -5,7 +5,7 @@ from typing import Annotated, Any
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import YES
-from raftctl.commands.kv.store import DRY_RUN, no_such_key, resolve_key, write
+from raftctl.commands.kv.store import DRY_RUN, key_to_write, no_such_key, resolve_key, write
 from raftctl.commands.kv.values import decode_key, decode_text, key_record, take_value
 from raftctl.output.report import Report
 from raftctl.output.text import duration, escape_key
@@ -46,6 +46,7 @@ def put(
     """
     name = decode_key(key, hex_=hex_)
     content = take_value(value, file, hex_=hex_)
+    name = key_to_write(ctx, name, hex_=hex_, must_exist=bool(expected_revision))
     change: one_key.Put | one_key.PutExpiring = one_key.Put(name, content, expected_revision)
     if ttl is not None:
         change = one_key.PutExpiring(name, content, one_key.whole_ms(ttl), expected_revision)
@@ -134,6 +135,7 @@ def cas(
         )
     content = take_value(value, file, hex_=hex_)
     wanted = None if expected is None else decode_text(expected, hex_=hex_, what="expected value")
+    name = key_to_write(ctx, name, hex_=hex_, must_exist=not absent)
     result = write(ctx, name, one_key.CompareAndSet(name, wanted, content), one_key.PutResult, dry_run=dry_run)
     _emit(ctx, "kv.cas", name, result.revision, dry_run=dry_run, previous_revision=result.previous_revision)
 
@@ -151,7 +153,7 @@ def incr(
 
     Example: raftctl kv incr visits --by 5
     """
-    name = decode_key(key, hex_=hex_)
+    name = key_to_write(ctx, decode_key(key, hex_=hex_), hex_=hex_)
     result = write(ctx, name, one_key.Increment(name, by), one_key.IncrementResult, dry_run=dry_run)
     _emit(ctx, "kv.incr", name, result.revision, dry_run=dry_run, value=result.value)
 
