@@ -258,12 +258,22 @@ def wait_for_answers(
             return
         if not deadline.pause(POLL_S):
             silent = [n for n in nodes if n.address not in answering]
-            raise UnknownOutcomeError(
-                f"{', '.join(f'{n.name} at {n.address}' for n in silent)} did not answer within {deadline.seconds:g} s",
-                "the processes were started and still run",
-                f"see {quote(os.path.join(silent[0].data_path, LOG_FILE))}; repeat the command to keep waiting",
-                code="E_TIMEOUT",
-            )
+            raise _no_answer(silent, children, deadline)
+
+
+def _no_answer(silent: Sequence[ClusterNode], children: Sequence[Child], deadline: Deadline) -> UnknownOutcomeError:
+    """Return the error for nodes that have not answered. A node that was already running may have ended since."""
+    started = {child.name for child in children if child.poll() is None}
+    ended = [n for n in silent if n.name not in started and not lock_held(n.data_path)]
+    why, then = "the processes still run", "keep waiting"
+    if ended:
+        why, then = f"{', '.join(n.name for n in ended)} ran at the start, and ended since", "start what has ended"
+    return UnknownOutcomeError(
+        f"{', '.join(f'{n.name} at {n.address}' for n in silent)} did not answer within {deadline.seconds:g} s",
+        why,
+        f"see {quote(os.path.join((ended or silent)[0].data_path, LOG_FILE))}; repeat the command to {then}",
+        code="E_TIMEOUT",
+    )
 
 
 def wait_for_start(
@@ -308,6 +318,8 @@ def wait_for_leader(cluster: Cluster, children: Sequence[Child], reach: str, *, 
             statuses, asked = cluster.statuses(ROUND_S)
         except Unreachable:
             # The nodes answered before, so they were stopped since, or the timeout cut this round short.
+            if not cluster.deadline.passed:
+                known = "no node answers"
             _pause(cluster.deadline, known, reach)
             continue
         view = view_of(statuses, asked)
@@ -329,7 +341,7 @@ def wait_for_leader(cluster: Cluster, children: Sequence[Child], reach: str, *, 
 def _pause(deadline: Deadline, known: str, reach: str) -> None:
     if not deadline.pause(POLL_S):
         raise UnknownOutcomeError(
-            f"the nodes run, but none was seen to lead within {deadline.seconds:g} s",
+            f"no node was seen to lead within {deadline.seconds:g} s",
             f"last known: {known}",
             f"wait for a leader: raftctl wait --leader {reach}",
             code="E_TIMEOUT",

@@ -81,7 +81,7 @@ def test_nodes_that_elect_nobody_in_time_are_exit_7(cli: Cli, made: Path) -> Non
     while re.search("did not answer|no node answers", (got := cli("cluster up --timeout 0.3s -f", str(made))).err):
         assert got.code == 7
     assert got.code == 7, got.err
-    assert "none was seen to lead within 0.3 s" in got.err
+    assert "no node was seen to lead within 0.3 s" in got.err
     assert "last known: no node leads" in got.err
     assert f"raftctl wait --leader -e {load_cluster_file(str(made)).nodes[0].address}," in got.err
     timer = threading.Timer(0.2, interrupt_the_command)
