@@ -70,9 +70,14 @@ def test_doctor_does_not_blame_the_node_of_another_user(cli: Cli, monkeypatch: p
 
 
 def test_doctor_finds_certificates_that_the_node_may_not_read(cli: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Up to Python 3.13, `Path` raises the denial."""
+    monkeypatch.setattr(Path, "exists", exists)
+    monkeypatch.setattr(Path, "is_dir", is_directory)
     close(monkeypatch, "c/data/n1/tls")
     got = cli("doctor --data-dir c/data/n1")
     assert (got.code, "Permission denied" in got.out) == (3, True)
+    close(monkeypatch, "c/data")
+    assert cli("doctor -f c/cluster.toml").error == "E_UNREACHABLE"
 
 
 def test_credentials_behind_a_closed_directory_are_not_missing(cli: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
