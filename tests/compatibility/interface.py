@@ -1,6 +1,7 @@
 """What programs can use of a release, as JSON on standard output.
 
-It runs with whatever release is imported, so it knows the places that things had in earlier ones.
+It runs with whatever release is imported, so it knows the places that things had in earlier ones. Its arguments are
+further names to describe if they exist, such as raftnode.wire.tls.Credentials.
 """
 
 import enum
@@ -9,12 +10,15 @@ import inspect
 import json
 import re
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
-MODULES = ("raftnode", "raftnode.client", "raftnode.testing")
+DOCUMENTS = ("README.md", "CHANGELOG.md", "man/*", "examples/**/*")
+"""What users of the library read and copy from."""
+MODULE = re.compile(r"\braftnode(?:\.\w+)*|(?<=from )raftctl(?:\.\w+)*(?= import )|(?<=import )raftctl(?:\.\w+)+")
+"""What may be the path of a module. Elsewhere than in an import, "raftctl.bundle" is the name of a JSON schema."""
 SIMPLE = (type(None), bool, int, float, str, bytes)
 
 
@@ -61,11 +65,51 @@ def describe(value: Any) -> dict[str, Any]:
     return {"call": signature(value), "members": members}
 
 
-def names() -> dict[str, Any]:
+def documents() -> list[str]:
+    """Return the text of each document and example of the release."""
+    root = Path(str(importlib.import_module("raftnode").__file__)).parents[1]
+    files = [file for pattern in DOCUMENTS for file in root.glob(pattern) if file.is_file() and file.suffix != ".pyc"]
+    return [file.read_text(encoding="utf-8", errors="replace") for file in files]
+
+
+def modules_in(text: str) -> set[str]:
+    """Return the modules that a text imports or names. A module in front of a name counts, as in a.b.f()."""
+    found = set()
+    for path in set(MODULE.findall(text)):
+        while not has(path):
+            path = path.rpartition(".")[0]
+        found.add(path)
+    return found
+
+
+def documented(texts: Iterable[str]) -> set[str]:
+    """Return the public names of the modules in these texts, and of the modules in the help() of those.
+
+    The public names are `__all__`, and each name of the module that a text has beside the module's path.
+    """
+    found, unread, seen = set(), list(texts), set()
+    while unread:
+        text = unread.pop()
+        for path in modules_in(text):
+            module = importlib.import_module(path)
+            if path not in seen:
+                seen.add(path)
+                unread.append(module.__doc__ or "")
+            imported = " ".join(re.findall(rf"from {re.escape(path)} import (\([^)]*\)|.*)", text))
+            defined = {name for name, value in vars(module).items() if getattr(value, "__module__", "") == path}
+            mentioned = {name for name in defined & set(re.findall(r"\w+", text)) if not name.startswith("_")}
+            public = {*getattr(module, "__all__", mentioned), *re.findall(r"\w+", imported)}
+            found |= {f"{path}.{name}" for name in public if hasattr(module, name)}
+    return found
+
+
+def names(further: Iterable[str]) -> dict[str, Any]:
+    """Describe the documented names, and these further ones if they exist."""
     found = {}
-    for name in filter(has, MODULES):
-        module = importlib.import_module(name)
-        found |= {f"{name}.{public}": describe(getattr(module, public)) for public in getattr(module, "__all__", ())}
+    for full_name in sorted({*documented(documents()), *further}):
+        path, _, name = full_name.rpartition(".")
+        if has(path) and hasattr(module := importlib.import_module(path), name):
+            found[full_name] = describe(getattr(module, name))
     return found
 
 
@@ -126,10 +170,10 @@ def exit_codes() -> dict[str, int]:
     return {name: value for name, value in vars(module).items() if name.startswith("EXIT_") and isinstance(value, int)}
 
 
-def interface() -> dict[str, Any]:
+def interface(further_names: Iterable[str]) -> dict[str, Any]:
     """Return everything, by kind."""
     return {
-        "names": names(),
+        "names": names(further_names),
         "commands": commands(),
         "settings": settings(),
         "metrics": metrics(),
@@ -141,4 +185,4 @@ def interface() -> dict[str, Any]:
 
 
 if __name__ == "__main__":
-    json.dump(interface(), sys.stdout)
+    json.dump(interface(sys.argv[1:]), sys.stdout)

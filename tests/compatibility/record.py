@@ -1,6 +1,7 @@
 """Record what programs can use of a release: python -m tests.compatibility.record VERSION [CHECKOUT]
 
-CHECKOUT is a clone with the release checked out; without it, this one is recorded. The file is never changed again.
+CHECKOUT is a clone with the release checked out, and installed in its .venv; without it, this one is recorded. The
+files are never changed again. Add a programs.py to them, which uses what is new in the release.
 """
 
 import json
@@ -9,21 +10,22 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
 from tests.compatibility.releases import FILE, HERE
 
 
-def interface_of(checkout: Path) -> dict[str, Any]:
+def output_of(python: Path, checkout: Path, script: str, *arguments: str) -> bytes:
+    """Run a script of this folder with the packages of a checkout, and return what it prints."""
+    environment = os.environ | {"PYTHONPATH": str(checkout)}
+    return subprocess.check_output([python, HERE / script, *arguments], env=environment)
+
+
+def interface_of(python: Path, checkout: Path, further_names: Iterable[str] = ()) -> dict[str, Any]:
     """Return the interface of the release in this directory."""
-    done = subprocess.run(
-        [sys.executable, HERE / "interface.py"],
-        env=os.environ | {"PYTHONPATH": str(checkout.resolve())},
-        stdout=subprocess.PIPE,
-        check=True,
-    )
-    found: dict[str, Any] = json.loads(done.stdout)
+    found: dict[str, Any] = json.loads(output_of(python, checkout, "interface.py", *further_names))
     return found
 
 
@@ -32,7 +34,7 @@ def commit_of(checkout: Path) -> str:
     return subprocess.check_output(["git", "-C", checkout, "rev-parse", "HEAD"], text=True).strip()
 
 
-def json_of(checkout: Path) -> dict[str, Any]:
+def json_of(python: Path, checkout: Path) -> dict[str, Any]:
     """Run the release's tests of raftctl, and return the fields of the JSON that they saw: see plugin.py."""
     with tempfile.TemporaryDirectory() as folder:
         copy, file = Path(folder) / "copy", Path(folder) / "fields.json"
@@ -40,7 +42,7 @@ def json_of(checkout: Path) -> dict[str, Any]:
         shutil.copytree(HERE, copy / "tests" / "compatibility", dirs_exist_ok=True)
         plugin = ["-p", "tests.compatibility.plugin", "--fields", str(file)]
         # A test that fails, for example because a dependency is newer, has seen its fields all the same.
-        subprocess.run([sys.executable, "-m", "pytest", "-n", "2", *plugin, "tests/raftctl"], cwd=copy)
+        subprocess.run([python, "-m", "pytest", "-n", "2", *plugin, "tests/raftctl"], cwd=copy)
         found: dict[str, Any] = json.loads(file.read_text(encoding="utf-8"))
         return found
 
@@ -59,10 +61,10 @@ def lines(interface: dict[str, Any]) -> str:
 
 def main() -> None:
     version, *rest = sys.argv[1:]
-    checkout = Path(*rest) if rest else HERE.parents[1]
-    found = interface_of(checkout) | {"commit": commit_of(checkout), "json": json_of(checkout)}
-    folder = HERE / version
-    folder.mkdir(exist_ok=True)
+    checkout = Path(*rest).resolve() if rest else HERE.parents[1]
+    python, folder = checkout / ".venv" / "bin" / "python", HERE / version
+    output_of(python, checkout, "record_data.py", str(folder))
+    found = interface_of(python, checkout) | {"commit": commit_of(checkout), "json": json_of(python, checkout)}
     with open(folder / FILE, "x", encoding="utf-8") as file:
         file.write(lines(found))
 

@@ -1,5 +1,6 @@
-"""A data directory that an earlier release wrote is opened, shown and continued by this version."""
+"""What an earlier release stored is opened, shown and continued by this version: directories, backups and exports."""
 
+import asyncio
 import contextlib
 import json
 import os
@@ -7,18 +8,29 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
 import pytest
+import tomli_w
 
 from raftnode.client import Client
+from raftnode.embedded import Node
+from raftnode.testing.cluster import running_node
 from raftnode.testing.nodes import reserve_port
+from tests.compatibility.inventory import Inventory, state_of
 from tests.compatibility.releases import HERE
 from tests.support.processes import free_ports, python_module
 
+STORES, EMBEDDED = sorted(HERE.glob("*/data")), sorted(HERE.glob("*/embedded"))
 
-@pytest.fixture(params=sorted(HERE.glob("*/data")), ids=lambda path: path.parent.name)
+
+def name_of(path: Path) -> str:
+    return str(path.relative_to(HERE))
+
+
+@pytest.fixture(params=STORES, ids=name_of)
 def old(request: pytest.FixtureRequest) -> Path:
     """A release's data directory, and beside it what that release printed about it."""
     path: Path = request.param
@@ -41,10 +53,16 @@ def raftctl(folder: Path, *arguments: str) -> str:
     return done.stdout
 
 
+def keys_in(export: str) -> list[dict[str, Any]]:
+    """Return the keys of a `kv export`, with their values and times to live."""
+    return lines(export)[1:-1]
+
+
 def lines(text: str) -> list[dict[str, Any]]:
     return [json.loads(line) for line in text.splitlines()]
 
 
+@pytest.mark.parametrize("old", STORES + EMBEDDED, ids=name_of)
 def test_a_directory_is_read_as_its_release_read_it(old: Path, copy: Path) -> None:
     """Identity, hard state, every entry, the snapshot and the events: every field that was printed, in its order."""
     entries = lines((old / "export.jsonl").read_text())[0]
@@ -74,29 +92,34 @@ def held_addresses(old: Path) -> Iterator[None]:
         yield
 
 
+@contextlib.contextmanager
+def running(folder: Path, address: str) -> Iterator[None]:
+    """Run a node on the directory n1 in this folder. It must listen at this address."""
+    command = [sys.executable, "-m", "raftnode.main", "run", "--data-dir", str(folder / "n1")]
+    with (folder / "n1.log").open("wb") as log, subprocess.Popen(command, stdin=subprocess.DEVNULL, stderr=log) as node:
+        try:
+            raftctl(folder, "wait", "--leader", "--timeout", "30s", "-e", address)
+            yield
+        finally:
+            node.terminate()
+    assert node.returncode == 0, (folder / "n1.log").read_text()
+
+
 @pytest.fixture
 def address(old: Path, copy: Path) -> Iterator[str]:
     """Run a node on the copy; return where it listens."""
-    (port,) = free_ports(1)
+    address = f"127.0.0.1:{free_ports(1)[0]}"
     with (copy / "n1" / "node.toml").open("a") as settings:
-        settings.write(f'\n[node]\nlisten = "127.0.0.1:{port}"\n')
-    command = [sys.executable, "-m", "raftnode.main", "run", "--data-dir", str(copy / "n1")]
-    with (
-        held_addresses(old),
-        (copy / "n1.log").open("wb") as log,
-        subprocess.Popen(command, stdin=subprocess.DEVNULL, stderr=log) as node,
-    ):
-        try:
-            raftctl(copy, "wait", "--leader", "--timeout", "30s", "-e", f"127.0.0.1:{port}")
-            yield f"127.0.0.1:{port}"
-        finally:
-            node.terminate()
-    assert node.returncode == 0, (copy / "n1.log").read_text()
+        settings.write(f'\n[node]\nlisten = "{address}"\n')
+    with held_addresses(old), running(copy, address):
+        yield address
 
 
 def test_a_node_goes_on_with_what_it_had(old: Path, copy: Path, address: str) -> None:
     """Every key with its revisions, then new writes on top, and the observer is still a member."""
     assert raftctl(copy, "kv", "list", "-o", "json", "-e", address) == (old / "keys.json").read_text()
+    if (old / "keys.jsonl").exists():
+        assert keys_in(raftctl(copy, "kv", "export", "-e", address)) == keys_in((old / "keys.jsonl").read_text())
     with Client(address) as client:
         assert client.incr("visits") == 7
         assert client.cas("lock", "me", "you")
@@ -105,3 +128,52 @@ def test_a_node_goes_on_with_what_it_had(old: Path, copy: Path, address: str) ->
     record = json.loads(raftctl(copy, "log", "verify", "--data-dir", "n1", "-o", "json"))
     assert (record["ok"], record["boots"]) == (True, before["boots"] + 1)
     assert record["log"]["first_index"] == before["log"]["first_index"]
+
+
+@pytest.mark.parametrize("export", sorted(HERE.glob("*/data/keys.jsonl")), ids=name_of)
+def test_an_export_is_imported_whole(export: Path, tmp_path: Path) -> None:
+    with running_node(tmp_path) as address:
+        raftctl(tmp_path, "kv", "import", str(export), "-e", address)
+        assert keys_in(raftctl(tmp_path, "kv", "export", "-e", address)) == keys_in(export.read_text())
+
+
+def restore(backup: Path, folder: Path) -> str:
+    """Make the directory n1 of a new cluster in this folder. Return the node's address."""
+    address = f"127.0.0.1:{free_ports(1)[0]}"
+    cluster = {"name": "embedded", "id": f"new@{datetime.now(UTC):%Y%m%dT%H%M%SZ}"}
+    node = {"id": 1, "name": "n1", "address": address, "data_dir": "n1"}
+    (folder / "new.toml").write_text(tomli_w.dumps({"cluster": cluster, "node": [node]}))
+    raftctl(folder, "snapshot", "restore", str(backup), "-f", "new.toml", "--name", "n1")
+    return address
+
+
+@pytest.mark.parametrize("backup", sorted(HERE.glob("*/data/*.snap")), ids=name_of)
+def test_a_backup_has_all_keys_as_a_file_and_after_a_restore(backup: Path, tmp_path: Path) -> None:
+    keys = keys_in(backup.with_suffix(".jsonl").read_text())
+    assert keys_in(raftctl(tmp_path, "kv", "export", "--snapshot", str(backup))) == keys
+    address = restore(backup, tmp_path)
+    with running(tmp_path, address):
+        assert keys_in(raftctl(tmp_path, "kv", "export", "-e", address)) == keys
+
+
+async def go_on(node: Node[Inventory], state: Path) -> None:
+    """Check that an embedded node starts with this state, and runs commands on it."""
+    expected = json.loads(state.read_text())
+    async with node:
+        await node.refresh()
+        assert state_of(node.machine) == expected
+        assert await node.apply(Inventory.upgrade) == 2
+        assert await node.apply(Inventory.sell, "item 3") == expected["sold"] + 1
+
+
+@pytest.mark.parametrize("old", EMBEDDED, ids=name_of)
+def test_an_embedded_node_goes_on_with_what_it_had(old: Path, copy: Path) -> None:
+    settings = {"node": {"listen": f"127.0.0.1:{free_ports(1)[0]}"}}
+    with held_addresses(old):
+        asyncio.run(go_on(Node(copy / "n1", Inventory(), name="n1", settings=settings), old / "state.json"))
+
+
+@pytest.mark.parametrize("backup", sorted(HERE.glob("*/embedded/*.snap")), ids=name_of)
+def test_a_backup_of_an_embedded_node_is_restored(backup: Path, tmp_path: Path) -> None:
+    restore(backup, tmp_path)
+    asyncio.run(go_on(Node(tmp_path / "n1", Inventory(), name="n1"), backup.with_suffix(".json")))

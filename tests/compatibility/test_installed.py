@@ -242,6 +242,26 @@ def test_nodes_change_their_version_one_by_one(release: Path, cluster: MixedClus
 LOCK = "lock job --wait 0 -o json -- true"
 
 
+def has_locks(release: Path) -> bool:
+    return "lock" in RELEASES[release.parent.name]["commands"]
+
+
+def test_locks_work_whichever_version_leads(release: Path, cluster: MixedCluster) -> None:
+    """With both versions of raftctl, and a node can still return to the release afterwards."""
+    if not has_locks(release):
+        pytest.skip("this release has no locks")
+    for name in cluster.names:
+        cluster.run(name, None if name == "n1" else release)
+    for leader in ("n1", "n2"):
+        cluster.lead(leader)
+        cluster.must(None, LOCK)
+        cluster.must(release, LOCK)
+    cluster.must(None, "snapshot trigger --node n1")
+    cluster.replace("n1", release)
+    cluster.lead("n1")
+    cluster.must(None, LOCK)
+
+
 def refusal_of_a_lock(cluster: MixedCluster) -> str:
     done = cluster.ask(None, LOCK)
     assert done.returncode == 125, done.stderr
@@ -250,6 +270,8 @@ def refusal_of_a_lock(cluster: MixedCluster) -> str:
 
 def test_locks_need_every_member_upgraded_and_then_there_is_no_way_back(release: Path, cluster: MixedCluster) -> None:
     """A refused first use changes nothing: even the leader that refused it returns to the release."""
+    if has_locks(release):
+        pytest.skip("this release has locks")
     for name in cluster.names:
         cluster.run(name, None if name == "n1" else release)
     cluster.lead("n2")

@@ -1,10 +1,13 @@
 """What programs could use of earlier releases is still there, or its end is announced with what to do instead."""
 
+import sys
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
 
+from tests.compatibility.interface import documented, names
 from tests.compatibility.record import interface_of
 from tests.compatibility.releases import BREAKS, HERE, RELEASES
 
@@ -15,8 +18,9 @@ Parameters = list[list[str | None]]
 
 @pytest.fixture(scope="module")
 def now() -> dict[str, Any]:
-    """The interface of this version."""
-    return interface_of(HERE.parents[1])
+    """The interface of this version. A name of a release counts even if no document has it any more."""
+    known = {name for recorded in RELEASES.values() for name in recorded["names"]}
+    return interface_of(Path(sys.executable), HERE.parents[1], known)
 
 
 @pytest.mark.parametrize("release", RELEASES)
@@ -30,6 +34,24 @@ def test_each_announced_difference_has_a_step_in_the_changelog() -> None:
     steps = {step for release in BREAKS.values() for step in release.values()}
     text = " ".join(CHANGELOG.split())
     assert [step for step in steps if step not in text] == []
+
+
+def test_the_names_to_record_are_taken_from_documents() -> None:
+    """From imports and from sentences, and from the help of the modules that they name."""
+    found = documented(
+        [
+            "from raftnode.wire.frame import (\n    HELLO_BYTES_MAX,\n)\nfrom raftctl.output.text import escape_key",
+            'See `raftnode.embedded.Node` and "raftnode.testing.pytest". raftnode.log has the schema raftctl.bundle.',
+        ]
+    )
+    imported = {"raftnode.wire.frame.HELLO_BYTES_MAX", "raftctl.output.text.escape_key"}
+    assert {*imported, "raftnode.embedded.Machine", "raftnode.testing.cluster.running_cluster"} <= found
+    assert "raftnode.wire.frame.FrameDecoder" not in found
+
+
+def test_a_name_of_a_release_is_described_while_it_exists() -> None:
+    further = ["raftnode.wire.frame.FrameDecoder", "raftnode.wire.frame.Gone", "raftnode.gone.module.Name"]
+    assert names(further).keys() & further == {further[0]}
 
 
 def differences(old: dict[str, Any], new: dict[str, Any]) -> Iterator[str]:

@@ -1,0 +1,141 @@
+"""Write data with the imported release, and keep what its raftctl prints about it: python record_data.py FOLDER
+
+record.py runs this with the release's Python. FOLDER/data gets a key-value store, and FOLDER/embedded gets an embedded
+node. The README of 0.2.0 lists the files.
+"""
+
+import asyncio
+import json
+import os
+import random
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from contextlib import chdir, contextmanager, suppress
+from datetime import UTC, datetime
+from decimal import Decimal
+from pathlib import Path
+
+import tomli_w
+from inventory import Inventory, InventoryV1, Item, state_of
+
+from raftnode.client import Absent, Client, Delete, Increment, Put
+from raftnode.embedded import Node
+
+PORT = 17031
+"""Below the ports that the system chooses, so that the tests of the data find it free."""
+ADDRESS, OBSERVER = f"127.0.0.1:{PORT}", f"127.0.0.1:{PORT + 1}"
+SETTINGS = {"storage": {"segment_bytes": "64KiB"}, "snapshot": {"trailing_entries": 8}}
+YEAR_S = 365 * 24 * 3600
+
+
+def raftctl(line: str, file: str = os.devnull) -> None:
+    """Run a command line that has to succeed, with its output in a file."""
+    with open(file, "wb") as output:
+        command = [sys.executable, "-m", "raftctl", *line.split()]
+        subprocess.run(command, env=os.environ | {"RAFTCTL_ENDPOINTS": ADDRESS}, stdout=output, check=True)
+
+
+@contextmanager
+def running() -> Iterator[subprocess.Popen[bytes]]:
+    """Run the node n1 until the end of the block."""
+    with subprocess.Popen([sys.executable, "-m", "raftnode", "run", "--data-dir", "n1"]) as node:
+        try:
+            raftctl("wait --leader --timeout 30s")
+            yield node
+        finally:
+            node.terminate()
+
+
+def write_keys(client: Client, prefix: str) -> None:
+    """Use each kind of command."""
+    for number in range(5):
+        client.put(f"{prefix}/{number}", f"value {number}")
+    client.delete(f"{prefix}/3")
+    client.put(f"{prefix}/1", "again")
+    client.put(f"{prefix}/empty", "")
+    client.put(f"{prefix}/expiring", "for a long time", ttl=50 * YEAR_S)
+    client.put(prefix.encode() + b"/\xff\0", random.Random(prefix).randbytes(64))
+    client.txn([Absent(f"{prefix}/9")], [Put(f"{prefix}/9", "new"), Delete(f"{prefix}/4"), Increment("visits", 2)])
+    with client.lock(f"{prefix}/guard", value="recorder") as held:
+        client.put(f"{prefix}/gone/1", "under a lock", locked=held)
+    client.delete_prefix(f"{prefix}/gone/")
+    client.incr("visits")
+
+
+def record_store() -> None:
+    raftctl(f"cluster init new --name old --nodes 1 --base-port {PORT} --no-tls")
+    shutil.move("new/data/n1", "n1")
+    shutil.rmtree("new")
+    Path("n1/node.toml").write_text(tomli_w.dumps(SETTINGS))
+    with running() as node, Client(ADDRESS) as client:
+        write_keys(client, "colors")
+        client.put("lock", "nobody")
+        raftctl(f"member add obs --address {OBSERVER} --observer --no-wait")
+        raftctl("snapshot save backup.snap")
+        raftctl("kv export", "backup.jsonl")
+        client.close()
+        node.kill()
+    with running(), Client(ADDRESS) as client:
+        write_keys(client, "shapes")
+        client.cas("lock", "nobody", "me")
+        raftctl("kv list -o json", "keys.json")
+        raftctl("kv export", "keys.jsonl")
+
+
+async def record_embedded() -> None:
+    async with Node("n1", InventoryV1(), name="n1", members={"n1": ADDRESS}, settings=SETTINGS) as first:
+        for number in range(12):
+            item = Item(10, Decimal(f"{number}.50"), random.Random(number).randbytes(4))
+            await first.apply(InventoryV1.stock, f"item {number}", item)
+        await first.apply(InventoryV1.sell, "item 1", count=3)
+        await asyncio.to_thread(raftctl, "snapshot save before-upgrade.snap")
+    async with Node("n1", Inventory(), name="n1", settings=SETTINGS) as node:
+        await node.refresh()
+        Path("before-upgrade.json").write_text(json.dumps(state_of(node.machine)) + "\n")
+        await node.apply(Inventory.upgrade)
+        await node.apply(Inventory.audit, datetime(2026, 1, 2, tzinfo=UTC), "complete")
+        await asyncio.to_thread(raftctl, "snapshot save backup.snap")
+        Path("backup.json").write_text(json.dumps(state_of(node.machine)) + "\n")
+        await node.apply(Inventory.sell, "item 2")
+        # A command that has raised an exception is in the log too.
+        with suppress(KeyError):
+            await node.apply(Inventory.sell, "no such item")
+        await node.apply(Inventory.audit, datetime(2026, 3, 4, tzinfo=UTC))
+        Path("state.json").write_text(json.dumps(state_of(node.machine)) + "\n")
+
+
+def record_directory() -> None:
+    """Keep what raftctl prints about the directory of the stopped node."""
+    raftctl("log verify --data-dir n1 -o json", "verify.json")
+    log = json.loads(Path("verify.json").read_text())["log"]
+    raftctl(f"log export {log['first_index']} {log['last_index']} --data-dir n1", "export.jsonl")
+    raftctl("snapshot inspect --data-dir n1 -o json", "inspect.json")
+    raftctl("events list --data-dir n1 -o json", "events.json")
+    Path("n1/LOCK").unlink()
+
+
+@contextmanager
+def recording(target: Path) -> Iterator[None]:
+    """Run the block in an empty directory, which then becomes `target`. Exit if a file has that directory's path."""
+    with tempfile.TemporaryDirectory() as folder, chdir(folder):
+        yield
+        record_directory()
+        for file in Path().rglob("*"):
+            if file.is_file() and os.fsencode(folder) in file.read_bytes():
+                sys.exit(f"{file} has a path of this machine")
+        shutil.copytree(folder, target)
+
+
+def main() -> None:
+    folder = Path(sys.argv[1]).resolve()
+    with recording(folder / "data"):
+        record_store()
+    with recording(folder / "embedded"):
+        asyncio.run(record_embedded())
+
+
+if __name__ == "__main__":
+    main()
