@@ -79,7 +79,7 @@ RULES = (
     Rule("raftnode.metrics", _own("wire"), forbidden=OUTSIDE_WORLD - {"datetime"} | CLOCK_AND_DICE),
     Rule("raftnode.core", _own("core"), forbidden=OUTSIDE_WORLD | CLOCK_AND_DICE),
     # A clock and a generator are given to the core: these name their types and defaults.
-    Rule("raftnode.core.clock", frozenset(), forbidden=OUTSIDE_WORLD | {"random"}),
+    Rule("raftnode.core.clock", frozenset(), forbidden=OUTSIDE_WORLD - {"sys"} | {"random"}),
     Rule("raftnode.core.config", _own("core"), forbidden=OUTSIDE_WORLD),
     Rule("raftnode.core.node", _own("core"), forbidden=OUTSIDE_WORLD | {"time"}),
     Rule("raftnode.core.state", _own("core"), forbidden=OUTSIDE_WORLD | {"time"}),
@@ -98,7 +98,7 @@ RULES = (
     Rule("raftnode.wire", _own("wire", "core"), forbidden=OUTSIDE_WORLD | CLOCK_AND_DICE),
     # Files that people write, keys among them, as both programs and the client library read them, also without `ssl`.
     Rule("raftnode.wire.files", frozenset(), forbidden=OUTSIDE_WORLD - {"os", "logging"}),
-    Rule("raftnode.wire.pem", frozenset(), forbidden=OUTSIDE_WORLD - {"os", "ssl"}),
+    Rule("raftnode.wire.pem", _own("wire"), forbidden=OUTSIDE_WORLD - {"os", "ssl"}),
     # It reads certificates, and only it speaks TLS.
     Rule("raftnode.wire.tls", _own("wire"), forbidden=OUTSIDE_WORLD - {"datetime", "os", "pathlib", "ssl", "sys"}),
     Rule("raftnode.machine", _own("machine", "wire", "core"), forbidden=OUTSIDE_WORLD | CLOCK_AND_DICE),

@@ -1,11 +1,15 @@
 """The clocks by which a node measures time."""
 
+import sys
 import time
 from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-BOOT_CLOCK: Final = partial(time.clock_gettime, getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
+_CLOCK_BOOTTIME: Final = getattr(time, "CLOCK_BOOTTIME", 7 if sys.platform == "linux" else time.CLOCK_MONOTONIC)
+"""Linux always has this clock, but some builds of Python lack its name."""
+
+BOOT_CLOCK: Final = partial(time.clock_gettime, _CLOCK_BOOTTIME)
 """Returns the seconds since the machine started, including the time in suspend.
 
 `time.monotonic()` stops in suspend, so a leader that wakes up would take an expired lease for valid. macOS has no

@@ -24,6 +24,9 @@ from raftnode.wire.tls import TlsError, TlsStream
 HELLO_TIMEOUT: Final = 5.0
 """Seconds within which a new connection must send its Hello."""
 
+TCP_USER_TIMEOUT: Final = getattr(socket, "TCP_USER_TIMEOUT", 18)
+"""Linux always has this option, but some builds of Python lack its name."""
+
 PAUSE_BYTES: Final = 1024 * 1024
 """If this many outgoing bytes are unread, the node stops reading from the connection and making answers for it."""
 
@@ -97,7 +100,8 @@ class FramedConnection(asyncio.Protocol):
     def watch_closely(self) -> None:
         """Notice within seconds that a peer's machine is down, even while nothing is sent."""
         endpoint = self._transport.get_extra_info("socket")
-        _set_tcp(endpoint, TCP_KEEPIDLE=5, TCP_KEEPINTVL=2, TCP_KEEPCNT=3, TCP_USER_TIMEOUT=10_000)
+        _set_tcp(endpoint, TCP_KEEPIDLE=5, TCP_KEEPINTVL=2, TCP_KEEPCNT=3)
+        endpoint.setsockopt(socket.IPPROTO_TCP, TCP_USER_TIMEOUT, 10_000)
 
     def data_received(self, data: bytes) -> None:
         self._take(data)

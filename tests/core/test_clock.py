@@ -13,7 +13,7 @@ import random, time
 stage, suspended = None, 0.0
 boot_time = lambda: stage.clock.now if stage else 0.0
 time.monotonic = lambda: boot_time() - suspended
-time.clock_gettime = lambda clock: boot_time() if clock == time.CLOCK_BOOTTIME else time.monotonic()
+time.clock_gettime = lambda clock: boot_time() if clock == 7 else time.monotonic()  # CLOCK_BOOTTIME
 
 from raftnode import RaftNode
 from raftnode.testing.process import Process

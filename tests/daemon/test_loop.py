@@ -903,7 +903,7 @@ def test_a_peer_whose_machine_vanished_is_noticed_within_seconds(run: Run) -> No
             for connection in (dialed, accepted):
                 endpoint = connection._transport.get_extra_info("socket")
                 assert endpoint.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE) == 1
-                assert endpoint.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) == 10_000
+                assert endpoint.getsockopt(socket.IPPROTO_TCP, connections.TCP_USER_TIMEOUT) == 10_000
                 idle, pause, probes = (
                     endpoint.getsockopt(socket.IPPROTO_TCP, option)
                     for option in (socket.TCP_KEEPIDLE, socket.TCP_KEEPINTVL, socket.TCP_KEEPCNT)
