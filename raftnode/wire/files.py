@@ -129,3 +129,19 @@ def decode_text(data: bytes) -> str:
         return data.decode().removeprefix("\ufeff")
     except UnicodeDecodeError as error:
         raise ValueError(f"is not UTF-8 text at byte {error.start}") from None
+
+
+SHARED_MEMORY: Final = "/dev/shm"
+
+
+def memory_file(name: str) -> int:
+    """Return the descriptor of a new file in memory, which has no path. Raises OSError.
+
+    Some builds of Python lack memfd_create(), and some containers also lack /dev/shm.
+    """
+    if create := getattr(os, "memfd_create", None):
+        return int(create(name))
+    path = os.path.join(SHARED_MEMORY, f"{name}.{os.urandom(8).hex()}")
+    descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600)
+    os.unlink(path)
+    return descriptor

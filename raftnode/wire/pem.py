@@ -11,6 +11,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Final
 
+from raftnode.wire.files import memory_file
+
 _CERTIFICATE: Final = re.compile(r"-----BEGIN ((?:X509 |TRUSTED )?CERTIFICATE)-----[\0-\x7f]+?-----END \1-----")
 _BEGIN: Final = re.compile(r"-----BEGIN (?:X509 |TRUSTED )?CERTIFICATE-----|^-[^\n]*(?<!-----)\Z", re.MULTILINE)
 """The first line of a certificate, or a part of it at the end of a truncated file."""
@@ -20,8 +22,6 @@ _LINE: Final = re.compile(r"^-----(?:BEGIN|END) [^\n]+?-----\s*$", re.MULTILINE)
 
 _OTHER_KEY: Final = ("KEY_VALUES_MISMATCH", "KEY_TYPE_MISMATCH", "NO_CERTIFICATE_ASSIGNED")
 """OpenSSL's reasons for a certificate and a key that do not match."""
-
-_SHARED_MEMORY: Final = "/dev/shm"
 
 
 class WrongKeyError(Exception):
@@ -91,9 +91,7 @@ def _in_memory(text: str) -> Iterator[str]:
     Raises UnusualFileError.
     """
     try:
-        # Some builds of Python lack memfd_create(), and some containers lack /dev/shm.
-        has_memfd = hasattr(os, "memfd_create")
-        file = os.memfd_create("pem") if has_memfd else os.open(_SHARED_MEMORY, os.O_TMPFILE | os.O_RDWR, 0o600)
+        file = memory_file("pem")
     except OSError as error:
         raise UnusualFileError(
             "the owner's certificate must be the first, and each block must begin on a new line"

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from raftnode.wire import pem
 from raftnode.wire.tls import Credentials, CredentialsError, TlsStream
 from tests.support.certificates import Authority, authority
 from tests.wire.test_tls import shake_hands
@@ -107,9 +106,9 @@ def test_another_form_is_named(node: Path) -> None:
 def test_without_files_in_memory_the_right_form_is_named(node: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Some builds of Python make them in another way, and some containers lack the place for that."""
     (node / "node.crt").write_bytes(with_mark((node / "node.crt").read_bytes()))
-    monkeypatch.delattr(os, "memfd_create")
+    monkeypatch.delattr(os, "memfd_create", raising=False)
     assert Credentials(node).certificate
-    monkeypatch.setattr(pem, "_SHARED_MEMORY", str(node / "missing"))
+    monkeypatch.setattr("raftnode.wire.files.SHARED_MEMORY", str(node / "missing"))
     with pytest.raises(CredentialsError, match="each block must begin on a new line"):
         Credentials(node)
 

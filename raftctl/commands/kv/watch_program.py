@@ -5,7 +5,7 @@ import os
 import signal
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from typing import Final
+from typing import BinaryIO, Final
 
 from raftctl.cli.context import CommandContext
 from raftctl.commands.lock.environment import KEY, TOKEN, environment_for
@@ -16,6 +16,7 @@ from raftctl.output.text import escape_key
 from raftnode.client.holding import GRACE_S, now
 from raftnode.config.errors import EXIT_CANNOT_RUN, ExitWith
 from raftnode.config.streams import write_all
+from raftnode.wire.files import memory_file
 
 VARIABLE_BYTES_MAX: Final = 128 * 1024 - len("RAFT_KEY=\0")
 """The longest text that Linux passes in RAFT_KEY."""
@@ -69,10 +70,20 @@ class Program:
         return code
 
 
+def _unnamed_file() -> BinaryIO:
+    """Return a new file without a path: in memory if possible, because a value may be secret. Raises OSError."""
+    try:
+        return open(memory_file("value"), "rb")
+    except OSError:
+        from tempfile import TemporaryFile
+
+        return TemporaryFile()
+
+
 @contextmanager
 def _as_standard_input(data: bytes) -> Iterator[None]:
     """Make this the standard input of programs that start in the block. Unlike a pipe, it need not be read."""
-    with open(os.memfd_create("value"), "rb") as file, open(os.dup(0), "rb") as own:
+    with _unnamed_file() as file, open(os.dup(0), "rb") as own:
         write_all(file.fileno(), data)
         file.seek(0)
         os.dup2(file.fileno(), 0)
