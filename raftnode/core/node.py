@@ -16,7 +16,6 @@ from raftnode.core import (
     recovery,
     replication,
     roles,
-    status,
     transfer,
 )
 from raftnode.core import snapshot as snapshot_transfer
@@ -67,6 +66,7 @@ from raftnode.core.messages import (
 )
 from raftnode.core.ready import Ready
 from raftnode.core.state import RaftState
+from raftnode.core.status import RaftStatus, status_of
 from raftnode.core.storage import LogStorage
 from raftnode.core.types import EntryKind, HardState, LogEntry, NodeId, NodeRole
 
@@ -315,9 +315,9 @@ class RaftNode:
         progress = self._state.progress.get(peer)
         return progress.match_index if progress is not None else None
 
-    def status(self) -> status.RaftStatus:
+    def status(self) -> RaftStatus:
         """Return the node's state for an operator. Before `restore()` it is the state of a new node."""
-        found = status.status_of(self._state)
+        found = status_of(self._state)
         return found if self._restored else replace(found, no_leader_reason="restore() has not been called yet")
 
     @_after_restore

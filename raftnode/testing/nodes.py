@@ -3,7 +3,6 @@
 import contextlib
 import functools
 import os
-import signal
 import socket
 import subprocess
 import sys
@@ -173,7 +172,7 @@ class NodeProcesses:
         for name in names or list(self._processes):
             self._processes.pop(name).wait()
 
-    def signal(self, name: str, number: signal.Signals) -> None:
+    def signal(self, name: str, number: int) -> None:
         """Send a signal to a node's process."""
         self._processes[name].send_signal(number)
 
