@@ -29,10 +29,11 @@ def command(method: Method) -> Method:
 
     Raises TypeError if the method is async, or if an annotation is missing or not supported.
     """
-    declared_parameters(method)
+    # An annotation may name a class that is defined later. Then the node checks it when it is created.
+    with suppress(NameError):
+        declared_parameters(method)
     if hasattr(Machine, method.__name__):
         raise TypeError(f"{method.__qualname__} cannot be a command, because Machine uses that name: choose another")
-    # An annotation may name a class that is defined later. Then the node checks it when it is created.
     with suppress(NameError):
         Signature(method.__name__, method)
     setattr(method, _MARK, True)

@@ -31,8 +31,8 @@ class Version:
         self.name: str = declared.get("machine_name", self.previous.name if self.previous else cls.__name__)
         self.number: int = declared.get("machine_version", self.previous.number + 1 if self.previous else 1)
         self.has_own_dump = cls.dump is not Machine.dump
-        self._check_class()
         try:
+            self._check_class()
             commands = {name: Signature(name, method) for name, method in commands_of(cls).items()}
             fields = self._fields()
         except NameError as error:
@@ -122,7 +122,8 @@ def _unannotated_containers(cls: type[Machine]) -> list[str]:
     return [
         name
         for base in cls.__mro__
-        for name, value in vars(base).items()
+        # From Python 3.14 on, reading the annotations adds an attribute to the class.
+        for name, value in list(vars(base).items())
         if isinstance(value, MutableMapping | MutableSequence | MutableSet)
         and not (name.startswith("__") or name.isupper() or name in inspect.get_annotations(base))
     ]
