@@ -1166,10 +1166,10 @@ def test_doctor_names_the_files_that_keep_a_node_from_starting(
     segment.chmod(0o600)
     system_open = os.open
 
-    def refuse(path: str, *arguments: int) -> int:
+    def refuse(path: str, *arguments: int, **options: int | None) -> int:
         if path == str(segment):
             raise PermissionError(errno.EACCES, os.strerror(errno.EACCES), path)
-        return system_open(path, *arguments)
+        return system_open(path, *arguments, **options)
 
     for open_file in (system_open, refuse):
         monkeypatch.setattr(os, "open", open_file)
