@@ -45,6 +45,9 @@ LOG_TAIL_BYTES: Final = 64 * 1024
 """Enough for the last lines of a log."""
 POLL_S: Final = 0.05
 
+O_PATH: Final = getattr(os, "O_PATH", 0o10000000)
+"""Opens a directory that this user may not read. Some builds of Python lack the name."""
+
 _BEGIN_SESSION: Final = "import os, sys; os.setsid(); os.execv(sys.argv[1], sys.argv[1:])"
 """A program that begins a session and then becomes the command in its arguments."""
 
@@ -113,17 +116,18 @@ def send_signal(data_dir: str, number: signal.Signals) -> None:
     pid = locked_by(data_dir)
     if pid is None:
         return
+    open_process, send = getattr(os, "pidfd_open", None), getattr(signal, "pidfd_send_signal", None)
+    # If the kernel is old, or Python was built for an old one, only the process id can be used.
     try:
-        process = os.pidfd_open(pid)
-    except (AttributeError, OSError):
-        # The kernel is old, or Python was built for an old one, so only the process id can be used.
+        process = open_process(pid) if open_process and send else -1
+    except OSError:
         process = -1
     try:
         # Before it was opened, the process may have ended and its id been reused.
         if locked_by(data_dir) != pid:
             return
-        if process >= 0:
-            signal.pidfd_send_signal(process, number)
+        if send and process >= 0:
+            send(process, number)
         else:
             os.kill(pid, number)
     except ProcessLookupError:
@@ -198,7 +202,7 @@ def start_node(name: str, data_dir: str, command: Sequence[str]) -> Child:
         (os.POSIX_SPAWN_OPEN, 1, os.path.abspath(log_path), flags, 0o644),
         (os.POSIX_SPAWN_DUP2, 1, 2),
     ]
-    here = os.open(".", os.O_PATH | os.O_CLOEXEC)
+    here = os.open(".", O_PATH | os.O_CLOEXEC)
     try:
         files += [(os.POSIX_SPAWN_CLOSE, int(fd)) for fd in os.listdir("/proc/self/fd") if int(fd) > 2]
         os.chdir(data_dir)

@@ -21,7 +21,7 @@ def put(kind: str, path: Path) -> None:
         case "socket":
             with socket.socket(socket.AF_UNIX) as one:
                 # A path in a socket's name must be short.
-                descriptor = os.open(path.parent, os.O_PATH)
+                descriptor = os.open(path.parent, os.O_RDONLY)
                 one.bind(f"/proc/self/fd/{descriptor}/{path.name}")
                 os.close(descriptor)
         case "device":

@@ -1,0 +1,36 @@
+"""Makes this Python look like one that was built for an old C library, as those of conda-forge and uv are."""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+MISSING = {
+    "os": """O_PATH O_TMPFILE P_PIDFD SEEK_DATA SEEK_HOLE MFD_CLOEXEC RWF_DSYNC RWF_NOWAIT RWF_SYNC copy_file_range
+        getrandom memfd_create pidfd_open""",
+    "signal": "pidfd_send_signal",
+    "socket": "IP_BIND_ADDRESS_NO_PORT MSG_FASTOPEN TCP_FASTOPEN TCP_NOTSENT_LOWAT TCP_USER_TIMEOUT",
+    "select": "EPOLLEXCLUSIVE",
+    "time": "CLOCK_BOOTTIME CLOCK_TAI",
+    "fcntl": "F_ADD_SEALS F_GETPIPE_SZ F_SETPIPE_SZ F_OFD_GETLK F_OFD_SETLK F_OFD_SETLKW",
+    "resource": "prlimit",
+}
+"""What Debian's Python 3.11 has and conda-forge's 3.11.0 lacks, as far as a server could use it."""
+
+NAMES = [(module, name) for module, names in MISSING.items() for name in names.split()]
+
+REMOVE = f"for module, name in {NAMES}:\n    vars(__import__(module)).pop(name, None)\n"
+"""A program that removes them."""
+
+
+def output_of(program: str) -> str:
+    """Run a program without these names, and return what it prints. It must succeed."""
+    done = subprocess.run([sys.executable, "-c", REMOVE + program], capture_output=True, text=True)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+def python_path(folder: Path) -> str:
+    """Return a PYTHONPATH with which every Python starts without these names."""
+    (folder / "sitecustomize.py").write_text(REMOVE)
+    return os.pathsep.join(filter(None, (str(folder), os.environ.get("PYTHONPATH"))))
