@@ -20,7 +20,8 @@ def get(port: int, target: str) -> tuple[int, str]:
         with urllib.request.urlopen(f"http://127.0.0.1:{port}{target}", timeout=10) as answer:
             return answer.status, answer.read().decode()
     except urllib.error.HTTPError as error:
-        return error.code, error.read().decode()
+        with error:
+            return error.code, error.read().decode()
     except (urllib.error.URLError, ConnectionResetError):
         # The second: the port was closed before the call was accepted.
         return 0, ""

@@ -180,6 +180,7 @@ def test_what_a_command_was_loaded_without_is_there_when_it_is_used() -> None:
     assert done.stdout == f"b'[1]' SelectSelector {version}\n[1] {version} True\n"
 
 
+@pytest.mark.skipif(sys.version_info >= (3, 14), reason="typing loads ast for a quoted type in any case")
 def test_quoted_types_work_without_being_compiled() -> None:
     """The first compile() takes a twentieth of a short command's time."""
     program = (
