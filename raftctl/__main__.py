@@ -19,8 +19,12 @@ def main() -> None:
         start()
     except KeyboardInterrupt:
         # Interrupted while modules were loaded, or a second time.
-        os.write(2, b"interrupted\n")
-        os._exit(130)
+        from raftnode.config.interrupts import die_by_sigint
+
+        try:
+            os.write(2, b"interrupted\n")
+        finally:
+            die_by_sigint()
 
 
 if __name__ == "__main__":

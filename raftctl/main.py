@@ -48,7 +48,12 @@ def main() -> None:
     found = registry.find(leading_options(sys.argv[1:])[1])
     if found is not None and found[0] in registry.IN_LOOPS:
         load_msgspec()
-    code = run(sys.argv[1:])
+    code, end = _run(sys.argv[1:])
+    if code == EXIT_INTERRUPTED:
+        from raftnode.config.interrupts import die_by_sigint, is_by_sigint
+
+        if is_by_sigint(end):
+            die_by_sigint()
     sys.stderr.flush()
     # Everything is written and closed. Shutting the interpreter down would take another 9 ms.
     os._exit(code)
@@ -56,6 +61,11 @@ def main() -> None:
 
 def run(arguments: Sequence[str]) -> int:
     """Run one command line and return its exit code. Data goes to stdout, errors to stderr."""
+    return _run(arguments)[0]
+
+
+def _run(arguments: Sequence[str]) -> tuple[int, BaseException | None]:
+    """Run one command line. Return its exit code, and the error or interruption that was reported."""
     runs_program = False
     try:
         found = registry.find(leading_options(arguments)[1])
@@ -64,22 +74,22 @@ def run(arguments: Sequence[str]) -> int:
             raise closed_output("raftctl")
         dispatch(arguments)
         sys.stdout.flush()
-        return EXIT_OK
+        return EXIT_OK, None
     except CommandError as error:
         failure = error
     except ExitWith as end:
-        return end.exit_code
+        return end.exit_code, None
     except UnicodeEncodeError as error:
         # Only keys, values and paths may have any bytes. Every other word is sent or saved as text.
         word = error.object[max(0, error.start - 20) : error.end]
         why = "only keys, values and paths may hold other bytes"
         failure = UsageError(f"{word!r} is not UTF-8", why, "give the name as UTF-8")
-    except KeyboardInterrupt:
+    except KeyboardInterrupt as interrupt:
         sys.stderr.write("interrupted\n")
-        return EXIT_INTERRUPTED
+        return EXIT_INTERRUPTED, interrupt
     except (ReaderGone, BrokenPipeError):
         # The reader has closed the pipe, as in `raftctl kv list | head -1`.
-        return EXIT_OK
+        return EXIT_OK, None
     except Exception as error:
         if os.environ.get("RAFTCTL_DEBUG"):
             raise
@@ -88,7 +98,7 @@ def run(arguments: Sequence[str]) -> int:
             "this program has a bug",
             "RAFTCTL_DEBUG=1 shows where it comes from",
         )
-    return _fail(_not_run(failure) if runs_program else failure, arguments)
+    return _fail(_not_run(failure) if runs_program else failure, arguments), failure
 
 
 def dispatch(arguments: Sequence[str]) -> None:
@@ -135,7 +145,11 @@ def _run_typer(arguments: Sequence[str]) -> None:
     with light_imports():
         from raftctl.cli.typer_app import run_typer
 
-    run_typer(arguments, run_raw)
+    # The command runs outside of typer, which would not pass on the signal that interrupts it.
+    parsed: list[tuple[Command, dict[str, RawValue]]] = []
+    run_typer(arguments, lambda command, raw: parsed.append((command, raw)))
+    for command, raw in parsed:
+        run_raw(command, raw)
 
 
 def _explain(command: Command, words: list[str]) -> None:

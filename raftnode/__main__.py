@@ -5,6 +5,17 @@ import sys
 
 def main() -> None:
     """Run raftnode with the process's arguments and exit."""
+    try:
+        _start()
+    except (KeyboardInterrupt, SystemExit) as end:
+        from raftnode.config.interrupts import die_by_sigint, is_by_sigint
+
+        if is_by_sigint(end):
+            die_by_sigint()
+        raise
+
+
+def _start() -> None:
     if sys.argv[1:2] == ["run"]:
         # Do this first, because loading everything else takes a while.
         from raftnode.daemon.signals import take_signals

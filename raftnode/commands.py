@@ -12,7 +12,7 @@ from typer.exceptions import TyperException
 
 import raftnode
 from raftnode.config import data_files
-from raftnode.config.errors import CommandError, UsageError
+from raftnode.config.errors import EXIT_INTERRUPTED, CommandError, UsageError
 from raftnode.config.paths import exists
 from raftnode.config.settings import SETTINGS, NodeSettings, SettingsError, read_values
 from raftnode.config.text import printable, quote
@@ -259,11 +259,15 @@ def run_typer() -> int:
     """Run the process's command line and return its exit code. Raises CommandError."""
     _note_replaced(sys.argv[1:])
     try:
-        return int(typer.main.get_command(app).main(prog_name="raftnode", standalone_mode=False) or 0)
+        code = int(typer.main.get_command(app).main(prog_name="raftnode", standalone_mode=False) or 0)
     except TyperException as error:
         raise _usage_problem(error) from error
     except typer.Abort:
         raise KeyboardInterrupt from None
+    if code == EXIT_INTERRUPTED:
+        # typer catches KeyboardInterrupt, and returns this exit code.
+        raise KeyboardInterrupt
+    return code
 
 
 def _usage_problem(error: TyperException) -> CommandError:

@@ -128,7 +128,7 @@ RULES = (
         "raftnode.embedded",
         _own("embedded", "daemon", "client", "replica", "config", "machine", "storage", "wire", "core"),
     ),
-    Rule("raftnode.__main__", _own("main", "daemon")),
+    Rule("raftnode.__main__", _own("main", "daemon", "config")),
     Rule("raftnode.main", _own("commands", "daemon", "config", "wire")),
     Rule("raftnode.commands", _own("daemon", "config", "storage", "wire", "core")),
     Rule(

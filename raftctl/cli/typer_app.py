@@ -10,7 +10,7 @@ from typer.exceptions import TyperException
 from raftctl.cli import registry
 from raftctl.cli.command import Arg, Command, Param, RawValue
 from raftctl.cli.parser import leading_options
-from raftnode.config.errors import UsageError
+from raftnode.config.errors import EXIT_INTERRUPTED, UsageError
 from raftnode.config.text import nearest
 
 _OTHER_GROUPS: Final = {"endpoint": "cluster", "node": "member", "peer": "member", "key": "kv", "event": "events"}
@@ -178,7 +178,9 @@ def run_typer(arguments: Sequence[str], runner: Callable[[Command, dict[str, Raw
     paths, listed = concerned(arguments)
     group = typer.main.get_command(build(paths, runner, listed))
     try:
-        group.main(list(arguments), prog_name="raftctl", standalone_mode=False)
+        # typer catches KeyboardInterrupt, and returns this exit code.
+        if group.main(list(arguments), prog_name="raftctl", standalone_mode=False) == EXIT_INTERRUPTED:
+            raise KeyboardInterrupt
     except TyperException as error:
         context = getattr(error, "ctx", None)
         path = context.command_path if context is not None else "raftctl"

@@ -1,13 +1,23 @@
-"""Handles Ctrl-C, SIGTERM and SIGHUP during a command: it cleans up, and says what it may leave behind."""
+"""Handles Ctrl-C, SIGTERM and SIGHUP during a command: it cleans up, and says what it may leave behind.
+
+After Ctrl-C, the process then dies by SIGINT. If it exited with the number 130 instead, a shell would assume that the
+program has handled the signal, and run the next step of its script.
+"""
 
 import contextlib
+import os
+import sys
 from collections.abc import Callable, Iterator
-from typing import Final
+from typing import Final, NoReturn
 
 from raftnode.config.errors import EXIT_INTERRUPTED, CommandError
 
 SAME_S: Final = 1.0
 """A second signal within this time is ignored, because timeout(1) sends each signal twice."""
+
+
+class Terminated(KeyboardInterrupt):
+    """SIGTERM or SIGHUP interrupted the command. It cleans up as after Ctrl-C, but does not die by SIGINT."""
 
 
 class Interrupted(CommandError):
@@ -17,9 +27,32 @@ class Interrupted(CommandError):
     code = "E_INTERRUPTED"
 
 
+def is_by_sigint(end: BaseException | None) -> bool:
+    """Return whether SIGINT raised this exception, or the one that it replaced to set the exit code 130."""
+    while isinstance(end, Interrupted | SystemExit):
+        end = end.__context__
+    return isinstance(end, KeyboardInterrupt) and not isinstance(end, Terminated)
+
+
+def die_by_sigint() -> NoReturn:
+    """End this process by SIGINT. Only a program's entry point calls this, after the command has cleaned up.
+
+    Standard output is not flushed: its reader may have stopped, and an interrupted write would be repeated.
+    """
+    import signal
+
+    if signal.getsignal(signal.SIGINT) != signal.SIG_IGN:
+        signal.signal(signal.SIGINT, signal.SIG_DFL)
+    if sys.stderr is not None:
+        sys.stderr.flush()
+    signal.raise_signal(signal.SIGINT)
+    # The process gets here if its parent has ignored or blocked the signal, or if it is the first one of a container.
+    os._exit(EXIT_INTERRUPTED)
+
+
 @contextlib.contextmanager
 def interruptible() -> Iterator[None]:
-    """Make SIGTERM and SIGHUP raise KeyboardInterrupt in the block, as Ctrl-C does, so that it can clean up.
+    """Make SIGTERM and SIGHUP raise Terminated in the block, so that it can clean up as after Ctrl-C.
 
     Ignored signals stay ignored, such as SIGHUP under nohup(1).
     """
@@ -29,11 +62,11 @@ def interruptible() -> Iterator[None]:
 
     last = float("-inf")
 
-    def interrupt(_number: int, _frame: object) -> None:
+    def interrupt(number: int, _frame: object) -> None:
         nonlocal last
         before, last = last, time.monotonic()
         if last - before > SAME_S:
-            raise KeyboardInterrupt
+            raise KeyboardInterrupt if number == signal.SIGINT else Terminated
 
     numbers = [signal.SIGINT, signal.SIGTERM, signal.SIGHUP]
     handlers = {number: signal.getsignal(number) for number in numbers}

@@ -164,7 +164,7 @@ class Shell:
         return out
 
     def interrupt(self, line: str) -> str:
-        """Run a line until it prints a line, and interrupt it: exit code 130."""
+        """Run a line until it prints a line, and interrupt it. It must die by SIGINT."""
         process = self.start(self.here(line))
         assert process.stdout is not None
         watchdog = threading.Timer(READY_SECONDS, process.kill)
@@ -173,7 +173,7 @@ class Shell:
         watchdog.cancel()
         os.killpg(process.pid, signal.SIGINT)
         rest, err = process.communicate(timeout=60)
-        assert process.returncode == 130, f"{line}: exit code {process.returncode}\n{err}"
+        assert process.returncode == -signal.SIGINT, f"{line}: exit code {process.returncode}\n{err}"
         return first + rest
 
     def join(self, name: str, directory: str) -> None:

@@ -167,7 +167,7 @@ def test_a_signal_ends_the_wait_at_once(cluster: FakeCluster, name: str) -> None
         process.send_signal(getattr(signal, name))
         result = outcome(process)
     assert result.out == ""
-    assert result.code == (130 if name == "SIGINT" else -getattr(signal, name))
+    assert result.code == -getattr(signal, name)
 
 
 def test_a_deleted_lock_stops_the_command(cluster: FakeCluster) -> None:

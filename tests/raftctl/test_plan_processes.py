@@ -32,7 +32,7 @@ def test_three_nodes_become_another_three(tmp_path: Path) -> None:
             assert waiting.stderr.readline() == f"  raftnode run --data-dir {new.data_dir}\n"
             waiting.send_signal(signal.SIGINT)
             assert "n4 stays a learner" in waiting.stderr.read()
-        assert waiting.returncode == 130
+        assert waiting.returncode == -signal.SIGINT
 
         cluster.names.append("n4")
         cluster.addresses["n4"] = new.address

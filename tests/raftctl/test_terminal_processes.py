@@ -1,5 +1,6 @@
 """raftctl and raftnode in a terminal: columns, Ctrl-C and questions."""
 
+import signal
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -52,7 +53,7 @@ def test_ctrl_c_ends_whatever_goes_on(cluster: FakeCluster) -> None:
             terminal.wait_for(lambda text: text)
             terminal.type("\x03")
         for line, terminal in terminals.items():
-            assert terminal.end() == 130, line
+            assert terminal.end() == -signal.SIGINT, line
             # Not in the text: it may begin in the middle of a line, and the screen wraps it then.
             assert b"interrupted" in terminal.output, line
             assert "Traceback" not in terminal.text, line
@@ -60,7 +61,7 @@ def test_ctrl_c_ends_whatever_goes_on(cluster: FakeCluster) -> None:
 
 def test_a_question_takes_only_yes_for_yes(cluster: FakeCluster) -> None:
     """Not Enter, the end of the input or Ctrl-C."""
-    answers = {"\r": 2, "\x04": 2, "yn\r": 2, "\x03": 130, "y\r": 0}
+    answers = {"\r": 2, "\x04": 2, "yn\r": 2, "\x03": -signal.SIGINT, "y\r": 0}
     with ExitStack() as stack:
         terminals = {answer: stack.enter_context(Terminal("member", "remove", "3")) for answer in answers}
         for terminal in terminals.values():

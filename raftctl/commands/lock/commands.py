@@ -73,8 +73,9 @@ def lock(
     COMMAND gets. Standard input and output belong to COMMAND.
 
     COMMAND gets these signals if raftctl gets them: SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2. While
-    raftctl waits for the lock, they end it. As a service of systemd with Type=notify, a host that waits counts as
-    started.
+    raftctl waits for the lock, they end it. If raftctl gets SIGINT and COMMAND ends with 130, raftctl releases the lock
+    and dies by SIGINT, so that Ctrl-C also stops a calling script. As a service of systemd with Type=notify, a host
+    that waits counts as started.
 
     The first answer of the cluster must come within --timeout. After that, an outage only counts as waiting.
 

@@ -20,6 +20,7 @@ from raftnode.client.holding import ELECTION_S, now
 from raftnode.client.locking import Contender, HeldKey, Keeper, write_as_holder
 from raftnode.client.transport import Deadline
 from raftnode.config.errors import (
+    EXIT_INTERRUPTED,
     CommandError,
     ExitWith,
     LockLostError,
@@ -77,7 +78,7 @@ class Runner:
 
     def run(self) -> NoReturn:
         """Run the program once, and end with its exit code. Raises CommandError."""
-        raise ExitWith(self._run_once())
+        self._end_with(self._run_once())
 
     def run_when_elected(self) -> NoReturn:
         """Run the program whenever this host gets the lock, until a signal ends both. Raises CommandError."""
@@ -87,7 +88,7 @@ class Runner:
                 code = self._run_once()
                 is_full = False
                 if self._signals & ENDING or (signal.SIGHUP in self._signals and code == 128 + signal.SIGHUP):
-                    raise ExitWith(code)
+                    self._end_with(code)
             except LockLostError as error:
                 if self._signals & ENDING:
                     raise
@@ -99,6 +100,12 @@ class Runner:
                     self._ctx.note(*error.lines(), "this host stays a candidate")
                 is_full = True
             self._cluster.pause(REST_S)
+
+    def _end_with(self, code: int) -> NoReturn:
+        """End the command with the program's exit code, or as interrupted if SIGINT has ended the program."""
+        if code == EXIT_INTERRUPTED and signal.SIGINT in self._signals:
+            raise KeyboardInterrupt
+        raise ExitWith(code)
 
     def _run_once(self) -> int:
         """Return the program's exit code. Raises CommandError."""
