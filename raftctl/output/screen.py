@@ -19,6 +19,7 @@ from rich.text import Text
 from raftctl.output.report import Report
 from raftctl.output.table import GAP, cells, column_widths, fit, most_important, rich_table, rich_title
 from raftctl.output.terminal import hanging
+from raftnode.config.interrupts import Terminated
 from raftnode.config.text import printable
 
 SIZE: Final = (80, 24)
@@ -121,7 +122,7 @@ class Screen:
         if self._signals in ready:
             came = set(os.read(self._signals, 1024))
             if came & ENDING:
-                raise KeyboardInterrupt
+                raise KeyboardInterrupt if signal.SIGINT in came else Terminated
             if signal.SIGTSTP in came:
                 self._suspend()
         elif ready:

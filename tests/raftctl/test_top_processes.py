@@ -91,7 +91,7 @@ def test_an_interruption_leaves_the_terminal_as_it_was(cluster: FakeCluster, by:
     with Terminal("top") as terminal:
         terminal.wait_for(lambda _: b"\x1b[?1049h" in terminal.output)
         terminal.process.send_signal(by)
-        assert terminal.end() == 130
+        assert terminal.end() == (-by if by == signal.SIGINT else 130)
         assert terminal.output.endswith(b"interrupted\r\n")
 
 
