@@ -216,6 +216,8 @@ def _not_run(error: CommandError) -> CommandError:
 
 def report(error: CommandError, *, as_json: bool) -> int:
     """Write an error to standard error and return its exit code."""
+    from raftnode.config.journal import at_level
+
     settle_code(error)
     if as_json:
         from raftctl.output.formats import json_text
@@ -228,7 +230,7 @@ def report(error: CommandError, *, as_json: bool) -> int:
 
             width = terminal_width(sys.stderr)
             lines = [part for line in lines for part in wrap_indented(line, width)]
-    sys.stderr.write("\n".join(lines) + "\n")
+    at_level("error", sys.stderr).write("\n".join(lines) + "\n")
     return error.exit_code
 
 

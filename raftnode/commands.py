@@ -13,6 +13,7 @@ from typer.exceptions import TyperException
 import raftnode
 from raftnode.config import data_files
 from raftnode.config.errors import EXIT_INTERRUPTED, CommandError, UsageError
+from raftnode.config.journal import at_level
 from raftnode.config.paths import exists
 from raftnode.config.settings import SETTINGS, NodeSettings, SettingsError, read_values
 from raftnode.config.text import printable, quote
@@ -157,7 +158,7 @@ def join(
         _say_certificate_is_missing(name, own, credentials)
         own = credentials
     if access and access != AccessList.load(own / ACCESS_FILE).digest:
-        _say("warning: this node does not have the access.toml of the others: revoked clients may get in here")
+        _warn("this node does not have the access.toml of the others: revoked clients may get in here")
         _say(f"see how to copy it, where the authority is: raftctl tls node {quote(name)}")
     if changed and is_embedded:
         _say(f"start the cluster's program with this name and the data directory {quote(data_dir)}")
@@ -198,11 +199,11 @@ def config_check(
         origin = str(path) if setting.key in values else "default"
         typer.echo(f"{setting.key} = {setting.show(setting.value_in(settings))}  # {origin}")
     for key, reason in settings.long_times:
-        _say(f"warning: {key} is very long: {reason}")
+        _warn(f"{key} is very long: {reason}")
     if data_dir is not None and not exists(data_dir / data_files.IDENTITY):
-        _say(f"warning: {data_dir} has no {data_files.IDENTITY}, so no node can run there; only settings were checked")
+        _warn(f"{data_dir} has no {data_files.IDENTITY}, so no node can run there; only settings were checked")
     if data_dir is not None and (warning := _access_warning(data_dir)):
-        _say(f"warning: {warning}")
+        _warn(warning)
 
 
 def _access_warning(data_dir: Path) -> str:
@@ -233,6 +234,10 @@ def _say_certificate_is_missing(name: str, own: Path, credentials: Path) -> None
 
 def _say(text: str) -> None:
     typer.echo(printable(text), err=True)
+
+
+def _warn(text: str) -> None:
+    at_level("warn", sys.stderr).write(f"warning: {printable(text)}\n")
 
 
 def _parsed(option: str, value: str, parse: Callable[[str], T]) -> T:

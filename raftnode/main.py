@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from raftnode.config.errors import EXIT_INTERRUPTED, EXIT_OK, CommandError, access_error, settle_code
+from raftnode.config.journal import at_level
 from raftnode.config.streams import ReaderGone, closed_output, open_standard_streams, use_utf8
 from raftnode.wire.files import expand_home
 
@@ -40,6 +41,10 @@ def main() -> None:
         sys.exit(EXIT_OK)
     except KeyboardInterrupt:
         sys.exit(EXIT_INTERRUPTED)
+    except Exception:
+        # Python writes the traceback there.
+        sys.stderr = at_level("error", sys.stderr)
+        raise
 
 
 def run_paths(arguments: Sequence[str]) -> tuple[Path, Path | None] | None:
@@ -61,7 +66,7 @@ def run_paths(arguments: Sequence[str]) -> tuple[Path, Path | None] | None:
 def _fail(problem: CommandError) -> None:
     settle_code(problem)
     if sys.stderr is not None:
-        sys.stderr.write("\n".join(problem.lines()) + "\n")
+        at_level("error", sys.stderr).write("\n".join(problem.lines()) + "\n")
     sys.exit(problem.exit_code)
 
 

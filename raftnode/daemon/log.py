@@ -8,9 +8,10 @@ from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from traceback import format_exception
-from typing import Final, TextIO
+from typing import Final, TextIO, cast
 
 from raftnode.config.event_types import EVENT_LEVELS
+from raftnode.config.journal import PRIORITIES, at_level
 from raftnode.config.streams import write_all
 from raftnode.config.values import rfc3339
 from raftnode.core.errors import InvariantError, StorageError
@@ -38,7 +39,10 @@ class LogWriter:
         format: str = "logfmt",
         wall_clock: Callable[[], float],
         stream: TextIO | None = None,
+        is_journal: bool = False,
     ) -> None:
+        """`is_journal`: the stream is the journal of systemd, which takes a priority and adds the time."""
+        self._is_journal = is_journal
         self._node_name = node_name
         self._wall_clock = wall_clock
         self._stream = stream
@@ -48,11 +52,11 @@ class LogWriter:
     def configure(self, level: str, format: str) -> None:
         """Write the next lines with this level and format."""
         self._threshold = LEVELS.index(level)
-        self._render = _json_line if format == "json" else _logfmt_line
+        self._is_json = format == "json"
 
     def line(self, level: str, event: str, **fields: object) -> None:
         """Write one line, and keep it for a while."""
-        self._newest.append(self.text(level, event, fields)[:LINE_KEPT_CHARS].rstrip())
+        self._newest.append(self._render(self._fields(level, event, fields))[:LINE_KEPT_CHARS].rstrip())
         self._write(level, event, fields)
 
     def newest(self, count: int) -> list[str]:
@@ -79,6 +83,15 @@ class LogWriter:
 
     def text(self, level: str, event: str, fields: Mapping[str, object]) -> str:
         """Return a line as it is written."""
+        line = self._fields(level, event, fields)
+        if not self._is_journal:
+            return f"{self._render(line)}\n"
+        if not self._is_json:
+            # JSON keeps the field, because programs read it.
+            del line["ts"]
+        return f"{PRIORITIES[level]}{self._render(line)}\n"
+
+    def _fields(self, level: str, event: str, fields: Mapping[str, object]) -> dict[str, object]:
         line: dict[str, object] = {
             "ts": rfc3339(self._wall_clock()),
             "level": level,
@@ -88,7 +101,10 @@ class LogWriter:
         for name, value in fields.items():
             # An event may also have a field "node" for another node. The line's own fields keep their names.
             line[f"about_{name}" if name in line else name] = value
-        return self._render(line) + "\n"
+        return line
+
+    def _render(self, line: dict[str, object]) -> str:
+        return _json_line(line) if self._is_json else _logfmt_line(line)
 
 
 def _json_line(fields: dict[str, object]) -> str:
@@ -259,9 +275,9 @@ class BackgroundStream(io.TextIOBase):
 
 @contextmanager
 def background_stderr() -> Iterator[BackgroundStream]:
-    """Replace `sys.stderr`, also for Python's own warnings, during a `with` block."""
-    before = sys.stderr
-    sys.stderr = stream = BackgroundStream(STANDARD_ERROR)
+    """Give a stream for the log, and send `sys.stderr` there too: Python's warnings and tracebacks count as errors."""
+    before, stream = sys.stderr, BackgroundStream(STANDARD_ERROR)
+    sys.stderr = at_level("error", cast(TextIO, stream))
     try:
         yield stream
     finally:

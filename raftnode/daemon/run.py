@@ -8,12 +8,13 @@ import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import Final
+from typing import Final, TextIO, cast
 
 from msgspec.structs import replace
 
 from raftnode.config import data_files
 from raftnode.config.errors import EXIT_INTERNAL, EXIT_REFUSED, ConflictError, InternalError
+from raftnode.config.journal import is_journal
 from raftnode.config.settings import NodeSettings
 from raftnode.config.streams import occupy_standard_descriptors
 from raftnode.config.text import quote
@@ -74,10 +75,15 @@ def _run_node(data_path: Path, config: Path | None) -> int:
     config = config or data_path / data_files.SETTINGS
     settings = NodeSettings.load(config, missing_ok=is_default(config, data_path))
     data_dir = open_data_dir(data_path)
-    log = LogWriter(
-        data_dir.identity.node_name, level=settings.log_level, format=settings.log_format, wall_clock=time.time
-    )
     with background_stderr() as stderr, StandstillWatch() as standstill:
+        log = LogWriter(
+            data_dir.identity.node_name,
+            level=settings.log_level,
+            format=settings.log_format,
+            wall_clock=time.time,
+            stream=cast(TextIO, stderr),
+            is_journal=is_journal(),
+        )
         stderr.notice = lambda count: log.text("warn", "log.lines_dropped", {"lines": count})
         try:
             with asyncio.Runner(loop_factory=new_event_loop) as runner:
