@@ -116,6 +116,8 @@ class Runtime:
         self.has_output, self.flush = self._output.add, self._output.flush
         self._turn_soon = False
         self._timer: asyncio.TimerHandle | None = None
+        self._timer_at = 0.0
+        """When the timer fires. uvloop's handle has no `when()` if that time had passed when it was set."""
         self._turn_at = 0.0
         """When the next turn is due, on the monotonic clock. The timer may fire earlier."""
         self._check_at = 0.0
@@ -275,10 +277,10 @@ class Runtime:
         self._turn_at = time.monotonic() + delay
         when = self._turn_at + TIMER_EARLY_SECONDS
         if self._timer is not None:
-            if self._timer.when() <= when:
+            if self._timer_at <= when:
                 return
             self._timer.cancel()
-        self._timer = self._loop.call_at(when, self._on_timer)
+        self._timer, self._timer_at = self._loop.call_at(when, self._on_timer), when
 
     def _on_timer(self) -> None:
         self._timer = None
