@@ -32,6 +32,8 @@ class LoopKeeper(SharedKeeper):
         self._tasks: set[asyncio.Task[Any]] = set()
         self._stops: dict[HeldKey, Callable[[], object]] = {}
         self._timer: asyncio.TimerHandle | None = None
+        self._timer_at = 0.0
+        """When the timer fires. uvloop's handle has no `when()` if that time had passed when it was set."""
 
     def start(self, work: Callable[[], Coroutine[Any, Any, T]]) -> asyncio.Task[T]:
         """Do some work in a task."""
@@ -58,10 +60,10 @@ class LoopKeeper(SharedKeeper):
     def _look_at(self, moment: float) -> None:
         when = self._loop.time() + min(moment - now(), LOOK_S)
         if self._timer is not None:
-            if self._timer.when() <= when:
+            if self._timer_at <= when:
                 return
             self._timer.cancel()
-        self._timer = self._loop.call_at(when, self._look)
+        self._timer, self._timer_at = self._loop.call_at(when, self._look), when
 
     def _look(self) -> None:
         self._timer = None
