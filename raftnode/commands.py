@@ -1,4 +1,4 @@
-"""The commands of raftnode: format a data directory, run the node in it, join a cluster, check settings."""
+"""The commands of raftnode: format a data directory, run the node in it, join a cluster, check and reload settings."""
 
 import os
 import sys
@@ -31,7 +31,7 @@ app = typer.Typer(
     pretty_exceptions_enable=False,
     context_settings={"help_option_names": ["-h", "--help"]},
 )
-config_app = typer.Typer(no_args_is_help=True, rich_markup_mode=None, help="Check a node's settings.")
+config_app = typer.Typer(no_args_is_help=True, rich_markup_mode=None, help="Check or reload a node's settings.")
 app.add_typer(config_app, name="config")
 
 
@@ -49,6 +49,9 @@ def _path(option: str, metavar: str, text: str) -> Any:
 DataDirOption = Annotated[Path, _path("--data-dir", "DIR", "The node's data directory.")]
 ConfigOption = Annotated[
     Path | None, _path("--config", "FILE", f"The settings file. Default: {data_files.SETTINGS} in the data directory.")
+]
+TimeoutOption = Annotated[
+    str, typer.Option("--timeout", metavar="DURATION", help="Give up after this time: 500ms, 1.5s, 4m2s.")
 ]
 
 
@@ -123,9 +126,7 @@ def join(
             "The directory with the TLS files. Default: tls in the data directory.",
         ),
     ] = None,
-    timeout: Annotated[
-        str, typer.Option("--timeout", metavar="DURATION", help="Give up after this time: 500ms, 1.5s, 4m2s.")
-    ] = "10s",
+    timeout: TimeoutOption = "10s",
 ) -> None:
     """Add this node to a running cluster as a learner, and format its data directory.
 
@@ -204,6 +205,28 @@ def config_check(
         _warn(f"{data_dir} has no {data_files.IDENTITY}, so no node can run there; only settings were checked")
     if data_dir is not None and (warning := _access_warning(data_dir)):
         _warn(warning)
+
+
+@config_app.command("reload")
+def config_reload(data_dir: DataDirOption, timeout: TimeoutOption = "30s") -> None:
+    """Make the running node read its settings and TLS files again, and fail if it refuses any of them.
+
+    It does what SIGHUP does, and also waits for the result. Run it as root or as the node's user.
+
+    Example: raftnode config reload --data-dir /var/lib/raftnode
+    """
+    from raftnode.daemon.reload import request_reload
+
+    result = request_reload(data_dir, _parsed("--timeout", timeout, parse_positive_duration))
+    if result.restart_needed:
+        _warn(f"these changes need a restart: {', '.join(result.restart_needed)}")
+    if result.failures:
+        first, *others = result.failures
+        advice = "the node keeps the previous values of what it refused; correct that, then reload again"
+        error = UsageError(f"the node of {data_dir} refused settings or TLS files", first, advice, code="E_SETTINGS")
+        error.details = others
+        raise error
+    _say(f"reloaded; changed settings: {', '.join(result.changed) or 'none'}")
 
 
 def _access_warning(data_dir: Path) -> str:

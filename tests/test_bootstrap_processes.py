@@ -134,6 +134,7 @@ def test_bootstrap_prints_a_unit_and_does_nothing_else(tmp_path: Path) -> None:
     )
     assert done.returncode == 0, done.stderr
     assert f'ExecStart="{prefix}/venv/bin/raftnode" run --data-dir "{prefix}/data/n2"\n' in done.stdout
+    assert f'ExecReload="{prefix}/venv/bin/raftnode" config reload --data-dir "{prefix}/data/n2"\n' in done.stdout
     assert re.findall(r"^\[(\w+)\]$", done.stdout, re.MULTILINE) == ["Unit", "Service", "Install"]
     assert list(tmp_path.iterdir()) == []
 

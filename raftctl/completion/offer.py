@@ -41,6 +41,7 @@ RAFTNODE_COMMANDS: Final[Mapping[str, tuple[Param, ...]]] = {
         _option("--timeout", "DURATION"),
     ),
     "config check": (_option("--config", "FILE"), _option("--data-dir", "DIR")),
+    "config reload": (_option("--data-dir", "DIR"), _option("--timeout", "DURATION")),
 }
 """The parameters of raftnode's commands. A test compares them with the program's own."""
 

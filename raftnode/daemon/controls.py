@@ -12,6 +12,7 @@ from raftnode.daemon.log import LogWriter
 from raftnode.daemon.loop import Runtime
 from raftnode.daemon.notify import Supervisor
 from raftnode.daemon.places import connections_possible
+from raftnode.daemon.reload import Reloaded
 from raftnode.daemon.signals import STOP, hand_over, name_of
 from raftnode.wire.files import open_regular
 
@@ -67,14 +68,17 @@ class Controls:
         # A pipe can be read only once, so only regular files are reloaded.
         return read_values(self._config, missing_ok=self._missing_ok, opener=open_regular)
 
-    def reload(self) -> None:
-        """Read the settings again, and use those that need no restart. If the file is wrong, nothing changes."""
+    def reload(self) -> Reloaded:
+        """Read the settings again, and use those that need no restart. If the file is wrong, nothing changes.
+
+        Return which settings differ. Failures are in `failures`.
+        """
         try:
             found = NodeSettings.from_values(self._config, self.read_file())
         except SettingsError as error:
             self._log.line("error", "settings.refused", reason=str(error), advice="correct the file: nothing changed")
             self.failures = [f"{error}; correct it, then have it read again: kill -HUP {os.getpid()}"]
-            return
+            return Reloaded()
         self.failures = []
         changed = [s for s in SETTINGS if s.value_in(found) != s.value_in(self.settings)]
         self.settings = self.settings.with_live(found)
@@ -87,6 +91,7 @@ class Controls:
         self._warn_of_long_times(found)
         self._set_limits()
         self._on_settings(self.settings)
+        return Reloaded(what["changed"], what["restart_needed"])
 
     def _warn_of_long_times(self, settings: NodeSettings) -> None:
         for key, reason in settings.long_times:

@@ -75,6 +75,11 @@ class HttpServer:
         if self._change is None or self._change.done():
             self._change = asyncio.create_task(self._move())
 
+    async def configured(self) -> None:
+        """Wait until the address of the last `configure()` is in use, or `failures` says why not."""
+        if self._change is not None:
+            await asyncio.wait([self._change])
+
     async def _move(self) -> None:
         """Listen at the newest wanted address, which may change while a name is looked up."""
         while (address := self._wanted) != self._address:

@@ -7,6 +7,7 @@ import random
 import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
+from functools import partial
 from pathlib import Path
 from typing import Final, TextIO, cast
 
@@ -33,6 +34,7 @@ from raftnode.daemon.new_address import NewAddress
 from raftnode.daemon.notify import Supervisor
 from raftnode.daemon.places import prepare_open_files
 from raftnode.daemon.probes import Probes
+from raftnode.daemon.reload import Reloaded, serve_reloads
 from raftnode.daemon.standstill import StandstillWatch
 from raftnode.daemon.start_check import lost_while_running, no_data, open_security, own_address
 from raftnode.daemon.tls_files import TlsFiles
@@ -267,6 +269,9 @@ async def _serve(
         with suppress(NoSpaceError):
             save_moves(data_dir, left)
 
+    def reload_failures() -> list[str]:
+        return [*controls.failures, *watch.failures, *http.failures]
+
     replica = host.replica_type(
         identity=identity,
         settings=settings,
@@ -286,7 +291,7 @@ async def _serve(
         rng=rng,
         tls_status=runtime.tls_status,
         copies=runtime.copies.hosts,
-        reload_failures=lambda: [*controls.failures, *watch.failures, *http.failures],
+        reload_failures=reload_failures,
         details=lambda log_lines: describe(log_lines),
     )
     opened.callback(replica.abandon)
@@ -340,13 +345,24 @@ async def _serve(
                 return
             await asyncio.sleep(LOOK_SECONDS)
 
+    async def reload(source: Controls) -> Reloaded:
+        result = source.reload()
+        await http.configured()
+        return replace(result, failures=reload_failures())
+
+    async def answer_reloads() -> None:
+        await runtime.serving.wait()
+        # An embedded node gets its settings from its program.
+        if isinstance(controls, Controls):
+            await serve_reloads(data_dir.path, partial(reload, controls), log)
+
     async def inform_host() -> None:
         await runtime.serving.wait()
         await host.serving(replica)
 
     presence: Presence = Presence(data_dir, wal)
     runtime.cause_of = presence.cause_of
-    tasks = (follow_address, check_address, watch_tls, watch_data, inform_host)
+    tasks = (follow_address, check_address, watch_tls, watch_data, answer_reloads, inform_host)
     beside = {work: asyncio.create_task(work()) for work in tasks}
     runtime.on_stopping = beside[check_address].cancel
     try:

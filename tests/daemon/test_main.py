@@ -204,7 +204,7 @@ def test_every_command_and_option_is_in_the_manual() -> None:
     page = (ROOT / "man" / "raftnode.8").read_text().replace("\\-", "-")
     root = typer.main.get_command(app)
     commands = dict(root.commands)
-    commands["config check"] = commands.pop("config").commands["check"]
+    commands |= {f"config {name}": command for name, command in commands.pop("config").commands.items()}
     for name, command in commands.items():
         assert f".SS raftnode {name}\n" in page
         for parameter in command.params:

@@ -105,7 +105,8 @@ def test_raftnode_takes_garbage_for_every_option(
     raftnode = RaftNode(monkeypatch, capsys)
     group: Any = typer.main.get_command(app)
     commands = {name: each for name, each in group.commands.items() if name != "config"}
-    for path, command in chain(commands.items(), (("config check", group.commands["config"].commands["check"]),)):
+    commands |= {f"config {name}": each for name, each in group.commands["config"].commands.items()}
+    for path, command in commands.items():
         needed = [param.opts[0] for param in command.params if param.required]
         for value in VALUES:
             for option in (*needed, *(param.opts[0] for param in command.params if not param.required)):

@@ -118,6 +118,7 @@ if [ "$print_unit" = yes ]; then
     case $line in
       Description=*) line="Description=Raft node $name" ;;
       ExecStart=*) line="ExecStart=$command run --data-dir \"$data\"" ;;
+      ExecReload=*) line="ExecReload=$command config reload --data-dir \"$data\"" ;;
       User=*) line="User=$(stat -c %U "$data" 2>/dev/null || id -un)" ;;
       After=*) line+=$'\n'"RequiresMountsFor=\"$data\"" ;;
       StateDirectory=*) line="ReadWritePaths=\"$data\"" ;;
