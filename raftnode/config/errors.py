@@ -49,8 +49,9 @@ EXIT_STATUS: Final = {
     "an address, a name. Nothing was done.",
     EXIT_NOT_ALLOWED: "Not trusted or not allowed: a certificate or a token was refused, the caller lacks a right, or "
     "the operating system denied permission. Nothing was done.",
-    EXIT_INTERRUPTED: "Interrupted by Ctrl-C. A command that may leave something behind ends so on SIGTERM and SIGHUP "
-    "too, and says what. These signals end any other command at once: a shell shows 143 or 129.",
+    EXIT_INTERRUPTED: "Interrupted. After Ctrl-C, the command cleans up and dies by SIGINT, which a shell shows as "
+    "130. A command that may leave something behind says what, and exits with 130 on SIGTERM and SIGHUP. These two "
+    "signals end any other command at once: a shell shows 143 or 129.",
 }
 """What each exit code means, for raftctl and raftnode; both manual pages have this text."""
 
