@@ -53,7 +53,7 @@ async def serve_reloads(data_dir: str, reload: Callable[[], Awaitable[Reloaded]]
     try:
         server = await asyncio.start_unix_server(answer, _address(os.stat(data_dir)), start_serving=False)
     except OSError as error:
-        advice = f"raftnode config reload does not work until a restart; use: kill -HUP {os.getpid()}"
+        advice = f"until a restart, this node reloads only on a signal: kill -HUP {os.getpid()}"
         log.line("warn", "reload.unavailable", reason=error.strerror or str(error), advice=advice)
         return
     try:
