@@ -82,7 +82,8 @@ class Machines:
         return done.stdout
 
     def verify(self) -> None:
-        """Fail unless `cluster verify` says EQUAL."""
+        """Wait for the nodes that were just started, and fail unless `cluster verify` says EQUAL."""
+        self.type(1, f"raftctl wait -e 10.9.8.11:{PORT} --members 3 --timeout {PATIENCE}s")
         verdict = self.type(1, f"raftctl cluster verify -e 10.9.8.11:{PORT} -o name")
         assert verdict == "equal\n"
 
