@@ -294,7 +294,7 @@ async def _serve(
         reload_failures=reload_failures,
         details=lambda log_lines: describe(log_lines),
     )
-    opened.callback(replica.abandon)
+    opened.callback(replica.snapshots.abandon)
     watch: TlsWatch = TlsWatch(
         security,
         tls_files,

@@ -13,9 +13,9 @@ The last entries of the segment may not be committed yet, and a commit may need 
 entries. So the log is also compacted to an earlier entry, if that is the last applied one: the follower then gets the
 snapshot. The segment stays until a snapshot covers all of its entries.
 
-Each step is crash-safe. A crash before the last step leaves the damaged file, and the node then refuses to start, as it
-would have without healing. Damaged entries that are neither applied nor in memory cannot be healed: the node stops when
-it needs them.
+A crash before the last step loses nothing, but leaves the damaged file, so the node refuses to start. An orderly stop
+waits for the healing. Damaged entries that are neither applied nor in memory cannot be healed: the node stops when it
+needs them.
 """
 
 from collections.abc import Iterator
@@ -26,7 +26,6 @@ from raftnode.replica.part import Home, Part
 from raftnode.replica.scrubbing import Scrubber
 from raftnode.replica.snapshot_transfer import read_on
 from raftnode.replica.snapshots import Snapshots
-from raftnode.storage.filesystem import OpenFilesError
 from raftnode.storage.segment import damage_summary
 from raftnode.storage.snapshot_file import SnapshotDamaged, StoredSnapshot
 from raftnode.storage.snapshots import SnapshotStore
@@ -78,35 +77,33 @@ class Healer(Part):
         """Look for the damage that made a client's request fail. The log has already reported its own."""
         if isinstance(error, SnapshotDamaged):
             self._snapshots.found_damaged(error.file, error)
-        self._scrubber.scrub_now()
-
-    def close(self) -> None:
-        """Close the snapshot that is being read back."""
-        self._reading, self._unread = None, iter(())
+        self._scrubber.request()
 
     def _record(self, kind: str, path: str, error: StorageError) -> None:
-        if path not in self.damage:
+        is_new = path not in self.damage
+        if is_new or (self._reading is not None and self._reading.path == path):
+            # An earlier read proves nothing about a disk that has failed since.
+            self._reading = None
+        if is_new:
             reason = damage_summary(error)
             self.damage[path] = Damage(kind, reason, self._clock())
             self._events.emit("storage.damaged", self._node.current_term, file=path, kind=kind, reason=reason)
-            self._scrubber.scrub_now()
-        # An earlier read proves nothing about a disk that has failed since.
-        self.close()
-        self._alarm.set(self._clock())
+            self._snapshots.may_compact = False
+            self._scrubber.request()
+            self._alarm.set(self._clock())
 
     def _step(self, now: float) -> None:
         self._wal.retire_damaged()
-        node, snapshots = self._node, self._snapshots
-        index = min(self._wal.damage_ends_at, node.last_applied)
+        snapshots = self._snapshots
+        index = min(self._wal.damage_ends_at, self._node.last_applied)
         is_reading = False
         if not snapshots.has_intact(index):
             snapshots.take_if_allowed()
         elif snapshots.newest is not None and not self._read_back(snapshots.newest):
             is_reading = self._reading is not None
         else:
-            if index > node.log_snapshot_index:
-                # The next turn writes this, and removes the segments.
-                node.compact(index)
+            # The next turn writes this, and removes the segments.
+            snapshots.compact(at_least=index)
             self._finish(now)
         if self.damage:
             self._alarm.set(now if is_reading else now + self._settings.heartbeat_interval)
@@ -117,10 +114,8 @@ class Healer(Part):
             self._reading, self._unread = stored, self._store.scrub(stored.path)
         try:
             return read_on(self._unread, self._clock)
-        except OpenFilesError:
-            # Nothing is known about the file, so the next step begins again.
-            self.close()
         except StorageError as error:
+            self._reading = None
             self._snapshots.found_damaged(stored.path, error)
             self._bad_snapshots += 1
             if self._bad_snapshots > 1:
@@ -144,3 +139,4 @@ class Healer(Part):
                 )
         if not self.damage:
             self._bad_snapshots = 0
+            self._snapshots.may_compact = True

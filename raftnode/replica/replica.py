@@ -213,7 +213,7 @@ class Replica:
             pauses=pauses,
         )
         self._shutdown = Shutdown(
-            home, requests=requests, snapshots=snapshots, successors=successors, transfers=transfers
+            home, requests=requests, snapshots=snapshots, healer=self.healer, successors=successors, transfers=transfers
         )
 
     # Start and stop.
@@ -254,16 +254,10 @@ class Replica:
         self.requests.snapshot_installed(index)
 
     def configure(self, settings: NodeSettings) -> None:
-        """Apply the settings that need no restart: those for snapshots and scrubs."""
+        """Apply the settings that need no restart: those for snapshots and scrubs. Also begin a scrub."""
         self.settings = settings
         self.snapshots.configure(settings)
         self._scrubber.configure(settings)
-
-    def abandon(self) -> None:
-        """Close the files that are being read or written in the background, because this node has ended."""
-        self.healer.close()
-        self._scrubber.close()
-        self.snapshots.abandon()
 
     def begin_shutdown(self) -> None:
         """Stop taking requests. A leader also hands over to another voter, if there is a suitable one."""

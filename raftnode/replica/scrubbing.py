@@ -11,6 +11,7 @@ from raftnode.core.errors import StorageError
 from raftnode.replica.part import Home, Part
 from raftnode.replica.snapshot_transfer import STEP_SECONDS
 from raftnode.replica.snapshots import BUSY_SHARE, Snapshots
+from raftnode.replica.timers import NEVER
 from raftnode.storage.filesystem import MissingFileError, OpenFilesError
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.storage.wal import Wal
@@ -36,54 +37,58 @@ class Scrubber(Part):
         self._alarm = home.timers.alarm(self._step)
         self._began = home.clock()
         """When the last scrub began."""
-        self._extra_at = float("-inf")
         self._unread: Iterator[int] | None = None
         """The rest of the scrub that is under way, as sizes in bytes."""
-        self.configure(home.settings)
+        self._is_requested = False
+        self._next_extra = float("-inf")
+        """The earliest time for a scrub that was requested."""
+        self._alarm.set(self._due)
+
+    @property
+    def _due(self) -> float:
+        """When the next scrub begins."""
+        if not self._settings.scrub_interval:
+            return NEVER
+        return min(self._began + self._settings.scrub_interval, self._next_extra if self._is_requested else NEVER)
 
     def configure(self, settings: NodeSettings) -> None:
-        """Apply new settings."""
+        """Apply new settings, and scrub at once, so that an operator can ask for a scrub with a reload."""
         self._settings = settings
         if not settings.scrub_interval:
-            self.close()
-        elif self._unread is None:
-            self._alarm.set(self._began + settings.scrub_interval)
+            self._unread = None
+        self._next_extra = float("-inf")
+        self.request()
 
-    def close(self) -> None:
-        """Give up the scrub that is under way, which closes its file."""
-        self._unread = None
-
-    def scrub_now(self) -> None:
-        """Begin an extra scrub, because a read has failed: a disk that damaged one file may have damaged more."""
-        is_due = self._clock() >= self._extra_at + EXTRA_SCRUB_SECONDS
-        if is_due and self._unread is None and self._settings.scrub_interval:
-            self._begin()
-            self._extra_at = self._began
-            self._alarm.set(self._began)
-
-    def _begin(self) -> Iterator[int]:
-        self._began, self._unread = self._clock(), self._scrub()
-        return self._unread
+    def request(self) -> None:
+        """Begin an extra scrub soon. A disk that damaged one file may have damaged more."""
+        self._is_requested = True
+        if self._unread is None:
+            self._alarm.set(self._due)
 
     def _step(self, now: float) -> None:
-        unread, interval = self._unread, self._settings.scrub_interval
-        if unread is None and interval and now >= self._began + interval:
-            unread = self._begin()
+        if self._unread is None and now >= self._due:
+            if self._is_requested:
+                self._is_requested, self._next_extra = False, now + EXTRA_SCRUB_SECONDS
+            self._began, self._unread = now, self._scrub()
         began, read = self._clock(), 0
-        for size in unread or ():
+        for size in self._unread or ():
             read += size
             if read >= STEP_BYTES or self._clock() >= began + STEP_SECONDS:
                 seconds = max(read / self._settings.scrub_rate, (self._clock() - began) / BUSY_SHARE)
                 self._alarm.set(began + seconds)
                 return
         self._unread = None
-        self.configure(self._settings)
+        self._alarm.set(self._due)
 
     def _scrub(self) -> Iterator[int]:
         """Read all files, and yield the size of each part."""
         # The log reports its own damage.
         scrubs = [self._wal.scrub(number) for number in self._wal.segment_numbers()]
-        scrubs += [self._scrub_snapshot(path) for path in self._store.paths()]
+        try:
+            scrubs += map(self._scrub_snapshot, self._store.paths())
+        except StorageError:
+            # The directory cannot be read now, which proves nothing about its files.
+            self._is_requested = True
         total = damaged = 0
         for scrub in scrubs:
             try:

@@ -1,15 +1,21 @@
 """Stops a node in order: it answers every request, and a leader first hands over if another voter is ready."""
 
+from typing import Final
+
 from raftnode.core.types import NodeRole
+from raftnode.replica.healing import Healer
 from raftnode.replica.part import Home, Part
 from raftnode.replica.requests.router import Router
 from raftnode.replica.snapshots import Snapshots
 from raftnode.replica.succession import BY_SHUTDOWN, Successors, Transfers
 from raftnode.replica.timers import NEVER
 
+HEALING_SECONDS: Final = 20.0
+"""How long a stop waits for damaged files to be healed. The systemd unit allows 30 s."""
+
 
 class Shutdown(Part):
-    """Stops a node within the longest election timeout."""
+    """Stops a node within the longest election timeout, unless it has to heal damaged files in order to start again."""
 
     def __init__(
         self,
@@ -17,12 +23,15 @@ class Shutdown(Part):
         *,
         requests: Router,
         snapshots: Snapshots,
+        healer: Healer,
         successors: Successors,
         transfers: Transfers,
     ) -> None:
         super().__init__(home)
         self._requests = requests
         self._snapshots = snapshots
+        self._healer = healer
+        self._heals_until = float("-inf")
         self._successors = successors
         self._transfers = transfers
         self._patience = home.settings.election_timeout_max
@@ -41,7 +50,10 @@ class Shutdown(Part):
         self._alarm.set(self._deadline)
         self._watch.set(self._begun_at + self._settings.heartbeat_interval)
         self._requests.close()
-        self._snapshots.close()
+        if self._healer.damaged_files:
+            self._heals_until = self._begun_at + HEALING_SECONDS
+        else:
+            self._snapshots.close()
         self._hand_over()
 
     def _hand_over(self) -> None:
@@ -71,6 +83,8 @@ class Shutdown(Part):
     def ready(self) -> bool:
         """Whether every request is answered, all is sent and another node leads, or the time for that is over."""
         if self._deadline is None or len(self._requests):
+            return False
+        if self._clock() < self._heals_until and self._healer.damaged_files:
             return False
         handing_over = self._node.role is NodeRole.LEADER and self._successors.best() is not None
         holds_messages = self._node.next_send_deadline() < NEVER

@@ -19,7 +19,7 @@ from raftnode.replica.events import EventValue
 from raftnode.replica.membership import AppliedMembers
 from raftnode.replica.part import Home, Part
 from raftnode.replica.snapshot_transfer import STEP_SECONDS, SnapshotReceiving, SnapshotSending, SnapshotTaking, read_on
-from raftnode.storage.filesystem import NoSpaceError
+from raftnode.storage.filesystem import NoSpaceError, OpenFilesError
 from raftnode.storage.snapshot_file import SnapshotDamaged, StoredSnapshot
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.wire.client import SnapshotInfo
@@ -74,6 +74,8 @@ class Snapshots(Part):
         self._on_installed = on_installed
         self.on_damaged: Callable[[str, StorageError], None] = lambda path, error: None
         """Called with the path of a snapshot that cannot be read, and the error."""
+        self.may_compact = True
+        """False while the node has damaged files: a snapshot must then be read back before the log is compacted."""
         self._send_alarm = home.timers.alarm(self._send_due)
         self._resume_alarm = home.timers.alarm(self._resume)
         self._closed = False
@@ -234,13 +236,19 @@ class Snapshots(Part):
         self._not_before = 0.0
         self.bytes_since -= self._bytes_covered
         self.newest, self._newest_damaged = stored, False
-        keep_from = stored.index - self._settings.snapshot_trailing
-        if keep_from > node.log_snapshot_index:
-            node.compact(keep_from)
+        if self.may_compact:
+            self.compact()
         begins = node.log_snapshot_index + 1
         self._emit("snapshot.taken", index=stored.index, size_bytes=stored.size_bytes, log_begins=begins)
         self._on_taken(stored)
         return True
+
+    def compact(self, at_least: int = 0) -> None:
+        """Discard the entries that the newest snapshot covers, but keep the trailing ones after `at_least`."""
+        covered = 0 if self.newest is None else self.newest.index
+        index = max(covered - self._settings.snapshot_trailing, at_least)
+        if index > self._node.log_snapshot_index:
+            self._node.compact(index)
 
     def _rest(self, began: float) -> bool:
         """If there are requests, leave them time after the step that began at `began`. Return whether to rest."""
@@ -407,10 +415,13 @@ class Snapshots(Part):
 
     def found_damaged(self, path: str, error: StorageError) -> None:
         """Stop sending a snapshot that cannot be read. If it is the newest, take another one."""
-        self._store.distrust(path)
-        self.on_damaged(path, error)
         for peer in [peer for peer, sending in self._sending.items() if sending.stored.path == path]:
             self._end_sending(peer)
+        if isinstance(error, OpenFilesError):
+            # That proves nothing about the file. The core asks for the snapshot again.
+            return
+        self._store.distrust(path)
+        self.on_damaged(path, error)
         if self.newest is not None and self.newest.path == path:
             self._newest_damaged = self.has_work = True
 

@@ -307,6 +307,8 @@ class Window:
         """
         begin = offset - self._start
         if begin < 0 or begin + size > self._usable:
+            if offset + size > self.size:
+                self.size = self.file.size()
             # A header may claim 4 GiB: never allocate more memory than the file can fill.
             wanted = max(min(size, self.size - offset), 3 * _AHEAD_BYTES)
             self._buffer = self.file.pread(wanted, offset)
@@ -345,7 +347,9 @@ class SegmentScan:
     `torn_bytes` is then the length of the incomplete data after `end`, without the zeros at the end of the file.
     """
 
-    def __init__(self, file: File, head: SegmentHead, *, last: bool) -> None:
+    def __init__(self, file: File, head: SegmentHead, *, last: bool, durable_sync: int = 0) -> None:
+        """`durable_sync`: the writes up to this number are known to be whole, so they cannot be torn."""
+        self._durable_sync = durable_sync
         self._window = Window(file)
         self._head = head
         self._seed = salt_crc(head.salt)
@@ -398,6 +402,8 @@ class SegmentScan:
         """Decide whether an invalid batch is torn or damaged: set `torn_bytes`, or raise WalDamaged."""
         if not self._last:
             raise self._damaged(offset, "a batch does not match its checksum, and a later segment exists")
+        if self.sync < self._durable_sync:
+            raise self._damaged(offset, "a batch does not match its checksum")
         blank_from = self._window.blank_from(offset)
         if blank_from == self.end:
             return
@@ -449,7 +455,7 @@ def scrub_segment(file: File, head: SegmentHead, last_sync: int, *, last: bool) 
     file.uncache(0, file.size())
     if decode_head(file.pread(HEAD_BYTES, 0), file.path) != head:
         raise WalDamaged(file.path, 0, head.last_index + 1, "the segment's head has changed")
-    scan = SegmentScan(file, head, last=last)
+    scan = SegmentScan(file, head, last=last, durable_sync=last_sync)
     for group in scan.groups():
         if entries := group[-1].batch.entries:
             scan.next_index = entries[-1].index + 1

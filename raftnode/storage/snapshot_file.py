@@ -16,7 +16,7 @@ transfer that one node began.
 
 import struct
 import zlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Final
 
 import msgspec
@@ -261,18 +261,40 @@ def _read_end(data: bytes, offset: int) -> tuple[int, str]:
 
 def read_chunks(stored: StoredSnapshot, fs: Filesystem) -> Iterator[bytes]:
     """Yield the machine's chunks, each checked. Raises SnapshotDamaged, perhaps only at the end."""
-    reader = BlockReader()
     file = fs.open(stored.path)
+    try:
+        yield from _checked_chunks(stored, lambda offset: file.pread(_READ_BYTES, offset))
+    finally:
+        file.close()
+
+
+def scrub_chunks(stored: StoredSnapshot, fs: Filesystem) -> Iterator[bytes]:
+    """Yield what `read_chunks()` does, but from the disk instead of the page cache, for a slow reader.
+
+    The file is not open between two steps: the last close of a large file that was removed would block for long.
+    """
+
+    def read(offset: int) -> bytes:
+        file = fs.open(stored.path)
+        try:
+            file.uncache(offset, _READ_BYTES)
+            return file.pread(_READ_BYTES, offset)
+        finally:
+            file.close()
+
+    return _checked_chunks(stored, read)
+
+
+def _checked_chunks(stored: StoredSnapshot, read: Callable[[int], bytes]) -> Iterator[bytes]:
+    reader = BlockReader()
     offset = 0
     try:
-        while data := file.pread(_READ_BYTES, offset):
+        while data := read(offset):
             offset += len(data)
             yield from reader.feed(data)
         reader.finish()
     except Malformed as error:
         raise SnapshotDamaged(stored.path, error.offset, error.reason, is_whole=error.is_whole) from error
-    finally:
-        file.close()
     head = reader.head
     found = head and (head.index, head.term, reader.checksum)
     if found != (stored.index, stored.term, stored.checksum):

@@ -19,7 +19,6 @@ from raftnode.storage.filesystem import (
     PART_SUFFIX,
     File,
     Filesystem,
-    MissingFileError,
     NoSpaceError,
     RealFilesystem,
     StrPath,
@@ -34,6 +33,7 @@ from raftnode.storage.snapshot_file import (
     StoredSnapshot,
     read_chunks,
     read_head,
+    scrub_chunks,
 )
 
 _SYNC_BYTES: Final = 4 << 20
@@ -169,15 +169,7 @@ class SnapshotStore:
 
         The error is MissingFileError if the file is removed, also between two steps.
         """
-        file = self._fs.open(path)
-        try:
-            file.uncache(0, file.size())
-            for chunk in self.chunks(self._stored(path)):
-                yield len(chunk)
-                if not file.is_in_place():
-                    raise MissingFileError(f"{path} was deleted")
-        finally:
-            file.close()
+        yield from map(len, scrub_chunks(self._stored(path), self._fs))
 
     def read_raw(self, stored: StoredSnapshot, offset: int, size: int) -> bytes:
         """Return the file's own bytes, for a follower's receiver; fewer only at its end.

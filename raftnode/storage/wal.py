@@ -502,9 +502,9 @@ class Wal(LogStorage):
         head = SegmentHead(
             sequence, self._fs.entropy(SALT_BYTES), self._sync_count, self._last, self._snapshot, self._hard_state
         )
-        path = self._segment_path(sequence)
+        path, data = self._segment_path(sequence), encode_head(head)
         try:
-            file = self._create_part(path, encode_head(head))
+            file = self._create_part(path, data)
         except NoSpaceError:
             if not self._segments:
                 raise
@@ -512,8 +512,14 @@ class Wal(LogStorage):
             return
         try:
             file.sync()
+            # On a disk that has damaged a segment, this head is about to be the only copy of the term and the vote.
+            file.uncache(0, HEAD_BYTES)
+            is_intact = not self._damaged or file.pread(HEAD_BYTES, 0) == data
         finally:
             file.close()
+        if not is_intact:
+            self._fs.remove(path + PART_SUFFIX)
+            return
         # So a segment with its final name always has a whole head, even after a crash.
         self._fs.rename(path + PART_SUFFIX, path)
         self._fs.sync_directory(self._path)

@@ -8,12 +8,13 @@ from itertools import count
 import pytest
 
 from raftnode.core.errors import StorageError
-from raftnode.replica import scrubbing
+from raftnode.core.types import LogEntry
+from raftnode.replica import scrubbing, shutdown
 from raftnode.storage.snapshots import SnapshotWriter
-from raftnode.storage.wal import WalDamaged
+from raftnode.storage.wal import Wal, WalDamaged
 from raftnode.wire import client as wire
 from tests.replica.test_replica_damage import damage, files, fill
-from tests.support.filesystem import Fault
+from tests.support.filesystem import Fault, SimulatedFilesystem
 from tests.support.replicas import SETTINGS, Cluster, failed, put
 
 INTERVAL = 20.0
@@ -185,7 +186,7 @@ def test_the_segment_stays_while_it_has_entries_beyond_the_snapshot():
 
 def test_the_log_stays_until_a_snapshot_reads_back(monkeypatch):
     """The disk damages each new snapshot for a while. The node does not write one after another without a pause."""
-    cluster, client = filled()
+    cluster, client = filled(snapshot_trailing=0)
     node = cluster.nodes[1]
     finish = SnapshotWriter.finish
 
@@ -260,3 +261,92 @@ def test_after_a_crash_at_any_point_of_the_healing_the_node_has_everything_or_re
         cluster.settle()
         assert node.running.machine.digest() == state
     assert set(outcomes) == {segment, "started"}
+
+
+def test_a_node_that_is_stopped_heals_first():
+    cluster, client = filled()
+    node = cluster.nodes[1]
+    damage(node, files(node, ".wal")[0])
+    read_log(client, node)
+    node.running.begin_shutdown()
+    cluster.run_until(lambda: node.running.shutdown_ready, 1.0)
+    check_restart(cluster, node)
+
+
+def test_a_node_that_cannot_heal_stops_all_the_same():
+    cluster, client = filled()
+    node = cluster.nodes[1]
+    damage(node, files(node, ".wal")[0])
+    node.fs.capacity_bytes = 0
+    read_log(client, node)
+    node.running.begin_shutdown()
+    cluster.run_until(lambda: node.running.shutdown_ready, shutdown.HEALING_SECONDS + 1)
+
+
+def test_damage_soon_after_a_scrub_gets_another_one():
+    cluster, client = filled(entries=50, scrub_interval=86400.0)
+    node = cluster.nodes[1]
+    for damaged in (files(node, ".wal")[:1], files(node, ".wal")[1:4:2]):
+        for path in damaged:
+            damage(node, path)
+        read_log(client, node)
+        cluster.run_for(scrubbing.EXTRA_SCRUB_SECONDS / 2 + 1)
+    assert len(events(node, "storage.healed")) == 3
+    check_restart(cluster, node)
+
+
+def test_a_reload_begins_a_scrub():
+    """So an operator can make a node heal the damage that `raftctl log verify` has found."""
+    cluster, _ = filled()
+    node = cluster.nodes[1]
+    damage(node, files(node, ".wal")[0])
+    node.running.configure(SMALL_CACHE)
+    cluster.run_for(1.0)
+    assert events(node, "storage.healed")
+
+
+def test_a_new_segment_counts_only_if_its_head_reads_back(monkeypatch):
+    """It is about to be the only copy of the term and the vote."""
+    cluster, client = filled()
+    node = cluster.nodes[1]
+    node.fs.flip_bit(files(node, ".wal")[-1], 8 * 1000)
+    wrong, create = [bytes(512)], node.storage._create_part
+    monkeypatch.setattr(node.storage, "_create_part", lambda path, data: create(path, wrong.pop() if wrong else data))
+    read_log(client, node)
+    run_until_healed(cluster, node)
+    assert not wrong
+    assert len(events(node, "storage.damaged")) == 1
+    check_restart(cluster, node)
+
+
+@pytest.mark.parametrize("fault", [Fault("list_directory", errno.EIO), Fault("open", errno.EMFILE, path="*.snap")])
+def test_a_scrub_that_cannot_look_at_the_snapshots_finds_no_damage(fault):
+    cluster, _ = filled(snapshot_entries=20)
+    node = cluster.nodes[1]
+    node.fs.faults.append(replace(fault))
+    cluster.run_until(lambda: events(node, "storage.scrubbed"))
+    assert not events(node, "storage.damaged")
+
+
+def test_a_lack_of_file_descriptors_does_not_cost_a_snapshot():
+    cluster, client = filled(snapshot_entries=20)
+    node = cluster.nodes[1]
+    node.fs.faults.append(Fault("open", errno.EMFILE, path="*.snap", skip=1))
+    assert failed(client.ask(1, wire.ReadSnapshot(client.next_id()))).code is wire.ErrorCode.BUSY
+    assert not events(node, "storage.damaged")
+
+
+def test_a_large_write_between_two_steps_of_a_scrub_is_no_damage():
+    """It ends far after where the file ended when the scrub began."""
+    log = Wal.open("/wal", SimulatedFilesystem(0))
+
+    def write(size):
+        log.append([LogEntry(1, log.last_index + 1, b"x" * size)])
+        log.sync()
+
+    for _ in range(20):
+        write(100_000)
+    scrub = log.scrub(1)
+    first = next(scrub)
+    write(2 << 20)
+    assert first + sum(scrub) >= 20 * 100_000

@@ -13,7 +13,7 @@ from raftnode.replica.requests.tickets import Ticket, Tickets
 from raftnode.replica.snapshot_transfer import read_on
 from raftnode.replica.snapshots import Snapshots, snapshot_info
 from raftnode.replica.timers import Timers
-from raftnode.storage.filesystem import NoSpaceError
+from raftnode.storage.filesystem import NoSpaceError, OpenFilesError
 from raftnode.storage.snapshot_file import StoredSnapshot
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.wire import client as wire
@@ -174,6 +174,8 @@ class SnapshotRequests(Tickets[PendingSnapshot]):
             is_whole = read_on(self._unread.setdefault(stored.path, self._store.chunks(stored)), self._clock)
         except StorageError as error:
             del self._unread[stored.path]
+            if isinstance(error, OpenFilesError):
+                return Failed(request.id, ErrorCode.BUSY, str(error))
             is_newest = stored == self._snapshots.newest
             self._snapshots.found_damaged(stored.path, error)
             if not is_newest:
@@ -195,6 +197,8 @@ class SnapshotRequests(Tickets[PendingSnapshot]):
 
     def taken(self, stored: StoredSnapshot) -> None:
         """Answer the requests that this snapshot satisfies. Those that need later entries get the next snapshot."""
+        # The file may have replaced a damaged one that a client had begun to read.
+        self._unread.pop(stored.path, None)
         for ticket in self.waiting:
             if ticket.index <= stored.index:
                 self._answer(ticket, wire.SnapshotTaken(ticket.request_id, True, snapshot_info(stored)))
