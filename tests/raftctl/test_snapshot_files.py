@@ -659,3 +659,24 @@ def test_a_named_member_with_a_full_disk_is_named(cluster: FakeCluster, cli: Cli
     got = cli(f"snapshot save {tmp_path}/a --from n2")
     assert got.err.startswith("error: n2 cannot give a snapshot: ")
     assert f"or take it from another member: raftctl snapshot save {tmp_path}/a" in got.err
+
+
+@pytest.mark.parametrize("keep", [1, 2])
+def test_stale_backups_never_replace_the_most_complete_one(
+    cluster: FakeCluster, tmp_path: Path, cli: Cli, keep: int
+) -> None:
+    (backups := tmp_path / "backups").mkdir()
+    best = backups / "demo-20200102T000000.000Z.snap"
+    for file, entries in ((backups / "demo-20200101T000000.000Z.snap", 65), (best, 70)):
+        Path(make_snapshot(tmp_path / str(entries), log_entries(entries), CLUSTER_ID).path).rename(file)
+    cluster.interfere = SnapshotNode(Path(make_snapshot(tmp_path / "stale", log_entries(60), CLUSTER_ID).path))
+    for _ in range(3):
+        got = cli(f"snapshot save --to {backups} --keep {keep}")
+        assert (got.code, best.exists()) == (0, True)
+    assert len(list(backups.iterdir())) == keep + 1
+    assert f"kept {best}: it has the most entries (up to 70)" in " ".join(got.err.split())
+    planned = cli(f"snapshot save --to {backups} --keep 1 --from n2 --dry-run -o json").json
+    assert (len(planned["would_remove"]), str(best) in planned["would_remove"]) == (keep, False)
+    # It goes as soon as a newer backup has as many entries.
+    Path(make_snapshot(tmp_path / "equal", log_entries(60), CLUSTER_ID).path).rename(best)
+    assert best.name in keep_backups(cli, backups, keep)

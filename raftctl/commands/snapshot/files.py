@@ -187,6 +187,14 @@ def sha256_of(file: str) -> str:
 _TIME: Final = r"\d{8}T\d{6}\.\d{3}Z"
 
 
+class Rotation(NamedTuple):
+    """The backups that a new one replaces, the oldest first."""
+
+    old: list[str]
+    exception: str = ""
+    """Which backup stays although it is too old, and why; empty: none."""
+
+
 @dataclass(frozen=True)
 class Backups:
     """The backups of one cluster in a directory. The newest `keep` stay; None: all stay."""
@@ -212,14 +220,14 @@ class Backups:
         made = time.strftime("%Y%m%dT%H%M%S", time.gmtime(seconds))
         return os.path.join(self.directory, f"{self.cluster}-{made}.{milliseconds:03}Z.snap")
 
-    def old_files(self, newest: str) -> list[str]:
-        """Return which files to remove once `newest` is there, the oldest first. Raises UsageError.
+    def rotation(self, newest: str, index: int) -> Rotation:
+        """Return which files to remove once `newest` is there, which ends at entry `index`. Raises UsageError.
 
         Only regular files with such a name and a snapshot of this cluster count. Damaged files, and those of another
-        cluster with the same name, are neither counted nor removed.
+        cluster with the same name, are neither counted nor removed. The backup with the most entries always stays.
         """
         if self.keep is None:
-            return []
+            return Rotation([])
         pattern = re.compile(rf"{re.escape(self.cluster)}-{_TIME}\.snap")
         try:
             with os.scandir(self.directory) as entries:
@@ -229,36 +237,46 @@ class Backups:
         except OSError as error:
             raise cannot_read(self.directory, error) from error
         # Keep the newest backup even if its name is not the last one because the clock was set back.
-        others = [path for path in named if os.path.basename(path) != os.path.basename(newest) and self._is_ours(path)]
-        return others[: max(len(others) + 1 - self.keep, 0)]
+        others = [path for path in named if os.path.basename(path) != os.path.basename(newest)]
+        ours = {path: last for path in others if (last := self._last_index(path)) is not None}
+        old = [*ours][: max(len(ours) + 1 - self.keep, 0)]
+        best = max(reversed(ours), key=lambda path: ours[path], default=None)
+        if best is None or best not in old or ours[best] <= index:
+            return Rotation(old)
+        old.remove(best)
+        why = f"it has the most entries (up to {ours[best]}), so newer backups may lack acknowledged writes"
+        return Rotation(old, f"{best}: {why}")
 
-    def _is_ours(self, path: str) -> bool:
+    def _last_index(self, path: str) -> int | None:
+        """Return the last entry of a backup; None: it is damaged, or of another cluster."""
         with suppress(CommandError), storage_errors():
             from raftnode.storage.filesystem import RealFilesystem
             from raftnode.storage.snapshot_file import read_head
 
-            return read_head(path, RealFilesystem()).cluster_id == self.cluster_id
-        return False
+            head = read_head(path, RealFilesystem())
+            return head.index if head.cluster_id == self.cluster_id else None
+        return None
 
-    def remove_old(self, newest: str) -> tuple[list[str], CommandError | None]:
-        """Remove the old files, now that `newest` is saved. Return them, and the error if there was one."""
+    def remove_old(self, newest: str, index: int) -> tuple[Rotation, CommandError | None]:
+        """Remove the old files, now that `newest` is saved. Return what was done, and the error if there was one."""
         removed: list[str] = []
         try:
-            for path in self.old_files(newest):
+            planned = self.rotation(newest, index)
+            for path in planned.old:
                 # Another command may have removed it.
                 with suppress(FileNotFoundError):
                     os.unlink(path)
                     removed.append(path)
         except OSError as error:
-            return removed, InternalError(
+            return Rotation(removed), InternalError(
                 f"{newest} is saved, but the older backups could not all be removed",
                 f"{error.filename or newest}: {error.strerror}",
                 "check the permissions of the directory, and remove the oldest ones",
                 code="E_FILE",
             )
         except CommandError as error:
-            return removed, error
-        return removed, None
+            return Rotation(removed), error
+        return planned._replace(old=removed), None
 
 
 def level_of(stored: Any) -> int:

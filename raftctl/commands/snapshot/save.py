@@ -20,7 +20,7 @@ from raftctl.commands.snapshot.barrier import (
     view_after_election,
     why_not_led,
 )
-from raftctl.commands.snapshot.files import Backups
+from raftctl.commands.snapshot.files import Backups, Rotation
 from raftctl.commands.snapshot.nodes import (
     ALL,
     COMMITTED,
@@ -126,7 +126,8 @@ def save(
 
     --to DIR is for cron(8): the file is called CLUSTER-TIME.snap, with the time in UTC. With --keep N, the oldest
     backups are removed when the new one is complete. Only regular files with such a name and a snapshot of this cluster
-    are counted and removed; damaged files stay.
+    are counted and removed; damaged files stay. The backup with the most entries also stays, in addition to the N
+    newest, because a newer one from a member that is behind may lack acknowledged writes. A line then says so.
 
     With --data-dir, the backup is built from the snapshot and the log in the directory, without a node and without
     changing anything there. The files do not always show whether an entry is committed, so --entries chooses:
@@ -192,7 +193,9 @@ def save(
     had_all = barrier is not None and max(snapshot.index, longest_log(member)) >= barrier.commit_index
     is_chosen = had_all and after is not None and _is_current(after, member, is_named=from_ is not None)
     log_end = longest_log(member, *(() if is_chosen else (after or view).members))
-    removed, failure = ([], None) if backups is None else backups.remove_old(file)
+    (removed, exception), failure = (
+        (Rotation([]), None) if backups is None else backups.remove_old(file, snapshot.index)
+    )
     missing = max(log_end - snapshot.index, 0)
     emit = ctx.output.emit_beside if file == STANDARD_OUTPUT else ctx.output.emit
     record, line = ctx.changed(
@@ -221,6 +224,8 @@ def save(
         ctx.note(f"{name} gave the snapshot, and entries may be missing: no member answers any more")
     elif not is_chosen and ((why := why_not_led(after)) or missing):
         ctx.note(f"{why}{name} gave the snapshot, and {may_miss(after, missing)}")
+    if exception:
+        ctx.note(f"kept {exception}")
     if failure is not None:
         raise failure
 
@@ -358,12 +363,17 @@ def _would_save(
         advice = "leave out --existing: the member then takes a snapshot"
         raise CannotGive(what, NotFound(what, "none was taken there yet", advice))
     index = kept.snapshots[0].index if existing else None
-    old = [] if backups is None else backups.old_files(file)
+    # A new snapshot has at least what the member has applied, and that of a leader has all acknowledged writes.
+    applied = 0 if member.status is None else member.status.applied_index
+    applied = NO_ENTRY if member.role == "leader" else applied
+    old, exception = Rotation([]) if backups is None else backups.rotation(file, index or applied)
     what = f"its snapshot of entry {index}" if existing else "a new snapshot"
     would = f"would save {escape_text(file)}: {what}, from {escape_text(name)}"
     record, line = ctx.changed(True, would=would + "".join(f"\nwould remove {escape_text(path)}" for path in old))
     record |= {"file": file, "node": name, "index": index, **({} if backups is None else {"would_remove": old})}
     ctx.output.emit(Report("snapshot.save", record, line, names=[file]))
+    if exception:
+        ctx.note(f"would keep {exception}")
 
 
 def _refuse(wrong: bool, what: str, why: str) -> None:
