@@ -20,10 +20,12 @@ from raftctl.diagnosis.findings import (
     for_program,
     renew_before_joining,
 )
+from raftctl.diagnosis.healing import KEEP_RUNNING, advise_healing
 from raftctl.diagnosis.nodes import is_small_disk
 from raftctl.diagnosis.running import RunningNode, address_taken, diagnose_running
 from raftctl.inspect.node_directory import REVOKED, NodeDirectory, NodeProcess
 from raftctl.inspect.survivors import DAMAGED, EMPTY, UNUSABLE, voters_of
+from raftctl.local.processes import locked_by
 from raftctl.output.text import format_bytes
 from raftnode.config import data_files
 from raftnode.config.cluster_file import join_command, move_away
@@ -104,14 +106,19 @@ def _data(directory: NodeDirectory) -> Iterator[Finding]:
         if os.path.isdir(Path(content.data_dir, data_files.TLS)):
             advice.append(f"a new member gets its data with raftnode join: see ADD A NODE in {MANUAL_PAGE}")
         text = f"{content.data_dir} {state}: its disk may be new or not mounted, or the path is wrong"
-        evidence = (*advice, "see which disks there are, and where they are mounted")
+        evidence: tuple[str, ...] = (*advice, "see which disks there are, and where they are mounted")
         yield Finding(Severity.CRITICAL, "directory.unusable", name, text, "lsblk -f", evidence=evidence)
         return
     if content.state == UNUSABLE:
         text = f"{content.data_dir} cannot be used: {'; '.join(content.reasons)}"
         yield Finding(Severity.CRITICAL, "directory.unusable", name, text, f"ls -la {quote_path(content.data_dir)}")
         return
-    if content.state == DAMAGED:
+    if content.state == DAMAGED and not content.is_whole and locked_by(content.data_dir) is not None:
+        healing = advise_healing(content.data_dir, content.damaged_files, is_embedded=content.is_embedded)
+        text = f"the data of {name} is damaged; {KEEP_RUNNING}"
+        evidence = (*content.reasons, healing.step, healing.otherwise)
+        yield Finding(Severity.CRITICAL, "directory.damaged", name, text, healing.command, evidence=evidence)
+    elif content.state == DAMAGED:
         text = f"the data of {name} is damaged: {content.reasons[0]}"
         verify = f"raftctl log verify --data-dir {quote(content.data_dir)}"
         yield Finding(Severity.CRITICAL, "directory.damaged", name, text, verify, evidence=content.reasons[1:])

@@ -45,6 +45,7 @@ class Survivor:
     """The Configuration at the last entry."""
     is_whole: bool = False
     """Whether the unreadable part is not damaged, but was written by a later version."""
+    damaged_files: tuple[str, ...] = ()
     instance_id: str = ""
     formatted_at: str = ""
     known_instances: Mapping[int, str] = field(default_factory=dict)
@@ -85,7 +86,8 @@ def _read(data_dir: str) -> Survivor:
         found = reader.verify()
         reasons = tuple(map(str, found.damage))
         is_whole = any(damage.is_whole for damage in found.damage)
-        survivor = Survivor(data_dir, DAMAGED if reasons else WHOLE, reasons, is_whole=is_whole)
+        files = tuple(damage.file for damage in found.damage)
+        survivor = Survivor(data_dir, DAMAGED if reasons else WHOLE, reasons, is_whole=is_whole, damaged_files=files)
         if (identity := found.identity) is not None:
             survivor = replace(
                 survivor,

@@ -202,6 +202,11 @@ def join_command(
     return " ".join(map(quote, ("raftnode", "join", *words, *(["--observer"] if observer else []))))
 
 
+def reload_command(data_dir: str | Path) -> str:
+    """Return the command that makes the node of a data directory reload."""
+    return f"raftnode config reload --data-dir {quote(data_dir)}"
+
+
 def move_away(data_dir: Path) -> str:
     """Return the command that empties a data directory, except for the node's settings and certificates.
 

@@ -19,7 +19,7 @@ from raftnode.storage.data_dir import read_identity
 from raftnode.wire import client as wire
 from raftnode.wire.hello import REJECT_DENIED, REJECT_INSTANCE, REJECT_TLS_CA
 from tests.raftctl.conftest import Cli, Outcome
-from tests.raftctl.data_dirs import make_data_dir
+from tests.raftctl.data_dirs import flip, make_data_dir
 from tests.support.certificates import authority
 from tests.support.fake_node import CLUSTER_ID, FakeNode, make_status
 
@@ -309,3 +309,26 @@ def test_a_node_with_damaged_files_is_not_to_be_restarted(cli: Cli, here: Here) 
     _, found = examine(cli, here)
     assert (found["code"], "do not restart" in found["text"]) == ("storage.damaged", True)
     assert found["next"].endswith(f" -e {here.node.address}")
+
+
+@pytest.mark.parametrize("is_known", [False, True])
+def test_a_running_node_is_told_to_heal_its_damage(cli: Cli, here: Here, is_known: bool) -> None:
+    (segment,) = (here.directory / "wal").glob("*.wal")
+    flip(segment, segment.stat().st_size // 2)
+    here.fields["damaged_files"] = {str(segment): "wrong checksum"} if is_known else {}
+    reload = f"raftnode config reload --data-dir {here.directory}"
+    _, found = examine(cli, here)
+    assert ("do not restart" in found["text"], found["next"]) == (True, reload)
+    assert "new member" not in str(found)
+    (damage,) = cli("log verify -o json --data-dir", str(here.directory)).json["damage"]
+    assert damage["advice"].startswith("do not restart")
+    assert reload in damage["advice"]
+    shown = cli("log verify --data-dir", str(here.directory))
+    assert (shown.code, "do not restart" in shown.err, "new member" in shown.err) == (3, True, False)
+
+
+def test_no_reload_is_advised_for_a_file_that_a_node_cannot_heal(cli: Cli, here: Here) -> None:
+    (here.directory / "boots.json").write_text("{")
+    for command in ("doctor", "log verify"):
+        shown = cli(f"{command} -o json --data-dir", str(here.directory)).out
+        assert ("do not restart" in shown, "config reload" in shown) == (True, False)

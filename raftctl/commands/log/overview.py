@@ -6,8 +6,10 @@ from typing import Annotated, Any, Final
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.commands.log.source import NODE, LogSource, from_first, log_source
+from raftctl.diagnosis.healing import KEEP_RUNNING, advise_healing
 from raftctl.inspect.data_dir import DATA_DIR, members_record, of_later_version, open_log, storage_errors
 from raftctl.inspect.log_entries import Rate, Statistics, Tally, rates
+from raftctl.local.processes import locked_by
 from raftctl.output.report import Column, Report, list_report
 from raftctl.output.text import escape_text, format_bytes
 from raftctl.view.cluster_view import Member
@@ -203,18 +205,25 @@ def verify(
     If there is damage, the exit code is 3, and the output has file, byte, log index and what to do. An incomplete last
     entry, from a crash or a write in progress, is not damage: it was never acknowledged, and the next start removes it.
 
-    The node of the directory may be running. In JSON, `damage` is a list of file, offset, index, reason and advice.
+    The node of the directory may be running. If there is damage then, do not restart the node: the advice says how it
+    heals its files. In JSON, `damage` is a list of file, offset, index, reason and advice.
     raftnode-files(5) describes the files.
 
     Example: raftctl log verify --data-dir demo/data/n1
     """
     with storage_errors():
-        from msgspec import to_builtins
+        from msgspec import structs, to_builtins
 
         from raftnode.storage.inspect import DataDirReader
 
         with DataDirReader(data_dir) as look:
             found = look.verify()
+        damage = list(found.damage)
+        if damage and not damage[0].is_whole and locked_by(data_dir) is not None:
+            is_embedded = found.identity is not None and found.identity.machine is not None
+            for position, each in enumerate(damage):
+                healing = advise_healing(data_dir, [each.file], is_embedded=is_embedded)
+                damage[position] = structs.replace(each, advice=f"{KEEP_RUNNING}; {healing}")
         record = {
             "ok": not found.damage,
             "data_dir": data_dir,
@@ -241,9 +250,9 @@ def verify(
             ],
             "torn_tail": to_builtins(found.torn_tail),
             "unfinished": found.unfinished,
-            "damage": to_builtins(found.damage),
+            "damage": to_builtins(damage),
         }
-    first = found.damage[0] if found.damage else None
+    first = damage[0] if damage else None
     later = None if first is None or not first.is_whole else of_later_version(data_dir, first.reason)
     verdict = "whole" if first is None else "DAMAGED" if later is None else "OF A LATER VERSION"
     ctx.output.emit(
