@@ -1,12 +1,12 @@
 """Handles signals to a running node, and reads its settings again."""
 
 import asyncio
-import os
 import signal
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from raftnode.config.cluster_file import reload_command
 from raftnode.config.settings import SETTINGS, NodeSettings, SettingsError, read_values
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.loop import Runtime
@@ -29,6 +29,7 @@ class Controls:
         supervisor: Supervisor,
         on_settings: Callable[[NodeSettings], None] = lambda _: None,
         *,
+        data_dir: Path,
         missing_ok: bool = True,
     ) -> None:
         """Create it after all permanent files and sockets are open. `on_settings` is called with settings read again.
@@ -38,7 +39,7 @@ class Controls:
         self._on_settings = on_settings
         self._supervisor = supervisor
         self._runtime, self._config, self._log = runtime, config, log
-        self._missing_ok = missing_ok
+        self._data_dir, self._missing_ok = data_dir, missing_ok
         self.settings = settings
         """The settings in use. Settings that were read again are included only if they need no restart."""
         self.failures: list[str] = []
@@ -77,7 +78,9 @@ class Controls:
             found = NodeSettings.from_values(self._config, self.read_file())
         except SettingsError as error:
             self._log.line("error", "settings.refused", reason=str(error), advice="correct the file: nothing changed")
-            self.failures = [f"{error}; correct it, then have it read again: kill -HUP {os.getpid()}"]
+            self.failures = [
+                f"{error}; correct it, then have it read again: {reload_command(self._data_dir.absolute())}"
+            ]
             return Reloaded()
         self.failures = []
         changed = [s for s in SETTINGS if s.value_in(found) != s.value_in(self.settings)]

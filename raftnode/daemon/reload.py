@@ -19,7 +19,9 @@ from raftnode.config import data_files
 from raftnode.config.errors import NotAllowedError, UnknownOutcomeError, Unreachable
 from raftnode.config.text import printable, quote
 from raftnode.config.values import format_duration
+from raftnode.core.errors import StorageError
 from raftnode.daemon.log import LogWriter
+from raftnode.storage.data_dir import DataDirError, read_identity
 
 _CREDENTIALS: Final = struct.Struct("iII")
 """The value of SO_PEERCRED: process, user and group."""
@@ -71,12 +73,7 @@ def request_reload(data_dir: Path, seconds: float) -> Reloaded:
             directory = data_dir.stat()
             connection.connect(_address(directory))
         except OSError as error:
-            why = "none runs there, it is still starting, or it is embedded or older than 0.3.0"
-            raise Unreachable(
-                f"no node of {data_dir} takes the request",
-                why if isinstance(error, ConnectionRefusedError) else error.strerror or str(error),
-                f"check the path; reload an older node with: kill -HUP $(cat {quote(data_dir / data_files.LOCK)})",
-            ) from error
+            raise _not_taken(data_dir, error) from error
         # Any user can bind an abstract address that is free.
         if (user := _peer_user(connection)) not in (0, os.geteuid(), directory.st_uid):
             why = f"a process of user {user} answers in its place, and that user does not own the directory"
@@ -95,6 +92,25 @@ def request_reload(data_dir: Path, seconds: float) -> Reloaded:
         why = "only root and the node's user may do that"
         raise NotAllowedError(f"cannot reload the node of {data_dir}", why, "repeat the command as one of them")
     return result
+
+
+def _not_taken(data_dir: Path, error: OSError) -> Unreachable:
+    """Return the error for a failed connection. It advises SIGHUP only for a daemon, because that ends a program."""
+    what = f"no node of {data_dir} takes the request"
+    if not isinstance(error, ConnectionRefusedError):
+        return Unreachable(what, error.strerror or str(error), "check the path")
+    try:
+        identity = read_identity(data_dir)
+    except (DataDirError, StorageError) as unreadable:
+        return Unreachable(what, str(unreadable), "check the path and its permissions")
+    if identity.machine is not None:
+        why = "it is embedded, and gets its settings from its program"
+        return Unreachable(what, why, "to change its settings, restart the program that embeds the node")
+    return Unreachable(
+        what,
+        "none runs there, it is still starting, or it is older than 0.3.0",
+        f"check the path; reload an older node with: kill -HUP $(cat {quote(data_dir / data_files.LOCK)})",
+    )
 
 
 def _address(directory: os.stat_result) -> str:

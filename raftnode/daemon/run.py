@@ -121,7 +121,8 @@ class Daemon:
     ) -> None:
         self.machine = SessionMachine(KvMachine())
         self._config, self._settings, self._log, self._standstill = config, settings, log, standstill
-        self._missing_ok = is_default(config, Path(data_dir.path))
+        self._data_dir = Path(data_dir.path)
+        self._missing_ok = is_default(config, self._data_dir)
         self._supervisor = Supervisor(log)
         prepare_open_files()
 
@@ -130,7 +131,14 @@ class Daemon:
 
     def attach(self, runtime: Runtime, replica: Replica, on_settings: Callable[[NodeSettings], None]) -> SettingsSource:
         self._controls = Controls(
-            runtime, self._config, self._settings, self._log, self._supervisor, on_settings, missing_ok=self._missing_ok
+            runtime,
+            self._config,
+            self._settings,
+            self._log,
+            self._supervisor,
+            on_settings,
+            data_dir=self._data_dir,
+            missing_ok=self._missing_ok,
         )
         return self._controls
 

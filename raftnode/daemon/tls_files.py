@@ -45,6 +45,7 @@ class TlsFiles:
         the data directory's `tls`.
         """
         self.directory = directory or Path(data_dir) / data_files.TLS
+        self.data_dir = Path(data_dir)
         self.past = PlainPast(data_dir)
         self._settings_file = settings_file or Path(data_dir) / data_files.SETTINGS
         self.cluster, self.node = cluster, node

@@ -2,11 +2,11 @@
 
 import asyncio
 import math
-import os
 from collections.abc import Callable, Sequence
 from typing import Final
 
 from raftnode.config.access_file import AccessList
+from raftnode.config.cluster_file import reload_command
 from raftnode.config.errors import CommandError
 from raftnode.config.settings import NodeSettings
 from raftnode.config.text import quote
@@ -101,7 +101,8 @@ class TlsWatch:
                 self._mode = self._files.choose_mode(settings.tls_mode, addresses)
                 self._security.inherited = is_inherited(self._mode, settings.tls_mode, addresses)
         except CommandError as error:
-            advice = f"{error.next_step}; then have the settings read again: kill -HUP {os.getpid()}"
+            reload = reload_command(self._files.data_dir.absolute())
+            advice = f"{error.next_step}; then have the settings read again: {reload}"
             self._failed("mode", f"{error.what}: {error.why}", advice)
             return
         if self._mode != OFF:

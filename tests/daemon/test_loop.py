@@ -1034,7 +1034,12 @@ def test_sigterm_runs_turns_until_the_replica_is_ready_to_stop(run: Run, tmp_pat
         node.replica.may_stop = False
         node.replica.delay = 0.001
         controls = Controls(
-            node.runtime, tmp_path / "node.toml", NodeSettings(), node.runtime.log, Supervisor(node.runtime.log, {})
+            node.runtime,
+            tmp_path / "node.toml",
+            NodeSettings(),
+            node.runtime.log,
+            Supervisor(node.runtime.log, {}),
+            data_dir=tmp_path,
         )
         task = asyncio.create_task(node.runtime.run(node.replica, on_started=controls.take_signals))
         await until(lambda: node.replica.turns)

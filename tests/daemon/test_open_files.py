@@ -31,7 +31,14 @@ def test_the_limit_of_open_files_leaves_room_for_the_node_itself(limit: Callable
         assert connections_possible() == possible
     limit(used + 80)
     node = Node(1, NodeSettings())
-    Controls(node.runtime, tmp_path / "node.toml", NodeSettings(), node.runtime.log, Supervisor(node.runtime.log, {}))
+    Controls(
+        node.runtime,
+        tmp_path / "node.toml",
+        NodeSettings(),
+        node.runtime.log,
+        Supervisor(node.runtime.log, {}),
+        data_dir=tmp_path,
+    )
     assert "event=limits.lowered connections=20 wanted=10000" in node.log_text.getvalue()
 
 

@@ -4,14 +4,17 @@ import asyncio
 import io
 import os
 import socket
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
-from raftnode.config.errors import NotAllowedError
+from raftnode.config.errors import NotAllowedError, Unreachable
 from raftnode.daemon import reload
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.reload import Reloaded, request_reload, serve_reloads
+from raftnode.storage.data_dir import DataDir
+from tests.raftctl.data_dirs import make_data_dir
 
 
 @pytest.mark.parametrize("stranger", ["command", "node"])
@@ -56,3 +59,18 @@ def test_a_node_runs_on_if_the_address_is_taken(tmp_path: Path) -> None:
 
     asyncio.run(main())
     assert "level=warn node=n1 event=reload.unavailable" in text.getvalue()
+
+
+@pytest.mark.parametrize("kind", ["daemon", "embedded", "unknown"])
+def test_a_signal_is_advised_only_for_a_daemon(tmp_path: Path, kind: str) -> None:
+    """SIGHUP would end a program that embeds a node."""
+    path = make_data_dir(tmp_path / "n1")
+    if kind == "embedded":
+        with closing(DataDir.open(path)) as opened:
+            opened.keep_machine(("counter", 1, (7,)))
+    elif kind == "unknown":
+        (path / "identity.json").write_text("{")
+    with pytest.raises(Unreachable) as caught:
+        request_reload(path, 30)
+    advice = caught.value.next_step
+    assert ("kill" in advice, "restart the program" in advice) == (kind == "daemon", kind == "embedded")

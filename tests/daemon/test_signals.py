@@ -61,7 +61,7 @@ def test_a_running_node_reads_its_settings_again_and_ignores_other_signals(tmp_p
     async def main() -> None:
         async with running() as node:
             log = node.runtime.log
-            controls = Controls(node.runtime, config, NodeSettings(), log, Supervisor(log, {}))
+            controls = Controls(node.runtime, config, NodeSettings(), log, Supervisor(log, {}), data_dir=tmp_path)
             controls.take_signals()
             await said(
                 node,
@@ -72,7 +72,7 @@ def test_a_running_node_reads_its_settings_again_and_ignores_other_signals(tmp_p
             config.write_text("[log]\nlevel = 3\n")
             os.kill(os.getpid(), signal.SIGHUP)
             await said(node, "event=settings.refused", "log.level = 3")
-            assert controls.failures[0].endswith(f"; correct it, then have it read again: kill -HUP {os.getpid()}")
+            assert controls.failures[0].endswith(f"have it read again: raftnode config reload --data-dir {tmp_path}")
             config.unlink()
             os.mkfifo(config)
             os.kill(os.getpid(), signal.SIGHUP)
@@ -99,7 +99,13 @@ def test_a_settings_file_that_was_named_must_exist(tmp_path: Path) -> None:
         async with running() as node:
             log, settings = node.runtime.log, NodeSettings(connections_max=7)
             controls = Controls(
-                node.runtime, tmp_path / "typo.toml", settings, log, Supervisor(log, {}), missing_ok=False
+                node.runtime,
+                tmp_path / "typo.toml",
+                settings,
+                log,
+                Supervisor(log, {}),
+                data_dir=tmp_path,
+                missing_ok=False,
             )
             controls.reload()
             assert "typo.toml: there is no such file" in controls.failures[0]
