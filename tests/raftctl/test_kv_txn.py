@@ -107,3 +107,10 @@ def test_utf16_is_named() -> None:
     """PowerShell writes it."""
     with pytest.raises(UsageError, match="UTF-16"):
         list(words_of(io.BytesIO("put a 1\r\n".encode("utf-16"))))
+
+
+def test_the_hint_shows_the_keys_of_all_conditions(cluster: FakeCluster, cli: Cli) -> None:
+    """The answer does not say which condition failed."""
+    cluster.machine.raise_level(2)
+    got = cli("kv txn if a absent and b = 1 and a absent then put c 1")
+    assert got.advice == ["kv get a -o json", "kv get b -o json"]

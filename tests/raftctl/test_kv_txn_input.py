@@ -125,3 +125,17 @@ def test_endless_lines_are_refused_at_once(
 def test_an_endless_line_is_refused_at_the_limit(cli: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
     feed_endlessly(monkeypatch, b"put a ", b"\0", INPUT_BYTES_MAX + 65536)
     assert cli("kv txn -").error == "E_TOO_LARGE"
+
+
+@pytest.mark.parametrize("word", [b'{"a":"b"}', b'["a"]', b"{'a':1}", b'{"a": "b c"}', b'[1,{"a":2}]'])
+def test_json_does_not_lose_its_quotes(word: bytes) -> None:
+    with pytest.raises(UsageError) as caught:
+        read(b"put k " + word)
+    assert "single quotes" in caught.value.next_step
+
+
+def test_quoted_json_and_json_without_quotes_are_read() -> None:
+    assert read(b"""put {k} '{"a":"b"}'\nput 'l' [1,2]""").then == [
+        kv.Put(b"{k}", b'{"a":"b"}'),
+        kv.Put(b"l", b"[1,2]"),
+    ]

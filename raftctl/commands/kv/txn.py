@@ -1,6 +1,6 @@
 """raftctl kv txn."""
 
-from typing import Annotated, Any
+from typing import Annotated, Any, Final
 
 from raftctl.cli.command import Arg, command
 from raftctl.cli.context import CommandContext
@@ -12,8 +12,12 @@ from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_key
 from raftnode.config.errors import ConflictError
 from raftnode.wire import kv
+from raftnode.wire.counted import counted
 
 Result = kv.PutResult | kv.DeleteResult | kv.IncrementResult | kv.GetResult
+
+HINTS_MAX: Final = 3
+"""For how many keys of conditions an error shows a command."""
 
 
 @command("kv txn", connects=True)
@@ -54,7 +58,8 @@ def txn(
     a second one is refused. Lines that begin with # are ignored.
 
     Quotes work as in bash, including $'...', but they end in their line, and nothing is expanded. In a script, quote
-    keys and values with printf %q.
+    keys and values with printf %q. Put JSON in single quotes: a word that begins with an unquoted { or [ and has quotes
+    is refused.
 
     The first transaction raises the cluster's feature level. After that, its nodes cannot run an older version.
 
@@ -69,8 +74,16 @@ def txn(
         raise ConflictError(
             "the condition does not hold" if len(change.when) == 1 else "not all conditions hold",
             effect if change.otherwise else "nothing was changed",
-            f"see what is there: {get_command(first)}",
+            _hint(change),
         )
+
+
+def _hint(change: kv.Transact) -> str:
+    """Return how to see the keys of the conditions. The answer does not say which condition failed."""
+    keys = list(dict.fromkeys(condition.key for condition in change.when))
+    hint = "see what is there: " + "; and: ".join(map(get_command, keys[:HINTS_MAX]))
+    others = len(keys) - HINTS_MAX
+    return f"{hint}; the conditions have {counted(others, 'other key')}" if others > 0 else hint
 
 
 def _report(ctx: CommandContext, change: kv.Transact, done: kv.Transacted, *, hex_: bool, dry_run: bool) -> Report:

@@ -83,14 +83,21 @@ def _too_large(limit: str, why: str) -> InputError:
 
 def _split(line: bytes) -> Iterator[bytearray]:
     word: bytearray | None = None
-    position = 0
+    position = start = 0
     while position < len(line):
         piece = _PIECE.match(line, position)
         if piece is None:
             raise _unreadable(line[position : position + 2])
         position = piece.end()
         if piece["space"] is None:
-            word = word or bytearray()
+            if word is None:
+                word, start = bytearray(), piece.start()
+            if line[start] in b"{[" and piece.lastgroup in ("single", "double", "dollar"):
+                raise InputError(
+                    f"a word that begins with {chr(line[start])} has quotes inside",
+                    "they would be removed, as in a shell",
+                    """put the whole word in single quotes: '{"a":"b"}'""",
+                )
             word += _unquoted(piece)
         elif word is not None:
             yield word
