@@ -1,8 +1,10 @@
 """One short sentence for each event. Its subject is the node that recorded the event, unless it names another one.
 
 A template names the event's fields in braces. A part in brackets is left out if the event lacks one of its fields.
+{file_name} is the field `file` without its directory.
 """
 
+import posixpath
 import re
 from collections.abc import Callable, Mapping
 from typing import Any, Final
@@ -55,7 +57,7 @@ TEMPLATES: Final[Mapping[str, str]] = {
     "storage.recovered": "has room on its disk again",
     "storage.slow": "has a slow disk[: an fsync took {fsync_seconds}]",
     "storage.damaged": "found damaged data[: {reason}]",
-    "storage.healed": "replaced its damaged log with a snapshot[ at index {snapshot_index}]",
+    "storage.healed": "healed[ {kind}][ {file_name}]",
     "storage.scrubbed": "checked its files[ ({bytes})][ in {seconds}][; damaged: {damaged}]",
     "events.not_saved": "could not save its events[: {reason}]",
     "access.denied": "denied {caller}[ the request {request}][, which needs the right {right}]",
@@ -78,6 +80,7 @@ VARIANTS: Final[Mapping[str, Mapping[tuple[str, str | None], str]]] = {
         ("was", "leader"): "stepped down[ ({reason})]",
     },
     "leader.changed": {("to", None): "has no leader[; the last one was {from}]"},
+    "storage.damaged": {("kind", kind): "found damage in {kind}[ {file_name}]" for kind in ("log", "snapshot")},
     "transfer.ended": {("outcome", "done"): "transferred the leadership[ to {to}]"},
     "member.impaired": {("state", "down"): "{member} does not answer"},
 }
@@ -91,6 +94,8 @@ def sentence(event: EventRecord) -> str:
     template = next(matching, TEMPLATES.get(event.type))
     fields = {name: _value(name, value) for name, value in event.data.items() if value not in (None, "")}
     fields["term"] = str(event.term)
+    if "file" in fields:
+        fields["file_name"] = posixpath.basename(fields["file"])
     if template is not None:
         template = re.sub(r"\[(.*?)\]", lambda part: part[1] if _can_fill(part[1], fields) else "", template)
         if _can_fill(template, fields):
