@@ -287,7 +287,8 @@ def _live_cluster(
             alone = ctx.again(compare=False)
             if isinstance(error, NotAllowedError):
                 # The role backup is meant to read no keys, so more rights are the second choice.
-                error.next_step = f"rehearse without the live cluster: {alone}; or, to compare: {error.next_step}"
+                right = f"comparing needs the right to read keys; {error.next_step}"
+                error.next_step = f"rehearse without the live cluster: {alone}; {right}"
             else:
                 error.next_step += f"; or rehearse without it: {alone}"
             raise
