@@ -7,6 +7,7 @@ snapshot, every new leader's log, and every commit.
 """
 
 from bisect import insort
+from collections.abc import Iterator
 from dataclasses import dataclass
 from operator import itemgetter
 
@@ -61,6 +62,8 @@ class Checks(Observer):
         self.committed: dict[int, LogEntry] = {}
         """Every entry that any node took for committed."""
         self._configurations: list[tuple[int, Configuration]] = [(0, first)]
+        self._copies: dict[tuple[int, int], LogEntry] = {}
+        """Entries that may be damaged, by index and term."""
         self._last_of_term: dict[int, int] = {}
         self._acknowledged: dict[int, Answer] = {}
         self.runs: dict[int, _Run] = {node.id: _Run(node.running.node) for node in cluster.nodes.values()}
@@ -190,7 +193,7 @@ class Checks(Observer):
         first = max(run.commit_index, core.log_snapshot_index) + 1
         run.commit_index = core.commit_index
         new: LogEntry | None = None
-        for entry in _legible_entries(node, core, first):
+        for entry in self._committed_entries(node, first):
             known = self.committed.setdefault(entry.index, entry)
             assert known == entry, f"node {node.id} commits {entry}, and {known} was committed there"
             if known is entry:
@@ -202,6 +205,25 @@ class Checks(Observer):
             for other in self.cluster.nodes.values():
                 if other.replica is not None and other.replica.node.role is NodeRole.LEADER:
                     self._check_leader(other, new)
+
+    def keep_uncommitted(self, node: Node) -> None:
+        """Copy the entries that `node` may commit later, because a bit is about to flip in its files."""
+        core = node.running.node
+        for index in range(core.commit_index + 1, core.last_log_index + 1):
+            (entry,) = core._state.log.entries(index, index)
+            self._copies[index, entry.term] = entry
+
+    def _committed_entries(self, node: Node, first: int) -> Iterator[LogEntry]:
+        """Give the committed entries from `first` on. Damaged ones are left out unless there is a copy."""
+        core = node.running.node
+        for index in range(first, core.commit_index + 1):
+            try:
+                yield from core.log_entries_range(index, index)
+            except WalDamaged:
+                if not node.fs.effects["bit flipped"]:
+                    raise
+                if (copy := self._copies.get((index, core.term_at(index)))) is not None:
+                    yield copy
 
     def _check_leader(self, node: Node, entry: LogEntry) -> None:
         """Leader completeness (§5.4.3): a leader of a later term than a committed entry's has that entry."""
@@ -291,16 +313,6 @@ class Checks(Observer):
             return False
         synced = node.replica is None or node.fs.all_synced(SEGMENTS)
         return synced and node.storage.stable_index >= index and holds(run.core, index, term)
-
-
-def _legible_entries(node: Node, core: RaftNode, first: int) -> list[LogEntry]:
-    """Return the committed entries from `first` on; none if the simulation has damaged one since it was written."""
-    try:
-        return list(core.log_entries_range(first, core.commit_index))
-    except WalDamaged:
-        if not node.fs.effects["bit flipped"]:
-            raise
-        return []
 
 
 def holds(core: RaftNode, index: int, term: int) -> bool:

@@ -29,6 +29,7 @@ def flip(world: "DamagedWorld") -> bool:
     path = world.rng.choice(paths)
     # Not in the zeros after the last batch: they are overwritten, and then the bit cannot be flipped back.
     bit = world.rng.randrange(8 * len(node.fs.contents(path).rstrip(b"\0")))
+    world.checks.keep_uncommitted(node)
     node.fs.flip_bit(path, bit)
     world.bits[node.id][path] = bit
     world.flipped.add(node.id)

@@ -10,6 +10,7 @@ import zlib
 from typing import TYPE_CHECKING
 
 import msgspec
+from msgspec.structs import replace
 
 from raftnode.core.types import EntryKind
 from raftnode.machine.kv.machine import KvMachine
@@ -311,7 +312,13 @@ class Auditor(Onlooker):
 
     def _take_piece(self, question: wire.ReadSnapshot, piece: wire.SnapshotPiece) -> None:
         """A piece is of the snapshot that was asked for, and where it was asked for."""
-        assert self._snapshot is None or piece.snapshot == self._snapshot, f"{piece} after {self._snapshot}"
+        if self._snapshot is not None and piece.snapshot != self._snapshot:
+            # Only a damaged snapshot is taken again at the same entry, and only its time differs.
+            is_retaken = replace(piece.snapshot, created_at=self._snapshot.created_at) == self._snapshot
+            assert is_retaken, f"{piece} after {self._snapshot}"
+            assert self.node in self.world.flipped, f"{piece} after {self._snapshot}"
+            self._give_up_snapshot()
+            return
         assert piece.offset == question.offset == len(self._bytes), f"{question}: {piece}"
         assert zlib.crc32(piece.data) == piece.checksum, f"{self.name}: {piece} does not match its checksum"
         self._snapshot = piece.snapshot
