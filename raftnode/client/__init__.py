@@ -33,7 +33,8 @@ The modules, from the bottom up:
     reading         reads keys part by part, and their changes
     history         the result of history()
     holding         when the holder of a lock renews it, and when it must have stopped
-    locking         acquires, keeps and releases locks
+    locking         renews held keys, and writes as their holder
+    contender       acquires locks
     transactions    the conditions and operations of txn()
     locks           the results of lock() and keep(); async_locks has those of asyncio
     store           runs commands and queries within their timeouts

@@ -1,15 +1,10 @@
-"""Acquires, keeps and releases locks, over any network.
-
-A lock is a key with a time to live (TTL) that is created only if it does not exist. Its create_revision is the holder's
-token, which is higher than that of every holder before.
-"""
+"""Renews the keys that a client holds, and writes as their holder, over any network."""
 
 from __future__ import annotations
 
 import math
 from _thread import RLock
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
 from functools import partial
 from heapq import heappop, heappush
 from itertools import count
@@ -17,13 +12,13 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from raftnode.client.errors import ClientClosed, ClientError, Conflict, LockLost, NotDone, OutcomeUnknown
+from raftnode.client.errors import ClientClosed, ClientError, Conflict, LockLost, OutcomeUnknown
 from raftnode.client.holding import HoldTime, now
-from raftnode.client.reading import LONG_POLL_S, SILENCE_S, ChangeReader, expect
+from raftnode.client.reading import SILENCE_S, ChangeReader, expect
 from raftnode.client.transport import PAUSE_S, Deadline
 from raftnode.wire import kv
 from raftnode.wire.client import KEPT_KEYS_MAX, KeepAlive
-from raftnode.wire.common import ErrorCode, Read, Written
+from raftnode.wire.common import ErrorCode
 
 if TYPE_CHECKING:
     from raftnode.client.cluster import Dispatcher
@@ -60,173 +55,6 @@ class HeldKey:
         """From when its keeper may watch it; inf: after the next renewal."""
         self.on_lost: Callable[[], object] = _nothing
         """Called by its keeper, which no longer renews it. It must not wait."""
-
-
-class Contender:
-    """Tries to acquire a key; with several `slots`, one of the keys KEY/1, KEY/2 and so on."""
-
-    def __init__(
-        self, dispatcher: Dispatcher, key: bytes, value: bytes, *, ttl: float, grace: float, slots: int = 1
-    ) -> None:
-        self.taken: dict[bytes, kv.KeyValue] = {}
-        """The keys that have another holder, as they were at the last look."""
-        self.on_taken: Callable[[], object] = _nothing
-        """Called whenever an attempt finds that all keys are taken."""
-        self.failure: ClientError | None = None
-        """Why the last attempt had no answer, so that `taken` is out of date; None: it had one."""
-        self.own: tuple[bytes, int] | None = None
-        """A key that this client created but does not hold, with its token. The next attempt begins by renewing it."""
-        self._dispatcher = dispatcher
-        self._has_answered = False
-        """Whether the cluster has answered before. Only then wait for it if it does not."""
-        self._prefix = key if slots == 1 else key + b"/"
-        self._keys = slot_keys(key, slots)
-        self._value = value
-        self._ttl = ttl
-        self._grace = grace
-
-    async def acquire(self, wait: float, timeout: float) -> HeldKey | None:
-        """Acquire one of the keys within `wait` seconds; None: all are still taken. Call it again to wait longer.
-
-        The first answer may take `timeout` seconds. Later, an outage only counts as waiting. Raises as
-        `Dispatcher.write` does. If it does not return a key, it tries to remove any key that it has created.
-        """
-        try:
-            held = await self._contend(Deadline(wait), timeout)
-        except GeneratorExit:
-            raise
-        except BaseException:
-            await self.remove_own()
-            raise
-        await self.remove_own()
-        return held
-
-    async def _contend(self, patience: Deadline, timeout: float) -> HeldKey | None:
-        while True:
-            try:
-                if self.taken and self.failure is None and not await self.wait(patience):
-                    return None
-            except NotDone:
-                if patience.passed:
-                    return None
-            left = patience.remaining() if self._has_answered else 0.0
-            try:
-                held = await self.attempt(Deadline(left + LAST_S if self.taken else max(left, timeout)))
-            except (NotDone, OutcomeUnknown) as error:
-                self.failure = error
-                if not self._has_answered or (patience.passed and not self.taken):
-                    raise
-                await self._dispatcher.network.sleep(min(REST_S, patience.remaining()))
-                if patience.passed and self.taken:
-                    return None
-                continue
-            self.failure = None
-            if held is not None:
-                self.taken.clear()
-                return held
-            self.on_taken()
-
-    async def attempt(self, deadline: Deadline) -> HeldKey | None:
-        """Acquire one of the keys, and return it; None: all are taken. Raises as `Dispatcher.write` does.
-
-        If a write is not answered, it is repeated until the deadline, and no other key is tried: it may have succeeded.
-        """
-        # The keys that were not tried yet, the next one last.
-        keys = self._keys[::-1]
-        activity = self._dispatcher.network.guard.activity
-        while keys:
-            time = None
-            if self.own is None:
-                retries, sent = activity.retries, now()
-                await self._create(keys[-1], deadline)
-                # The answer to a repeated write may be old: the key may have ended since then. If another call of
-                # this client was repeated, that only costs a renewal.
-                time = HoldTime(self._ttl, self._grace, sent) if activity.retries == retries else None
-            if self.own is None:
-                keys.pop()
-            elif (held := await self._claim(*self.own, time, deadline)) is not None:
-                return held
-        return None
-
-    async def _create(self, key: bytes, deadline: Deadline) -> None:
-        """Try to create a key. Afterwards it is `own` or `taken`."""
-        command = kv.PutExpiring(key, self._value, kv.whole_ms(self._ttl), expected_revision=0)
-        take = partial(self._take_result, key)
-        take(await self._dispatcher.write(kv.encode(command), deadline, if_interrupted=take))
-
-    def _take_result(self, key: bytes, written: Written) -> None:
-        self._has_answered = True
-        try:
-            self.own = key, expect(written.result, kv.PutResult).revision
-        except Conflict as conflict:
-            if conflict.current is None:
-                raise OutcomeUnknown("the store refuses to create a key that is absent", ErrorCode.INTERNAL) from None
-            self.taken[key] = conflict.current
-
-    async def _claim(self, key: bytes, token: int, time: HoldTime | None, deadline: Deadline) -> HeldKey | None:
-        """Return the `own` key once enough of its time is certain; None: it has ended."""
-        while time is None or not time.may_start(now()):
-            sent = now()
-            (ttl,) = await _renew(self._dispatcher, [(key, token)], deadline)
-            if not ttl:
-                self.own = None
-                return None
-            time = HoldTime(min(ttl, self._ttl), self._grace, sent)
-        held, self.own = HeldKey(key, token, time), None
-        return held
-
-    async def remove_own(self) -> None:
-        """Remove the `own` key, if there is one."""
-        # Forget it first: the removal may arrive late, so the key must never be claimed again.
-        own, self.own = self.own, None
-        if own is not None:
-            key, token = own
-            command = kv.Transact([kv.CreateRevisionIs(key, token)], [kv.Delete(key)])
-            # If no node answers, the key ends after its TTL.
-            with suppress(ClientError):
-                await self._dispatcher.write(kv.encode(command), Deadline(LAST_S))
-
-    async def wait(self, deadline: Deadline) -> bool:
-        """Wait until one of the taken keys may be free, and return True; False: not before the deadline.
-
-        Raises as `Dispatcher.call` does.
-        """
-        after = min(item.mod_revision for item in self.taken.values())
-        changes = ChangeReader(self._dispatcher, self._prefix, math.inf, SILENCE_S)
-        look = deadline.capped(LONG_POLL_S)
-        while not deadline.passed:
-            found = await changes.next(after, look)
-            if found is not None and any(map(self._frees, found.changes)):
-                return True
-            if (found is not None and found.lost_before > after) or (look.passed and not deadline.passed):
-                # The nodes have forgotten changes, as happens with every old key. And never rely on changes alone.
-                if (revision := await self._all_taken_at(deadline)) is None:
-                    return True
-                after, look = revision, deadline.capped(LONG_POLL_S)
-            elif found is not None:
-                after = found.through
-        return False
-
-    def _frees(self, change: kv.Change) -> bool:
-        taken = self.taken.get(change.key)
-        return taken is not None and change.value is None and change.revision > taken.mod_revision
-
-    async def _all_taken_at(self, deadline: Deadline) -> int | None:
-        """Read the taken keys again. Return the revision of the first read; None: a key is free."""
-        revisions = []
-        for key in self.taken:
-            answer = await self._dispatcher.call(Read(0, kv.encode(kv.Get(key))), deadline)
-            found = expect(answer.result, kv.GetResult)
-            if found.item is None:
-                return None
-            self.taken[key] = found.item
-            revisions.append(found.revision)
-        return min(revisions)
-
-
-def slot_keys(key: bytes, slots: int) -> list[bytes]:
-    """Return the keys that a lock with so many slots uses."""
-    return [key] if slots == 1 else [b"%b/%d" % (key, number) for number in range(1, slots + 1)]
 
 
 class Keeper:
@@ -346,7 +174,7 @@ class Keeper:
         patience = Deadline(min(held.time.patience for held in batch))
         sent = now()
         try:
-            ttls = await _renew(self._dispatcher, [(held.key, held.token) for held in batch], patience)
+            ttls = await renew(self._dispatcher, [(held.key, held.token) for held in batch], patience)
             self.failure, self._check_at = None, sent + CHECK_S
             for held, ttl in zip(batch, ttls, strict=True):
                 held.time.take_answer(sent, ttl, now())
@@ -412,7 +240,7 @@ def result_as_holder(token: int, change: kv.Put | kv.PutExpiring, done: kv.Trans
     raise OutcomeUnknown(f"the store answers a transaction with {done.results}", ErrorCode.INTERNAL)
 
 
-async def _renew(dispatcher: Dispatcher, keys: Sequence[tuple[bytes, int]], deadline: Deadline) -> list[float]:
+async def renew(dispatcher: Dispatcher, keys: Sequence[tuple[bytes, int]], deadline: Deadline) -> list[float]:
     """Renew keys with these tokens, and return their TTLs in seconds; 0 for a key that is lost."""
     answer = await dispatcher.call(KeepAlive(0, [*keys]), deadline)
     return [ttl_ms / 1000 for ttl_ms in answer.ttls_ms]

@@ -12,9 +12,10 @@ from typing import TYPE_CHECKING, Any, Final, Self
 
 from raftnode.client.arguments import Text, as_bytes, check_seconds, require_integer
 from raftnode.client.blocking import run
+from raftnode.client.contender import Contender
 from raftnode.client.errors import ClientClosed, ClientError, Conflict, LockLost, LockTaken
 from raftnode.client.holding import GRACE_S, TTL_S_MAX, grace_max, now
-from raftnode.client.locking import LAST_S, REST_S, Contender, HeldKey, Keeper, write_as_holder
+from raftnode.client.locking import LAST_S, REST_S, HeldKey, Keeper, write_as_holder
 from raftnode.client.transport import Deadline, this_process
 from raftnode.wire import kv
 

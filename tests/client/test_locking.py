@@ -9,10 +9,11 @@ import pytest
 
 from raftnode.client.blocking import BlockingNetwork, run
 from raftnode.client.cluster import Dispatcher
+from raftnode.client.contender import Contender
 from raftnode.client.errors import NotAllowed
 from raftnode.client.guard import ClusterGuard
 from raftnode.client.holding import HoldTime, now
-from raftnode.client.locking import Contender, HeldKey, Keeper, write_as_holder
+from raftnode.client.locking import HeldKey, Keeper, write_as_holder
 from raftnode.client.transport import Deadline
 from raftnode.wire import client as wire
 from raftnode.wire import kv
@@ -106,7 +107,7 @@ def test_an_acquisition_with_a_late_answer_is_renewed_before_it_counts(
 ) -> None:
     """Less than the grace period and a third of the TTL are left, so the next renewal might come too late."""
     clock = [now()]
-    monkeypatch.setattr("raftnode.client.locking.now", lambda: clock[0])
+    monkeypatch.setattr("raftnode.client.contender.now", lambda: clock[0])
 
     def be_late(_node: int, request: Any) -> None:
         clock[0] += 20 if isinstance(request, wire.Write) else 0
@@ -139,7 +140,7 @@ def test_a_missed_deletion_is_found(
     nodes: FakeCluster, dispatcher: Dispatcher, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A wait does not depend on the changes alone."""
-    monkeypatch.setattr("raftnode.client.locking.LONG_POLL_S", 0.1)
+    monkeypatch.setattr("raftnode.client.contender.LONG_POLL_S", 0.1)
     acquire(dispatcher)
     other = contender(dispatcher)
     assert run(other.attempt(Deadline(5))) is None
@@ -273,7 +274,7 @@ def test_an_outage_does_not_prolong_a_wait(
     nodes: FakeCluster, dispatcher: Dispatcher, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The key is free, but no leader takes the write. The timeout is only for the first answer."""
-    monkeypatch.setattr("raftnode.client.locking.LAST_S", 0.05)
+    monkeypatch.setattr("raftnode.client.contender.LAST_S", 0.05)
     acquire(dispatcher)
     other = contender(dispatcher)
     assert run(other.acquire(0, 5)) is None
@@ -290,7 +291,7 @@ def test_an_outage_does_not_prolong_a_wait(
 def test_a_wait_goes_on_after_an_attempt_with_an_unknown_outcome(
     nodes: FakeCluster, dispatcher: Dispatcher, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("raftnode.client.locking.REST_S", 0.01)
+    monkeypatch.setattr("raftnode.client.contender.REST_S", 0.01)
     acquire(dispatcher)
     other = contender(dispatcher)
     assert run(other.acquire(0, 5)) is None

@@ -26,8 +26,8 @@ from raftnode.client import (
     Value,
     copying,
 )
+from raftnode.client.contender import Contender
 from raftnode.client.holding import now
-from raftnode.client.locking import Contender
 from raftnode.client.locks import release
 from raftnode.client.transport import Deadline
 from raftnode.wire import client as wire

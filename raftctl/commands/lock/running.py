@@ -15,9 +15,10 @@ from raftctl.commands.programs import explained, tell_systemd
 from raftctl.local.process_tree import PASSED_ON, ProcessTree, can_see_processes, check_program
 from raftctl.output.text import escape_bytes, escape_key
 from raftnode.client.blocking import run
+from raftnode.client.contender import Contender
 from raftnode.client.errors import Refused
 from raftnode.client.holding import ELECTION_S, now
-from raftnode.client.locking import Contender, HeldKey, Keeper, write_as_holder
+from raftnode.client.locking import HeldKey, Keeper, write_as_holder
 from raftnode.client.transport import Deadline
 from raftnode.config.errors import (
     EXIT_INTERRUPTED,
