@@ -4,7 +4,7 @@ A client without TLS has no name, and may do everything if the node admits it. E
 and the key prefixes of its certificate or token. A request type that declares no right is refused.
 """
 
-from collections.abc import Hashable
+from collections.abc import Hashable, Sequence
 from functools import lru_cache
 from typing import Final
 
@@ -22,6 +22,7 @@ from raftnode.wire.client import AnyRequest, ErrorCode, EventRecord, Failed
 from raftnode.wire.entries import author_of
 from raftnode.wire.identity import PREFIX_BYTES_MAX, ROLES, Caller, Identity, Right
 from raftnode.wire.kv import printable
+from raftnode.wire.slots import slot_keys
 
 ALL_KEYS: Final = (b"",)
 
@@ -104,7 +105,7 @@ class Access(Part):
             for event in events
         ]
 
-    def _keys_of(self, request: AnyRequest) -> tuple[bytes, ...]:
+    def _keys_of(self, request: AnyRequest) -> Sequence[bytes]:
         """Return prefixes of all keys that a request may change or show. Raises CommandRefused."""
         # Compare types, because `match` would take longer than everything else here, for each request of such a caller.
         if type(request) is wire.Write or type(request) is wire.EvaluateWrite:
@@ -113,6 +114,8 @@ class Access(Part):
             return ALL_KEYS if self._keyed is None else self._keyed.query_keys(request.query)
         if type(request) is wire.KeepAlive:
             return tuple(key for key, _ in request.keys)
+        if type(request) is wire.AwaitLock:
+            return slot_keys(request.key, request.slots)
         return ALL_KEYS if request.shows_all_keys else ()
 
     def allows_session(self, client: Hashable, request: wire.Write, by: str) -> bool:

@@ -35,6 +35,8 @@ from raftnode.wire.common import Written as Written
 from raftnode.wire.common import session_full as session_full
 from raftnode.wire.common import unknown_request as unknown_request
 from raftnode.wire.frame import UNREADABLE, FrameError, beginning_of, decode_as
+from raftnode.wire.one_key import KeyValue
+from raftnode.wire.slots import SLOTS_MAX
 from raftnode.wire.tolerance import LAGGING_ENTRIES as LAGGING_ENTRIES
 from raftnode.wire.tolerance import MemberState as MemberState
 
@@ -88,6 +90,30 @@ class KeepAlive(Request["KeptAlive"], frozen=True, array_like=True, gc=False, ta
     is_later: ClassVar = True
 
     keys: Annotated[list[tuple[bytes, int]], msgspec.Meta(max_length=KEPT_KEYS_MAX)]
+
+
+class AwaitLock(Request["LockTurn"], frozen=True, array_like=True, gc=False, tag=26):
+    """Wait up to `wait_ms` for this client's turn at a lock. Leader only. It changes no key.
+
+    `place` is that of the last answer; (0, 0) joins the queue at its end; None asks for a free slot without queueing.
+    `stays` says that the client will ask again. The answer names the holders only if one is newer than `seen_revision`.
+    """
+
+    right: ClassVar = Right.WRITE
+    leader_only: ClassVar = True
+    uses_keys: ClassVar = True
+    is_later: ClassVar = True
+
+    key: bytes
+    slots: Annotated[int, msgspec.Meta(ge=1, le=SLOTS_MAX)]
+    ttl_ms: Number
+    place: tuple[Number, Number] | None = None
+    wait_ms: Number = 0
+    stays: bool = False
+    seen_revision: Number = 0
+
+    def wait_s(self) -> float:
+        return self.wait_ms / 1000
 
 
 class GetLog(Request["LogResult"], frozen=True, array_like=True, gc=False, tag=31):
@@ -300,6 +326,7 @@ AnyRequest = (
     | Watch
     | EvaluateWrite
     | KeepAlive
+    | AwaitLock
     | GetStatus
     | GetLog
     | GetEvents
@@ -358,6 +385,19 @@ class KeptAlive(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=75):
 
     id: int
     ttls_ms: list[int]
+
+
+class LockTurn(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=76):
+    """The key that this client may create now; empty: it is not its turn, and `holders` has the keys that are taken.
+
+    With a `guard`, the write must have the condition that this other key still has this create_revision.
+    """
+
+    id: int
+    place: tuple[int, int]
+    holders: list[KeyValue]
+    key: bytes = b""
+    guard: tuple[bytes, int] | None = None
 
 
 class LogResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=64):
@@ -490,6 +530,7 @@ Answer = (
     | LogDigest
     | KeysDigest
     | KeptAlive
+    | LockTurn
     | Failed
 )
 

@@ -7,6 +7,7 @@ import pytest
 from raftnode.wire.client import (
     ANSWERED_BY,
     AnyRequest,
+    AwaitLock,
     ChangeMembers,
     Consistency,
     ErrorCode,
@@ -41,6 +42,7 @@ FIXED: list[tuple[Request[Any], str]] = [
     (Read(7, b"query", Consistency.LOCAL), "941607c4057175657279a56c6f63616c"),
     (Watch(7, b"query", 10_000), "941707c4057175657279cd2710"),
     (EvaluateWrite(7, b"command"), "931807c407636f6d6d616e64"),
+    (AwaitLock(7, b"k", 2, 9, (3, 4), 5, True, 6), "991a07c4016b020992030405c306"),
     (KeepAlive(7, [(b"k", 9)]), "9319079192c4016b09"),
     (GetStatus(7), "931e07c2"),
     (GetStatus(7, probe=True), "931e07c3"),

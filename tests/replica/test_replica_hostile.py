@@ -67,6 +67,7 @@ def any_request(rng: random.Random, request_id: int) -> wire.AnyRequest:
         wire.Read(request_id, some_bytes(rng), rng.choice(list(wire.Consistency))),
         wire.Watch(request_id, some_bytes(rng), n()),
         wire.KeepAlive(request_id, [(some_bytes(rng), n()) for _ in range(rng.randrange(3))]),
+        wire.AwaitLock(request_id, some_bytes(rng), rng.choice([1, 2, 1000]), n(), (n(), n()), n(), rng.random() < 0.5),
         wire.GetStatus(request_id),
         wire.GetLog(request_id, n(), n(), n(), max(1, n()), max(1, n())),
         wire.GetLogDigest(request_id, n(), n()),

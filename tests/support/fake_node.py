@@ -20,6 +20,7 @@ from msgspec.structs import astuple
 from raftnode import __version__
 from raftnode.client.transport import Deadline
 from raftnode.core.types import EntryKind, LogEntry
+from raftnode.machine.kv.slots import Slots
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from raftnode.wire.details import NodeDetails, encode_details
@@ -418,9 +419,24 @@ class FakeCluster:
                 # No key ends here: a test applies an Expire to its machine.
                 found = ((key, self.machine.revisions(key)[0] == created) for key, created in request.keys)
                 return wire.KeptAlive(0, [self.ttl_ms(key) if held else 0 for key, held in found])
+            case wire.AwaitLock():
+                return self._await_lock(request)
             case wire.ChangeMembers() | wire.TransferLeadership():
                 return self._decide(request)
         raise AssertionError(f"no script for {request}")
+
+    def _await_lock(self, request: wire.AwaitLock) -> Reply:
+        """Offer a free slot to every waiter: there is no order here."""
+        deadline = Deadline(request.wait_s())
+
+        def look() -> wire.Answer | None:
+            with self.machine.lock:
+                slots = Slots(self.machine, request.key, request.slots)
+                if (free := slots.find_free(())) is not None:
+                    return wire.LockTurn(0, (1, 1), [], *free)
+                return wire.LockTurn(0, (1, 1), slots.holders(request.seen_revision)) if deadline.passed else None
+
+        return look() or Later(look)
 
     def _write(self, request: wire.Write) -> wire.Written:
         key = (request.session, request.sequence)

@@ -14,6 +14,7 @@ MADE: Final = {
     wire.Watch: wire.Watch(0, b"x", 0),
     wire.EvaluateWrite: wire.EvaluateWrite(0, b"x"),
     wire.KeepAlive: wire.KeepAlive(0, [(b"x", 1)]),
+    wire.AwaitLock: wire.AwaitLock(0, b"x", 1, 6000),
     wire.GetLog: wire.GetLog(0, 1, 1),
     wire.GetLogDigest: wire.GetLogDigest(0, 1, 1),
     wire.GetKeysDigest: wire.GetKeysDigest(0, 1),

@@ -38,6 +38,7 @@ from raftnode.wire.kv import (
     Clock,
     CompareAndSet,
     ConflictResult,
+    CreateRevisionIs,
     DeletePrefix,
     DeleteResult,
     Expire,
@@ -63,6 +64,7 @@ from raftnode.wire.kv import (
     encode,
     read_command,
 )
+from raftnode.wire.slots import slot_keys
 
 LARGE_READ_BYTES: Final = 4096
 """From this size on, `check()` counts what a transaction reads."""
@@ -327,6 +329,11 @@ class KvMachine:
     def command_keys(self, command: bytes) -> tuple[bytes, ...]:
         """Return the keys of `command`, or the prefix of a DeletePrefix. Raises CommandRefused."""
         match _decoded(command):
+            case Transact([CreateRevisionIs(slot, 0), CreateRevisionIs(lock)], [PutExpiring(key)], []) if (
+                key == slot and slot in slot_keys(lock, 2)
+            ):
+                # Whoever may take the slot KEY/1 or KEY/2 must be able to check that KEY is not held.
+                return (slot,)
             case Transact(when=when, then=then, otherwise=otherwise):
                 return tuple(part.key for part in (*when, *then, *otherwise))
             case DeletePrefix(prefix=prefix):

@@ -20,6 +20,7 @@ from raftnode.replica.requests.digests import Digests
 from raftnode.replica.requests.expiry import Expiry
 from raftnode.replica.requests.held import HeldRequests, Parked, ParkedRequests
 from raftnode.replica.requests.leadership import LeadershipRequests
+from raftnode.replica.requests.lock_queues import LockQueues
 from raftnode.replica.requests.members import MemberRequests
 from raftnode.replica.requests.polls import Polls
 from raftnode.replica.requests.reads import Reads
@@ -71,6 +72,7 @@ class Router(Part):
         self.expiry = Expiry(home, machine=machine, durability=durability)
         self.reads = Reads(home, machine=machine, expiry=self.expiry, replies=replies)
         self.polls = Polls(home, machine=machine, replies=replies, shown=self._access.shown)
+        self.locks = LockQueues(home, machine=machine, replies=replies)
         self._held = held = HeldRequests(home, evidence=evidence, replies=replies)
         self.members = MemberRequests(home, held=held, durability=durability, replies=replies)
         self._leadership = LeadershipRequests(
@@ -88,6 +90,7 @@ class Router(Part):
         self._handlers: dict[type[AnyRequest], Callable[[Hashable, Any], None]] = {
             wire.OpenSession: self._open_session,
             wire.Watch: self.polls.watch,
+            wire.AwaitLock: self.locks.wait,
             wire.GetStatus: self.statuses.get,
             wire.GetLog: self.polls.log,
             wire.GetEvents: self.polls.events,
@@ -109,7 +112,7 @@ class Router(Part):
         """Whether all entries are applied that were known to be committed when this node started."""
         self._complete_at = 0
         self._closed = False
-        self._dropped = self.polls, self.statuses, self.snapshots, self._held, self.digests
+        self._dropped = self.polls, self.locks, self.statuses, self.snapshots, self._held, self.digests
         """Requests that are dropped when their client disconnects. Writes and proposed changes go on."""
         self._unanswered: tuple[Sized, ...] = (
             self.writes,
@@ -132,7 +135,7 @@ class Router(Part):
         return {
             "commit": len(self.writes),
             "read_barrier": len(self.reads),
-            "change": len(self.polls) + len(self.digests),
+            "change": len(self.polls) + len(self.locks) + len(self.digests),
             "members": len(self._held) + len(self.members),
             "leader": len(self._parked),
             "restart": len(self._early),
@@ -306,11 +309,14 @@ class Router(Part):
         self._held.leadership_lost()
         self.members.cap_deadlines(deadline)
         self.reads.leadership_lost()
+        self.locks.leadership_lost()
 
     def end_turn(self) -> None:
         """Answer the polls that this turn made possible."""
         if self.polls.alarms:
             self.polls.retry()
+        if self.locks.changed:
+            self.locks.serve_changed()
 
     def forget(self, client: Hashable) -> None:
         """Drop the requests of a disconnected client, except those that change something."""
