@@ -34,7 +34,8 @@ The modules, from the bottom up:
     history         the result of history()
     holding         when the holder of a lock renews it, and when it must have stopped
     locking         renews held keys, and writes as their holder
-    contender       acquires locks
+    key_contender   creates a key that does not exist, or waits for its deletion
+    contender       acquires locks, in the order of the leader's queue
     transactions    the conditions and operations of txn()
     locks           the results of lock() and keep(); async_locks has those of asyncio
     store           runs commands and queries within their timeouts

@@ -1,191 +1,119 @@
 """Acquires locks, over any network.
 
 A lock is a key with a time to live (TTL) that is created only if it does not exist. Its create_revision is the holder's
-token, which is higher than that of every holder before.
+token, which is higher than that of every holder before. `raftnode.wire.slots` says which keys a lock uses.
+
+A contender that can wait joins the leader's queue, and writes only when it is its turn. A contender that cannot wait
+writes at once. Nodes of 0.2.0 have no queue: there, every waiter watches the keys, and writes after each release.
 """
 
 from __future__ import annotations
 
-import math
-from collections.abc import Callable
-from contextlib import suppress
-from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
-from raftnode.client.errors import ClientError, Conflict, NotDone, OutcomeUnknown
-from raftnode.client.holding import HoldTime, now
-from raftnode.client.locking import LAST_S, REST_S, HeldKey, renew
-from raftnode.client.reading import LONG_POLL_S, SILENCE_S, ChangeReader, expect
+from msgspec.structs import replace
+
+from raftnode.client.errors import NotDone, VersionMismatch
+from raftnode.client.key_contender import KeyContender
+from raftnode.client.locking import LAST_S, REST_S, HeldKey
 from raftnode.client.transport import Deadline
 from raftnode.wire import kv
-from raftnode.wire.common import ErrorCode, Read, Written
+from raftnode.wire.client import AwaitLock, LockTurn
+from raftnode.wire.slots import rivals
 
 if TYPE_CHECKING:
     from raftnode.client.cluster import Dispatcher
 
+QUEUE_POLL_S: Final = 1.0
+"""How long one request waits in the queue. It is short, so that the leader soon forgets waiters that have died."""
 
-class Contender:
-    """Tries to acquire a key; with several `slots`, one of the keys KEY/1, KEY/2 and so on."""
+NO_PLACE: Final = (0, 0)
+
+
+class Contender(KeyContender):
+    """Tries to acquire a lock, in the order of arrival."""
 
     def __init__(
         self, dispatcher: Dispatcher, key: bytes, value: bytes, *, ttl: float, grace: float, slots: int = 1
     ) -> None:
-        self.taken: dict[bytes, kv.KeyValue] = {}
-        """The keys that have another holder, as they were at the last look."""
-        self.on_taken: Callable[[], object] = lambda: None
-        """Called whenever an attempt finds that all keys are taken."""
-        self.failure: ClientError | None = None
-        """Why the last attempt had no answer, so that `taken` is out of date; None: it had one."""
-        self.own: tuple[bytes, int] | None = None
-        """A key that this client created but does not hold, with its token. The next attempt begins by renewing it."""
-        self._dispatcher = dispatcher
-        self._has_answered = False
-        """Whether the cluster has answered before. Only then wait for it if it does not."""
-        self._prefix = key if slots == 1 else key + b"/"
-        self._keys = slot_keys(key, slots)
-        self._value = value
-        self._ttl = ttl
-        self._grace = grace
+        super().__init__(dispatcher, key, value, ttl=ttl, grace=grace, slots=slots)
+        self.stays = False
+        """Whether `acquire()` will be called again if it returns None, so that the place in the queue is kept."""
+        self._request = AwaitLock(0, key, slots, kv.whole_ms(ttl))
+        self._place = NO_PLACE
+        self._turn: LockTurn | None = None
+        """The leader's offer for the next attempt."""
+        self._has_queue = True
 
-    async def acquire(self, wait: float, timeout: float) -> HeldKey | None:
-        """Acquire one of the keys within `wait` seconds; None: all are still taken. Call it again to wait longer.
-
-        The first answer may take `timeout` seconds. Later, an outage only counts as waiting. Raises as
-        `Dispatcher.write` does. If it does not return a key, it tries to remove any key that it has created.
-        """
-        try:
-            held = await self._contend(Deadline(wait), timeout)
-        except GeneratorExit:
-            raise
-        except BaseException:
-            await self.remove_own()
-            raise
-        await self.remove_own()
-        return held
-
-    async def _contend(self, patience: Deadline, timeout: float) -> HeldKey | None:
-        while True:
+    async def _await_turn(self, patience: Deadline, timeout: float) -> bool:
+        self._turn, self._has_queue = None, True
+        while self.own is None and not patience.passed:
             try:
-                if self.taken and self.failure is None and not await self.wait(patience):
-                    return None
+                turn = await self._poll(patience, timeout)
+            except VersionMismatch:
+                self._has_queue = False
+                return await super()._await_turn(patience, timeout)
             except NotDone:
-                if patience.passed:
-                    return None
-            left = patience.remaining() if self._has_answered else 0.0
-            try:
-                held = await self.attempt(Deadline(left + LAST_S if self.taken else max(left, timeout)))
-            except (NotDone, OutcomeUnknown) as error:
-                self.failure = error
-                if not self._has_answered or (patience.passed and not self.taken):
+                if not self._has_answered:
                     raise
+                # The request may have failed early, because all nodes refuse.
                 await self._dispatcher.network.sleep(min(REST_S, patience.remaining()))
-                if patience.passed and self.taken:
-                    return None
                 continue
-            self.failure = None
-            if held is not None:
-                self.taken.clear()
-                return held
+            if turn.key:
+                self._turn = turn
+                return True
+        # If no holder is known, only an attempt can show that the lock is taken.
+        return self.own is not None or not self.taken
+
+    async def _poll(self, patience: Deadline, timeout: float) -> LockTurn:
+        """Wait in the queue for a moment. The first request returns at once, so the caller soon knows the holder."""
+        wait_s = 0.0 if self._place == NO_PLACE else min(QUEUE_POLL_S, patience.remaining())
+        stays = self.stays or patience.remaining() > wait_s
+        request = replace(self._request, place=self._place, wait_ms=kv.whole_ms(wait_s), stays=stays)
+        limit = min(wait_s + timeout, patience.remaining() + LAST_S) if self._has_answered else timeout
+        turn = await self._ask(request, Deadline(limit))
+        self._place = turn.place
+        if turn.holders:
             self.on_taken()
+        return turn
 
-    async def attempt(self, deadline: Deadline) -> HeldKey | None:
-        """Acquire one of the keys, and return it; None: all are taken. Raises as `Dispatcher.write` does.
+    async def _ask(self, request: AwaitLock, deadline: Deadline) -> LockTurn:
+        """Ask the leader which key to create. Raises as `Dispatcher.call` does; VersionMismatch if it has no queue."""
+        seen = max((item.mod_revision for item in self.taken.values()), default=0)
+        turn = await self._dispatcher.call(replace(request, seen_revision=seen), deadline)
+        if not turn.key:
+            self._has_answered, self.failure = True, None
+        if turn.holders:
+            self.taken = {item.key: item for item in turn.holders}
+        return turn
 
-        If a write is not answered, it is repeated until the deadline, and no other key is tried: it may have succeeded.
-        """
-        # The keys that were not tried yet, the next one last.
-        keys = self._keys[::-1]
-        activity = self._dispatcher.network.guard.activity
-        while keys:
-            time = None
-            if self.own is None:
-                retries, sent = activity.retries, now()
-                await self._create(keys[-1], deadline)
-                # The answer to a repeated write may be old: the key may have ended since then. If another call of
-                # this client was repeated, that only costs a renewal.
-                time = HoldTime(self._ttl, self._grace, sent) if activity.retries == retries else None
-            if self.own is None:
-                keys.pop()
-            elif (held := await self._claim(*self.own, time, deadline)) is not None:
-                return held
-        return None
-
-    async def _create(self, key: bytes, deadline: Deadline) -> None:
-        """Try to create a key. Afterwards it is `own` or `taken`."""
-        command = kv.PutExpiring(key, self._value, kv.whole_ms(self._ttl), expected_revision=0)
-        take = partial(self._take_result, key)
-        take(await self._dispatcher.write(kv.encode(command), deadline, if_interrupted=take))
-
-    def _take_result(self, key: bytes, written: Written) -> None:
-        self._has_answered = True
-        try:
-            self.own = key, expect(written.result, kv.PutResult).revision
-        except Conflict as conflict:
-            if conflict.current is None:
-                raise OutcomeUnknown("the store refuses to create a key that is absent", ErrorCode.INTERNAL) from None
-            self.taken[key] = conflict.current
-
-    async def _claim(self, key: bytes, token: int, time: HoldTime | None, deadline: Deadline) -> HeldKey | None:
-        """Return the `own` key once enough of its time is certain; None: it has ended."""
-        while time is None or not time.may_start(now()):
-            sent = now()
-            (ttl,) = await renew(self._dispatcher, [(key, token)], deadline)
-            if not ttl:
-                self.own = None
-                return None
-            time = HoldTime(min(ttl, self._ttl), self._grace, sent)
-        held, self.own = HeldKey(key, token, time), None
+    async def _try_keys(self, deadline: Deadline) -> HeldKey | None:
+        turn, self._turn = self._turn, None
+        if turn is not None:
+            held = await self._create_slot(turn.key, turn.guard, deadline)
+        else:
+            held = await (self._try_without_queueing if self._has_queue else super()._try_keys)(deadline)
+        if held is not None:
+            self._place = NO_PLACE
         return held
 
-    async def remove_own(self) -> None:
-        """Remove the `own` key, if there is one."""
-        # Forget it first: the removal may arrive late, so the key must never be claimed again.
-        own, self.own = self.own, None
-        if own is not None:
-            key, token = own
-            command = kv.Transact([kv.CreateRevisionIs(key, token)], [kv.Delete(key)])
-            # If no node answers, the key ends after its TTL.
-            with suppress(ClientError):
-                await self._dispatcher.write(kv.encode(command), Deadline(LAST_S))
-
-    async def wait(self, deadline: Deadline) -> bool:
-        """Wait until one of the taken keys may be free, and return True; False: not before the deadline.
-
-        Raises as `Dispatcher.call` does.
-        """
-        after = min(item.mod_revision for item in self.taken.values())
-        changes = ChangeReader(self._dispatcher, self._prefix, math.inf, SILENCE_S)
-        look = deadline.capped(LONG_POLL_S)
-        while not deadline.passed:
-            found = await changes.next(after, look)
-            if found is not None and any(map(self._frees, found.changes)):
-                return True
-            if (found is not None and found.lost_before > after) or (look.passed and not deadline.passed):
-                # The nodes have forgotten changes, as happens with every old key. And never rely on changes alone.
-                if (revision := await self._all_taken_at(deadline)) is None:
-                    return True
-                after, look = revision, deadline.capped(LONG_POLL_S)
-            elif found is not None:
-                after = found.through
-        return False
-
-    def _frees(self, change: kv.Change) -> bool:
-        taken = self.taken.get(change.key)
-        return taken is not None and change.value is None and change.revision > taken.mod_revision
-
-    async def _all_taken_at(self, deadline: Deadline) -> int | None:
-        """Read the taken keys again. Return the revision of the first read; None: a key is free."""
-        revisions = []
-        for key in self.taken:
-            answer = await self._dispatcher.call(Read(0, kv.encode(kv.Get(key))), deadline)
-            found = expect(answer.result, kv.GetResult)
-            if found.item is None:
+    async def _try_without_queueing(self, deadline: Deadline) -> HeldKey | None:
+        # Most locks are free, so write before asking. The last rival is KEY/2, which every contender may read.
+        key = self._keys[0]
+        guard = (others[-1], 0) if (others := rivals(self._request.key, key)) else None
+        while (held := await self._create_slot(key, guard, deadline)) is None:
+            try:
+                turn = await self._ask(self._request, deadline)
+            except VersionMismatch:
+                return await super()._try_keys(deadline)
+            if not turn.key:
                 return None
-            self.taken[key] = found.item
-            revisions.append(found.revision)
-        return min(revisions)
+            key, guard = turn.key, turn.guard
+        return held
 
-
-def slot_keys(key: bytes, slots: int) -> list[bytes]:
-    """Return the keys that a lock with so many slots uses."""
-    return [key] if slots == 1 else [b"%b/%d" % (key, number) for number in range(1, slots + 1)]
+    async def _create_slot(self, key: bytes, guard: tuple[bytes, int] | None, deadline: Deadline) -> HeldKey | None:
+        conditions: list[kv.Condition] = [kv.CreateRevisionIs(key, 0)]
+        if guard is not None:
+            conditions.append(kv.CreateRevisionIs(*guard))
+        create = kv.PutExpiring(key, self._value, self._request.ttl_ms)
+        return await self._create(key, kv.Transact(conditions, [create]), deadline)

@@ -51,6 +51,12 @@ def delete(nodes: FakeCluster, key: bytes) -> None:
     nodes.machine.apply(nodes.append(b"", "another client"), kv.encode(kv.Delete(key)))
 
 
+def without_queue(nodes: FakeCluster) -> None:
+    """Let the nodes answer as those of 0.2.0 do."""
+    unknown = wire.unknown_request(0, "n1", "0.2.0")
+    nodes.interfere = lambda _node, request: unknown if isinstance(request, wire.AwaitLock) else None
+
+
 def after(nodes: FakeCluster, kind: type, count: int) -> threading.Event:
     """Return an event that is set when the nodes get the next request of this kind, for the `count`th time."""
     event = threading.Event()
@@ -83,6 +89,42 @@ def test_each_slot_has_one_holder(dispatcher: Dispatcher) -> None:
     assert [held and held.key for held in attempts] == [KEY + b"/1", KEY + b"/2", None]
 
 
+@pytest.mark.parametrize("wait", [0, 0.01])
+@pytest.mark.parametrize("counts", [(2, 2, 1), (1, 2, 2), (2, 1, 2)])
+def test_contenders_with_one_and_two_slots_share_two_slots(
+    dispatcher: Dispatcher, counts: tuple[int, ...], wait: float
+) -> None:
+    held = [run(contender(dispatcher, slots=slots).acquire(wait, 5)) for slots in counts]
+    assert [each is not None for each in held] == [True, True, False]
+
+
+def test_slots_work_on_nodes_without_a_queue(nodes: FakeCluster, dispatcher: Dispatcher) -> None:
+    without_queue(nodes)
+    attempts = [run(contender(dispatcher, slots=2).acquire(wait, 5)) for wait in (0.01, 0, 0.01)]
+    assert [held and held.key for held in attempts] == [KEY + b"/1", KEY + b"/2", None]
+
+
+def test_a_waiter_writes_only_when_it_is_its_turn(nodes: FakeCluster, dispatcher: Dispatcher) -> None:
+    acquire(dispatcher)
+    other = contender(dispatcher)
+    other.on_taken = lambda: delete(nodes, KEY)
+    assert run(other.acquire(30, 5)) is not None
+    assert nodes.count(wire.Write) == 2
+
+
+def test_a_full_disk_does_not_end_a_wait(
+    nodes: FakeCluster, dispatcher: Dispatcher, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("raftnode.client.key_contender.REST_S", 0.01)
+    acquire(dispatcher)
+    other = contender(dispatcher)
+    other.on_taken = lambda: delete(nodes, KEY)
+    failures = [wire.Failed(0, wire.ErrorCode.NO_SPACE, "full")]
+    nodes.interfere = lambda _node, request: failures.pop() if failures and isinstance(request, wire.Write) else None
+    assert run(other.acquire(30, 5)) is not None
+    assert not failures
+
+
 def test_a_repeated_acquisition_is_renewed_before_it_counts(nodes: FakeCluster, dispatcher: Dispatcher) -> None:
     """The session gives the first answer again, even if the key has ended in the meantime."""
     lost: list[Any] = []
@@ -107,7 +149,7 @@ def test_an_acquisition_with_a_late_answer_is_renewed_before_it_counts(
 ) -> None:
     """Less than the grace period and a third of the TTL are left, so the next renewal might come too late."""
     clock = [now()]
-    monkeypatch.setattr("raftnode.client.contender.now", lambda: clock[0])
+    monkeypatch.setattr("raftnode.client.key_contender.now", lambda: clock[0])
 
     def be_late(_node: int, request: Any) -> None:
         clock[0] += 20 if isinstance(request, wire.Write) else 0
@@ -140,7 +182,7 @@ def test_a_missed_deletion_is_found(
     nodes: FakeCluster, dispatcher: Dispatcher, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A wait does not depend on the changes alone."""
-    monkeypatch.setattr("raftnode.client.contender.LONG_POLL_S", 0.1)
+    monkeypatch.setattr("raftnode.client.key_contender.LONG_POLL_S", 0.1)
     acquire(dispatcher)
     other = contender(dispatcher)
     assert run(other.attempt(Deadline(5))) is None
@@ -262,6 +304,7 @@ def test_a_wait_for_a_key_that_is_older_than_the_history_writes_nothing(
     """Every watch from the key's revision has a gap. If that meant "try again", waiting would fill the log."""
     nodes.machine = SharedMachine(changes_max=2)
     nodes.machine.raise_level(2)
+    without_queue(nodes)
     acquire(dispatcher)
     for _ in range(5):
         nodes.machine.apply(nodes.append(b"", "put"), kv.encode(kv.Put(b"other", b"")))
@@ -270,11 +313,15 @@ def test_a_wait_for_a_key_that_is_older_than_the_history_writes_nothing(
     assert nodes.count(wire.Watch) <= 3
 
 
+@pytest.mark.parametrize("has_queue", [True, False])
 def test_an_outage_does_not_prolong_a_wait(
-    nodes: FakeCluster, dispatcher: Dispatcher, monkeypatch: pytest.MonkeyPatch
+    nodes: FakeCluster, dispatcher: Dispatcher, monkeypatch: pytest.MonkeyPatch, has_queue: bool
 ) -> None:
     """The key is free, but no leader takes the write. The timeout is only for the first answer."""
+    monkeypatch.setattr("raftnode.client.key_contender.LAST_S", 0.05)
     monkeypatch.setattr("raftnode.client.contender.LAST_S", 0.05)
+    if not has_queue:
+        without_queue(nodes)
     acquire(dispatcher)
     other = contender(dispatcher)
     assert run(other.acquire(0, 5)) is None
@@ -283,7 +330,7 @@ def test_an_outage_does_not_prolong_a_wait(
     timeout = Deadline(20)
     assert run(other.acquire(0.1, timeout.seconds)) is None
     assert not timeout.passed
-    assert other.failure is not None
+    assert (other.failure is None) == has_queue, "only a watch shows that the last holder is gone"
     nodes.leader = 1
     assert run(other.acquire(30, 5)) is not None
 
@@ -291,7 +338,7 @@ def test_an_outage_does_not_prolong_a_wait(
 def test_a_wait_goes_on_after_an_attempt_with_an_unknown_outcome(
     nodes: FakeCluster, dispatcher: Dispatcher, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("raftnode.client.contender.REST_S", 0.01)
+    monkeypatch.setattr("raftnode.client.key_contender.REST_S", 0.01)
     acquire(dispatcher)
     other = contender(dispatcher)
     assert run(other.acquire(0, 5)) is None

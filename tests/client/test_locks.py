@@ -346,7 +346,7 @@ def test_a_lock_that_one_thread_waits_for_is_in_use(nodes: FakeCluster, client: 
     waiter = threading.Thread(target=wait)
     with client.lock(KEY):
         waiter.start()
-        until(lambda: nodes.count(wire.Write) == 2)
+        until(lambda: nodes.count(wire.AwaitLock) > 1)
         with pytest.raises(RuntimeError, match="in use"):
             lock.__enter__()
     waiter.join()

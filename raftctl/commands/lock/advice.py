@@ -7,11 +7,11 @@ from raftctl.cluster import Cluster
 from raftctl.commands.kv.parts import read_with_ttls
 from raftctl.commands.kv.store import read
 from raftctl.output.text import escape_key
-from raftnode.client.contender import slot_keys
 from raftnode.client.transport import Deadline
 from raftnode.config.errors import CommandError, NoLeaderError, Unreachable
 from raftnode.config.text import quote
 from raftnode.wire import kv
+from raftnode.wire.slots import slot_keys
 
 LOOK_S: Final = 1.0
 """How long to look for an explanation. If that fails, the message does without it."""

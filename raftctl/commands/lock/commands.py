@@ -173,7 +173,7 @@ def _run(
 def _show(ctx: CommandContext, key: bytes, slots: int) -> None:
     """Print who has a lock, or its slots. Raises NotFound if it is free."""
     from raftctl.commands.lock.advice import about_key, highest_slot, permanence
-    from raftnode.client.contender import slot_keys
+    from raftnode.wire.slots import slot_keys
 
     with ctx.cluster() as cluster:
         found = [read(cluster, kv.Get(one), kv.GetResult, "linearizable")[0] for one in slot_keys(key, slots)]
