@@ -8,7 +8,7 @@ from raftnode.wire import client as wire
 from raftnode.wire import kv
 from raftnode.wire.client import ErrorCode, LockTurn
 from tests.replica.test_access import denied, join
-from tests.replica.test_expiry import ask, lock
+from tests.replica.test_expiry import ask, lock, machine_of
 from tests.support.replicas import Client, Cluster, failed
 
 KEY = b"lock"
@@ -211,3 +211,32 @@ def test_a_lock_never_has_more_holders_than_the_largest_number_of_slots(counts: 
             write(cluster, client, kv.Delete(held.pop(rng.randrange(len(held)))))
         most = max(most, len(held))
     assert most == max(counts)
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_after_any_history_the_lock_is_offered_and_no_waiter_is_left(seed: int) -> None:
+    """Places are repeated and invented, offers are ignored, clients hang up, and the leader changes."""
+    rng = random.Random(seed)
+    cluster, holder, _ = held_lock(0, voters=3)
+    clients = [cluster.client(f"c{number}") for number in range(4)]
+    for _ in range(150):
+        client, step, leader = rng.choice(clients), rng.random(), cluster.leader()
+        slot = rng.choice([KEY, KEY + b"/1", KEY + b"/2"])
+        if step < 0.6:
+            place = rng.choice([None, (0, 0), (rng.randrange(4), rng.randrange(4))])
+            fields = rng.randint(1, 3), TTL_MS, place, rng.choice([0, 300, 1000]), rng.random() < 0.7
+            client.send(leader, wire.AwaitLock(client.next_id(), KEY, *fields))
+        elif step < 0.88:
+            write(cluster, holder, rng.choice([kv.Delete(slot), kv.PutExpiring(slot, b"", TTL_MS)]))
+        elif step < 0.97:
+            client.hang_up()
+        else:
+            holder.ask(leader, wire.TransferLeadership(holder.next_id()))
+        cluster.run_for(rng.choice([0, 0.01, 0.3]))
+    write(cluster, holder, kv.DeletePrefix(KEY))
+    Waiter(cluster, cluster.client("last")).await_offer()
+    cluster.run_for(2)
+    assert not any(client.waiting for client in clients)
+    for node in cluster.nodes:
+        assert not cluster.replica(node).requests.locks._queues
+        assert not machine_of(cluster, node)._history.waiting.lengths
