@@ -96,6 +96,7 @@ def test_any_bytes_come_back_and_the_feature_level_stays(cluster: FakeCluster, c
         "changed": False,
         "written": 0,
         "unchanged": 3,
+        "unchanged_expiring": 0,
         "skipped": 0,
         "export_revision": 4,
     }
@@ -292,12 +293,12 @@ def test_an_import_that_has_stopped_can_be_repeated(
 def test_an_import_does_not_hide_that_its_keys_will_expire(
     cluster: FakeCluster, cli: Cli, file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A write keeps the time to live that a key has in the cluster, because the key may be a lock."""
+    """A key that is overwritten keeps its time to live, if the file has none."""
     report_level(cluster, monkeypatch, 2)
     apply(cluster, *(kv.PutExpiring(key, b"1", 9000) for key in (b"a", b"b", b"c")))
     export_of(file, [Item(b"a", b"1"), Item(b"b", b"2"), Item(b"c", b"1", 9000)])
-    done = cli(f"kv import {file} --expiring permanent -o json")
+    done = cli(f"kv import {file} --expiring permanent --overwrite-expiring -o json")
     assert [cluster.ttl_ms(key) for key in (b"a", b"b", b"c")] == [9000, 9000, 0]
     assert (done.json["written"], done.json["still_expiring"]) == (2, 2)
-    assert "'a'" in cli(f"kv import {file} --expiring permanent").err
-    assert cli(f"kv import {file} --expiring permanent -o json").json["written"] == 0
+    assert "'a'" in cli(f"kv import {file} --expiring permanent --overwrite-expiring").err
+    assert cli(f"kv import {file} --expiring permanent --overwrite-expiring -o json").json["written"] == 0

@@ -1,49 +1,39 @@
 """raftctl kv import."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import closing, contextmanager
-from itertools import groupby
-from os.path import commonprefix
-from typing import Annotated, Any, Final
-
-from msgspec.structs import replace
+from typing import Annotated, Any
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.cluster import Cluster
-from raftctl.commands.kv.export_file import ExportReader, Item, NotAsWritten
+from raftctl.commands.kv.export_file import ExportReader, NotAsWritten
 from raftctl.commands.kv.import_formats import READERS, FormatReader, recognize
 from raftctl.commands.kv.import_selection import Selection
+from raftctl.commands.kv.import_writes import Importer
 from raftctl.commands.kv.input_file import InputFile, open_input
 from raftctl.commands.kv.json_stream import WrongFormat
-from raftctl.commands.kv.parts import read_with_ttls
 from raftctl.commands.kv.pipeline import Pipeline
-from raftctl.commands.kv.store import DRY_RUN, evaluate, stopped_halfway
-from raftctl.commands.kv.values import decode_text, kv_result
+from raftctl.commands.kv.store import DRY_RUN
+from raftctl.commands.kv.values import decode_text
 from raftctl.output.report import Report
 from raftctl.output.text import escape_key
-from raftctl.view.keys import readable_prefixes
-from raftnode.client.transport import Deadline
-from raftnode.config.errors import CommandError, UsageError
-from raftnode.config.interrupts import tell_if_interrupted
-from raftnode.wire import kv
+from raftnode.config.errors import UsageError
 from raftnode.wire.counted import counted
-
-ENTRY_KEYS: Final = 100
-"""How many keys one transaction writes."""
 
 FORMAT = Opt("--format", "The file's format. For an edited export, give jsonl.", "WORD", ("export", *READERS))
 FROM = Opt("--from", "Only the keys that begin with this; without it, the export's prefix.", "PREFIX")
 TO = Opt("--to", "Replace that beginning with this.", "PREFIX")
 EXPIRING = Opt(
     "--expiring",
-    "For keys with a time to live. keep starts that time again. skip leaves these keys out, and permanent imports "
-    "them without that time.",
+    "For keys that have a time to live in the file. keep starts that time again. skip leaves these keys out, and "
+    "permanent imports them without that time.",
     "WORD",
     ("keep", "skip", "permanent"),
 )
-
-Put = kv.Put | kv.PutExpiring
+OVERWRITE_EXPIRING = Opt(
+    "--overwrite-expiring",
+    "Also write keys with a time to live in the cluster, which can break a lock (--expiring is about the file).",
+)
 
 
 @command("kv import", connects=True, timeout=30.0)
@@ -56,6 +46,7 @@ def import_(
     to: Annotated[str | None, TO] = None,
     if_absent: Annotated[bool, Opt("--if-absent", "Leave existing keys as they are.")] = False,
     expiring: Annotated[str, EXPIRING] = "keep",
+    overwrite_expiring: Annotated[bool, OVERWRITE_EXPIRING] = False,
     hex_: Annotated[bool, Opt("--hex", "The prefixes are given in hexadecimal.")] = False,
     dry_run: Annotated[bool, DRY_RUN] = False,
 ) -> None:
@@ -81,14 +72,23 @@ def import_(
     The keys are written in many steps, which other clients can see. Keys that already have their value are not written,
     unless the export has a time to live for them. So if an import stops, run it again. --timeout is for each step.
 
-    If only the cluster has a time to live for a key, it stays, because the key may be a lock. A warning counts these
-    keys.
+    A key that has a time to live in the cluster is left alone, because it may be a lock. This also holds for a lock
+    that is acquired during the import. Such keys count as unchanged, and in JSON also as unchanged_expiring.
+
+    --overwrite-expiring writes these keys too. A key then gets the file's time to live, or keeps its own if the file
+    has none. If that shortens the time of a held lock, the lock can get a second holder.
 
     Only keys with a time to live raise the cluster's feature level. Older versions refuse them: to move data to such a
     cluster, give --expiring skip, or --expiring permanent if none of these keys is a lock.
 
     Example: raftctl kv import users.jsonl --from users/ --to old/users/
     """
+    if if_absent and overwrite_expiring:
+        raise UsageError(
+            "--if-absent and --overwrite-expiring exclude each other",
+            "--if-absent overwrites no key",
+            "leave one of them out",
+        )
     old, new = (None if text is None else decode_text(text, hex_=hex_, what="prefix") for text in (from_, to))
     with open_input(file) as source:
         with _name_format(ctx, source, format_):
@@ -98,22 +98,47 @@ def import_(
         if isinstance(reader, FormatReader) and reader.warning:
             ctx.note(f"warning: {reader.warning}")
         with ctx.cluster() as cluster, closing(Pipeline(ctx, cluster)) as pipeline:
-            run = _Import(
-                ctx, cluster, pipeline, if_absent=if_absent, permanent=expiring == "permanent", dry_run=dry_run
+            run = Importer(
+                ctx,
+                cluster,
+                pipeline,
+                if_absent=if_absent,
+                overwrite_expiring=overwrite_expiring,
+                permanent=expiring == "permanent",
+                dry_run=dry_run,
             )
             run.write_all(chosen)
-    unchanged = run.seen - run.written
-    counts: dict[str, Any] = {"written": run.written, "unchanged": unchanged, "skipped": chosen.skipped}
-    if run.still_expiring:
-        counts["still_expiring"] = run.still_expiring
-        ctx.note(
-            f"warning: {counted(run.still_expiring, 'key')} without a time to live in the export will still expire",
-            f"a write keeps the time to live that a key has in the cluster; first: '{escape_key(run.first_expiring)}'",
-            "to keep such a key, write it with --ttl 0; or delete it, and import again",
-        )
+    if not if_absent:
+        _warn_of_expiring(ctx, run)
+    unchanged, left_alone = run.seen - run.written, run.left_alone.count
+    counts: dict[str, Any] = {
+        "written": run.written,
+        "unchanged": unchanged,
+        "unchanged_expiring": left_alone,
+        "skipped": chosen.skipped,
+    }
+    if run.still_expiring.count:
+        counts["still_expiring"] = run.still_expiring.count
     text = f"{counted(run.written, 'key')} {'to write' if dry_run else 'written'}, {unchanged} unchanged"
+    text += f" ({left_alone} with a time to live)" if left_alone else ""
     text += f", {chosen.skipped} skipped" if chosen.skipped else ""
     ctx.output.emit(Report("kv.import", *ctx.changed(run.written > 0, text, **counts, export_revision=reader.revision)))
+
+
+def _warn_of_expiring(ctx: CommandContext, run: Importer) -> None:
+    """Warn of the keys that have a time to live in the cluster."""
+    if (keys := run.left_alone).count:
+        ctx.note(
+            f"warning: the import does not write {counted(keys.count, 'key')} with a time to live in the cluster",
+            f"such a key may be a lock; first: '{escape_key(keys.first)}'",
+            f"if none of them is a lock, overwrite them: {ctx.again(overwrite_expiring=True)}",
+        )
+    elif (keys := run.still_expiring).count:
+        ctx.note(
+            f"warning: {counted(keys.count, 'key')} without a time to live in the export will still expire",
+            f"a write keeps the time to live that a key has in the cluster; first: '{escape_key(keys.first)}'",
+            "to keep such a key, write it with --ttl 0; or delete it, and import again",
+        )
 
 
 @contextmanager
@@ -134,131 +159,3 @@ def _name_format(ctx: CommandContext, source: InputFile, given: str) -> Iterator
         else:
             error.next_step = f"for other data, give --format {'|'.join(READERS)}; or {error.next_step}"
         raise
-
-
-class _Import:
-    """Compares keys with those of a cluster, and writes those that differ."""
-
-    def __init__(
-        self,
-        ctx: CommandContext,
-        cluster: Cluster,
-        pipeline: Pipeline,
-        *,
-        if_absent: bool,
-        permanent: bool,
-        dry_run: bool,
-    ) -> None:
-        self._ctx = ctx
-        self._cluster = cluster
-        self._pipeline = pipeline
-        self._if_absent = if_absent
-        self._dry_run = dry_run
-        self._permanent = permanent
-        self._prefixes = readable_prefixes(cluster.call_any, named=ctx.trust is not None)
-        self.seen = self.written = self.still_expiring = 0
-        self.first_expiring = b""
-        """The first key that has a time to live only in the cluster."""
-
-    def write_all(self, chosen: Selection) -> None:
-        """Raises CommandError."""
-        progress, again = self._ctx.progress(), f"run it again for the rest: {self._ctx.again()}"
-        self._check_access(chosen)
-        has_ttls = self._cluster.leader_status(self._ctx.timeout).level >= kv.LATER_LEVEL
-        if chosen.shortest is not None:
-            self._check_ttl(chosen.shortest)
-        # If the level must rise, the first write does that. So a refusal comes before anything is written.
-        in_transactions = has_ttls or chosen.shortest is not None
-
-        def done() -> str:
-            return f"after {counted(self.seen, 'key')}"
-
-        with tell_if_interrupted(lambda: (f"the import was interrupted {done()}", "what was written stays", again)):
-            try:
-                for batch in chosen.batches():
-                    puts = self._needed(batch)
-                    self.written += len(puts) if self._dry_run else self._write(puts, in_transactions=in_transactions)
-                    self.seen += len(batch)
-                    progress(f"importing: {counted(self.seen, 'key')}, {chosen.share:.0%}", chosen.share)
-            except CommandError as error:
-                if self._pipeline.has_written:
-                    raise stopped_halfway(f"the import stopped {done()}", error, again) from error
-                raise
-
-    def _check_access(self, chosen: Selection) -> None:
-        """If a key is outside the caller's prefixes, let a node refuse it before anything is written."""
-        if b"" in self._prefixes:
-            return
-        outside = next((item.key for item in chosen.items() if not item.key.startswith(self._prefixes)), None)
-        self._cluster.deadline = Deadline(self._ctx.timeout)
-        if outside is not None:
-            evaluate(self._cluster, outside, kv.Put(outside, b""))
-
-    def _check_ttl(self, put: kv.PutExpiring) -> None:
-        try:
-            evaluate(self._cluster, put.key, put)
-        except UsageError as error:
-            raise UsageError(
-                "the cluster does not accept the export's times to live",
-                error.what,
-                "leave these keys out: " + self._ctx.again(expiring="skip"),
-                code=error.code,
-            ) from error
-
-    def _needed(self, batch: Iterable[Item]) -> list[Put]:
-        """Return the writes for those keys that the cluster does not have as they should be."""
-        puts: dict[bytes, Put] = {}
-        made_permanent = set()
-        for key, value, ttl_ms, _ in batch:
-            if ttl_ms and self._permanent:
-                made_permanent.add(key)
-            expires = ttl_ms and not self._permanent
-            puts[key] = kv.PutExpiring(key, value or b"", ttl_ms) if expires else kv.Put(key, value or b"")
-        for found, has_ttl in self._present(sorted(puts)):
-            put = puts.get(found.key)
-            if self._if_absent:
-                puts.pop(found.key, None)
-            elif isinstance(put, kv.Put) and has_ttl and put.key in made_permanent:
-                puts[put.key] = kv.PutExpiring(put.key, put.value, 0)
-            elif isinstance(put, kv.Put):
-                if has_ttl:
-                    self.still_expiring += 1
-                    self.first_expiring = self.first_expiring or put.key
-                if put.value == found.value:
-                    del puts[put.key]
-        return list(puts.values())
-
-    def _present(self, keys: list[bytes]) -> Iterator[tuple[kv.KeyValue, bool]]:
-        """Give those of these sorted keys that the cluster has, and perhaps others, each with whether it expires."""
-        # The caller may have the right to read only some prefixes, so no read may span two of them.
-        for _, group in groupby(keys, lambda key: next(filter(key.startswith, self._prefixes), b"")):
-            yield from self._present_in_range(list(group))
-
-    def _present_in_range(self, keys: list[bytes]) -> Iterator[tuple[kv.KeyValue, bool]]:
-        prefix = commonprefix([keys[0], keys[-1]]) or b""  # noqa: RUF071
-        while keys:
-            self._cluster.deadline = Deadline(self._ctx.timeout)
-            query = kv.List(prefix, keys[0], len(keys), self._if_absent)
-            part, ttls_ms, _ = read_with_ttls(self._cluster, query, kv.ListResult)
-            yield from zip(part.items, map(bool, ttls_ms), strict=True)
-            keys = [key for key in keys if part.more and key > part.items[-1].key]
-
-    def _write(self, puts: list[Put], *, in_transactions: bool) -> int:
-        """Write these keys, and return how many were written. With --if-absent, another client may come first."""
-        count = 0
-        if in_transactions and len(puts) > 1:
-            groups = [puts[at : at + ENTRY_KEYS] for at in range(0, len(puts), ENTRY_KEYS)]
-            results = self._pipeline.write([self._transaction(group) for group in groups])
-            held = [kv_result(result, kv.Transacted).held for result in results]
-            left = [put for group, is_done in zip(groups, held, strict=True) if not is_done for put in group]
-            count, puts = len(puts) - len(left), left
-        if self._if_absent:
-            puts = [replace(put, expected_revision=0) for put in puts]
-        for result in self._pipeline.write(puts):
-            if not isinstance(kv.decode_result(result), kv.ConflictResult):
-                kv_result(result, kv.PutResult)
-                count += 1
-        return count
-
-    def _transaction(self, puts: list[Put]) -> kv.Transact:
-        return kv.Transact([kv.ModRevisionIs(put.key, 0) for put in puts if self._if_absent], [*puts])

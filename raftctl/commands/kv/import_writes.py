@@ -1,0 +1,248 @@
+"""Compares the keys of `raftctl kv import` with the cluster's keys, and writes the keys that differ.
+
+A key with a time to live may be a lock, so it is left alone. No condition of a write can test a time to live. So the
+import reads it together with the key's revision, and writes only if the key still has that revision. After a conflict
+it reads the key again.
+
+A busy key, such as a counter, may have a new revision at every try. The later tries therefore require only that the key
+was not created again. That still protects locks, because acquiring a lock always creates its key. Feature level 1 has
+no such condition, and no locks either: there, a busy key gets a plain Put, which cannot shorten a time to live.
+"""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from itertools import groupby
+from os.path import commonprefix
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from raftctl.cli.context import CommandContext
+from raftctl.cluster import Cluster
+from raftctl.commands.kv.export_file import Item
+from raftctl.commands.kv.import_selection import Selection
+from raftctl.commands.kv.parts import read_with_ttls
+from raftctl.commands.kv.pipeline import Pipeline
+from raftctl.commands.kv.store import evaluate, stopped_halfway
+from raftctl.commands.kv.values import kv_result
+from raftctl.output.text import escape_key
+from raftctl.view.keys import readable_prefixes
+from raftnode.client.transport import Deadline
+from raftnode.config.errors import CommandError, ConflictError, UsageError
+from raftnode.config.interrupts import tell_if_interrupted
+from raftnode.wire import kv
+from raftnode.wire.counted import counted
+
+ENTRY_KEYS: Final = 100
+"""How many keys one transaction writes."""
+
+STRICT_TRIES: Final = 10
+"""After this many conflicts, a key counts as busy."""
+TRIES_MAX: Final = 30
+
+
+@dataclass
+class KeyCount:
+    """A number of keys, and the first of them for a message."""
+
+    count: int = 0
+    first: bytes = b""
+
+    def add(self, key: bytes) -> None:
+        """Count one more key."""
+        self.count += 1
+        self.first = self.first or key
+
+
+class _Write(NamedTuple):
+    """A write, and the revisions that its key had when it was read; 0: the key did not exist."""
+
+    put: kv.Put | kv.PutExpiring
+    create_revision: int = 0
+    mod_revision: int = 0
+
+
+class Importer:
+    """Writes the keys of one import, and counts them. The flags are the command's options."""
+
+    def __init__(
+        self,
+        ctx: CommandContext,
+        cluster: Cluster,
+        pipeline: Pipeline,
+        *,
+        if_absent: bool,
+        overwrite_expiring: bool,
+        permanent: bool,
+        dry_run: bool,
+    ) -> None:
+        self._ctx = ctx
+        self._cluster = cluster
+        self._pipeline = pipeline
+        self._if_absent = if_absent
+        self._overwrite_expiring = overwrite_expiring
+        self._permanent = permanent
+        self._dry_run = dry_run
+        self._prefixes = readable_prefixes(cluster.call_any, named=ctx.trust is not None)
+        self._in_transactions = False
+        self._conflicts = KeyCount()
+        """The keys that had a conflict at every try."""
+        self.seen = self.written = 0
+        self.left_alone = KeyCount()
+        """The keys that were not written because they have a time to live in the cluster."""
+        self.still_expiring = KeyCount()
+        """The keys that have a time to live in the cluster, but not in the file."""
+
+    def write_all(self, chosen: Selection) -> None:
+        """Raises CommandError."""
+        progress, again = self._ctx.progress(), f"run it again for the rest: {self._ctx.again()}"
+        self._check_access(chosen)
+        # If the level must rise, the first write does that. So a refusal comes before anything is written.
+        self._in_transactions = self._has_transactions() or chosen.shortest is not None
+        if chosen.shortest is not None:
+            self._check_ttl(chosen.shortest)
+
+        def done() -> str:
+            return f"after {counted(self.seen, 'key')}"
+
+        with tell_if_interrupted(lambda: (f"the import was interrupted {done()}", "what was written stays", again)):
+            try:
+                for batch in chosen.batches():
+                    self._write_batch(batch)
+                    self.seen += len(batch)
+                    progress(f"importing: {counted(self.seen, 'key')}, {chosen.share:.0%}", chosen.share)
+                if self._conflicts.count:
+                    raise ConflictError(
+                        f"{counted(self._conflicts.count, 'key')} could not be written",
+                        f"other clients kept deleting and creating '{escape_key(self._conflicts.first)}'",
+                        again,
+                    )
+            except CommandError as error:
+                if self._pipeline.has_written:
+                    raise stopped_halfway(f"the import stopped {done()}", error, again) from error
+                raise
+
+    def _has_transactions(self) -> bool:
+        """Return whether the cluster's feature level allows transactions now."""
+        self._cluster.deadline = Deadline(self._ctx.timeout)
+        return self._cluster.leader_status(self._ctx.timeout).level >= kv.LATER_LEVEL
+
+    def _check_access(self, chosen: Selection) -> None:
+        """If a key is outside the caller's prefixes, let a node refuse it before anything is written."""
+        if b"" in self._prefixes:
+            return
+        outside = next((item.key for item in chosen.items() if not item.key.startswith(self._prefixes)), None)
+        self._cluster.deadline = Deadline(self._ctx.timeout)
+        if outside is not None:
+            evaluate(self._cluster, outside, kv.Put(outside, b""))
+
+    def _check_ttl(self, put: kv.PutExpiring) -> None:
+        try:
+            evaluate(self._cluster, put.key, put)
+        except UsageError as error:
+            raise UsageError(
+                "the cluster does not accept the export's times to live",
+                error.what,
+                "leave these keys out: " + self._ctx.again(expiring="skip"),
+                code=error.code,
+            ) from error
+
+    def _write_batch(self, batch: list[Item]) -> None:
+        """Read and write these keys, and repeat that for the keys that another client changed in between."""
+        items = {item.key: item for item in batch}
+        for tries in range(TRIES_MAX):
+            writes = self._needed(items)
+            if self._dry_run:
+                refused = []
+            elif tries < STRICT_TRIES:
+                refused = self._write_if_unchanged(writes)
+            else:
+                refused = self._write_busy(writes)
+            self.written += len(writes) - len(refused)
+            items = {write.put.key: items[write.put.key] for write in refused}
+            if not items:
+                return
+        for key in items:
+            self._conflicts.add(key)
+
+    # Reading.
+
+    def _needed(self, items: dict[bytes, Item]) -> list[_Write]:
+        """Return the writes that these keys need now. Count the keys that have a time to live in the cluster."""
+        writes = {key: _Write(self._put_of(item)) for key, item in items.items()}
+        for found, has_ttl in self._present(sorted(items)):
+            key = found.key
+            if key not in writes:
+                continue
+            put = writes[key].put
+            if has_ttl and not items[key].ttl_ms and not self._if_absent:
+                self.still_expiring.add(key)
+            if has_ttl and items[key].ttl_ms and self._permanent:
+                # A plain Put would keep the time to live.
+                put = kv.PutExpiring(key, put.value, 0)
+            if has_ttl and not self._overwrite_expiring:
+                self.left_alone.add(key)
+                del writes[key]
+            elif self._if_absent or (isinstance(put, kv.Put) and put.value == found.value):
+                del writes[key]
+            else:
+                writes[key] = _Write(put, found.create_revision, found.mod_revision)
+        return list(writes.values())
+
+    def _put_of(self, item: Item) -> kv.Put | kv.PutExpiring:
+        if item.ttl_ms and not self._permanent:
+            return kv.PutExpiring(item.key, item.value or b"", item.ttl_ms)
+        return kv.Put(item.key, item.value or b"")
+
+    def _present(self, keys: list[bytes]) -> Iterator[tuple[kv.KeyValue, bool]]:
+        """Give those of these sorted keys that the cluster has, and perhaps others, each with whether it expires."""
+        # The caller may have the right to read only some prefixes, so no read may span two of them.
+        for _, group in groupby(keys, lambda key: next(filter(key.startswith, self._prefixes), b"")):
+            yield from self._present_in_range(list(group))
+
+    def _present_in_range(self, keys: list[bytes]) -> Iterator[tuple[kv.KeyValue, bool]]:
+        prefix = commonprefix([keys[0], keys[-1]]) or b""  # noqa: RUF071
+        while keys:
+            self._cluster.deadline = Deadline(self._ctx.timeout)
+            query = kv.List(prefix, keys[0], len(keys), self._if_absent)
+            part, ttls_ms, _ = read_with_ttls(self._cluster, query, kv.ListResult)
+            yield from zip(part.items, map(bool, ttls_ms), strict=True)
+            keys = [key for key in keys if part.more and key > part.items[-1].key]
+
+    # Writing.
+
+    def _write_if_unchanged(self, writes: list[_Write]) -> list[_Write]:
+        """Write each key that still has the revision that was read, and return the other writes."""
+        if self._in_transactions and len(writes) > 1:
+            groups = [writes[at : at + ENTRY_KEYS] for at in range(0, len(writes), ENTRY_KEYS)]
+            applied = map(_was_applied, self._pipeline.write([self._transaction(group) for group in groups]))
+            # One changed key fails its whole transaction. Single writes then find that key.
+            writes = [write for group, done in zip(groups, applied, strict=True) if not done for write in group]
+        if self._overwrite_expiring:
+            return self._apply_each(writes, [write.put for write in writes])
+        return self._apply_each(writes, [replace(w.put, expected_revision=w.mod_revision) for w in writes])
+
+    def _transaction(self, writes: list[_Write]) -> kv.Transact:
+        guarded = [] if self._overwrite_expiring else writes
+        return kv.Transact([kv.ModRevisionIs(w.put.key, w.mod_revision) for w in guarded], [w.put for w in writes])
+
+    def _write_busy(self, writes: list[_Write]) -> list[_Write]:
+        """Write each key that has not become a lock since it was read, and return the other writes."""
+        if not self._in_transactions and not self._has_transactions():
+            return self._apply_each(writes, [write.put for write in writes])
+        return self._apply_each(
+            writes, [kv.Transact([kv.CreateRevisionIs(w.put.key, w.create_revision)], [w.put]) for w in writes]
+        )
+
+    def _apply_each(self, writes: list[_Write], commands: list[kv.KvCommand]) -> list[_Write]:
+        """Apply one command for each write, and return the writes that had a conflict."""
+        results = self._pipeline.write(commands)
+        return [write for write, result in zip(writes, results, strict=True) if not _was_applied(result)]
+
+
+def _was_applied(data: bytes) -> bool:
+    """Return whether the write with this result was applied. Raises CommandError if the store refused it."""
+    result = kv.decode_result(data)
+    if isinstance(result, kv.PutResult | kv.ConflictResult):
+        return isinstance(result, kv.PutResult)
+    return kv_result(data, kv.Transacted).held

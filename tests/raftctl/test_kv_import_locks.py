@@ -1,0 +1,173 @@
+"""raftctl kv import leaves keys with a time to live alone, because they may be locks."""
+
+from collections.abc import Callable
+from itertools import count
+from pathlib import Path
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from raftctl.commands.kv import import_selection
+from raftctl.commands.kv.export_file import Item
+from raftnode.wire import client as wire
+from raftnode.wire import kv
+from tests.raftctl.conftest import Cli
+from tests.raftctl.test_kv_export import apply, commands, contents, export_of
+from tests.support.fake_node import FakeCluster
+
+LOCK = kv.PutExpiring(b"job", b"holder", 60_000)
+ITEMS = [Item(b"a", b"1"), Item(b"job", b"old")]
+
+
+@pytest.fixture
+def file(tmp_path: Path) -> Path:
+    return export_of(tmp_path / "keys.jsonl", ITEMS)
+
+
+@pytest.fixture(autouse=True)
+def status_has_the_level(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    status = cluster.status
+    monkeypatch.setattr(cluster, "status", lambda node: replace(status(node), level=cluster.machine.level))
+
+
+def take_lock(cluster: FakeCluster) -> None:
+    cluster.machine.raise_level(2)
+    apply(cluster, kv.Delete(LOCK.key), LOCK)
+
+
+def lock_is_untouched(cluster: FakeCluster) -> bool:
+    record = cluster.machine.record(LOCK.key)
+    return record is not None and (record.value, record.version, cluster.ttl_ms(LOCK.key)) == (LOCK.value, 1, 60_000)
+
+
+def before_each_write(cluster: FakeCluster, act: Callable[[kv.KvCommand], None]) -> None:
+    """Let another client act just before each write of the import that concerns the lock's key."""
+
+    def interfere(_node: int, request: Any) -> None:
+        if isinstance(request, wire.Write) and kv.may_write(command := kv.decode_command(request.command), LOCK.key):
+            act(command)
+
+    cluster.interfere = interfere
+
+
+@pytest.mark.parametrize(
+    ("options", "text"),
+    [
+        ("--format jsonl", '{"key":"job","value":"old","ttl_ms":6000}'),
+        ("--format jsonl", '{"key":"job","value":"holder","ttl_ms":60000}'),
+        ("--format jsonl --expiring permanent", '{"key":"job","value":"old","ttl_ms":6000}'),
+        ("--format jsonl --from x/ --to ''", '{"key":"x/job","value":"old"}'),
+        ("--format jsonl", '{"key":"job","value":"1"}\n{"op":"put","revision":7,"key":"job","value":"2"}'),
+        ("--format json --if-absent", '{"job":"old"}'),
+        ("--format etcd --expiring permanent", '{"kvs":[{"key":"am9i","value":"MQ==","lease":7}]}'),
+        ("--format consul", '[{"key":"job","flags":0,"value":"MQ=="}]'),
+    ],
+)
+def test_a_held_lock_is_left_alone_and_counted(
+    cluster: FakeCluster, cli: Cli, file: Path, options: str, text: str
+) -> None:
+    take_lock(cluster)
+    file.write_text(text)
+    for dry_run in ("--dry-run", ""):
+        got = cli(f"kv import {file} {options} {dry_run} -o json").json
+        assert (got["written"], got["unchanged"], got["unchanged_expiring"]) == (0, 1, 1)
+    assert lock_is_untouched(cluster)
+
+
+def test_the_warning_names_the_key_and_the_option_that_overwrites_it(
+    cluster: FakeCluster, cli: Cli, file: Path
+) -> None:
+    take_lock(cluster)
+    export_of(file, [Item(b"a", b"1"), Item(b"job", b"old", 6000)])
+    got = cli(f"kv import {file}")
+    assert got.out == "changed: true  1 key written, 1 unchanged (1 with a time to live)\n"
+    assert "'job'" in got.err
+    assert lock_is_untouched(cluster)
+    assert cli(*got.advice).out == "changed: true  1 key written, 1 unchanged\n"
+    assert (contents(cluster)[b"job"], cluster.ttl_ms(b"job")) == (b"old", 6000)
+
+
+def test_if_absent_does_not_warn_and_cannot_overwrite(cluster: FakeCluster, cli: Cli, file: Path) -> None:
+    take_lock(cluster)
+    assert cli(f"kv import {file} --if-absent").err == ""
+    assert cli(f"kv import {file} --if-absent --overwrite-expiring").code == 2
+
+
+def test_the_changes_in_an_export_delete_no_lock_and_write_each_key_once(
+    cluster: FakeCluster, cli: Cli, file: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """So an import never takes a key that it has just written for a lock."""
+    monkeypatch.setattr(import_selection, "BATCH_KEYS", 1)
+    take_lock(cluster)
+    export_of(file, [Item(b"a", b"1", 9000), Item(b"job", b"old"), Item(b"job", None, 0, 8), Item(b"a", b"2", 7000, 9)])
+    got = cli(f"kv import {file} -o json").json
+    assert (got["written"], got["unchanged"], contents(cluster)[b"a"], cluster.ttl_ms(b"a")) == (1, 0, b"2", 7000)
+    assert lock_is_untouched(cluster)
+
+
+@pytest.mark.parametrize("level", [1, 2])
+@pytest.mark.parametrize("existed", [False, True])
+def test_a_lock_that_is_taken_between_the_read_and_the_write_is_left_alone(
+    cluster: FakeCluster, cli: Cli, file: Path, level: int, existed: bool
+) -> None:
+    """At level 1, that lock raises the level."""
+    cluster.machine.raise_level(level)
+    if existed:
+        apply(cluster, kv.Put(b"job", b"ordinary"))
+    before_each_write(cluster, lambda _: take_lock(cluster))
+    got = cli(f"kv import {file} -o json").json
+    assert (got["written"], got["unchanged_expiring"], contents(cluster)[b"a"]) == (1, 1, b"1")
+    assert lock_is_untouched(cluster)
+
+
+def test_a_time_to_live_that_is_set_between_the_read_and_the_write_counts(
+    cluster: FakeCluster, cli: Cli, file: Path
+) -> None:
+    cluster.machine.raise_level(2)
+    apply(cluster, kv.Put(b"job", b"ordinary"))
+    before_each_write(cluster, lambda _: apply(cluster, LOCK))
+    assert cli(f"kv import {file} -o json").json["unchanged_expiring"] == 1
+    assert contents(cluster)[b"job"] == LOCK.value
+
+
+@pytest.mark.parametrize("level", [1, 2])
+def test_a_key_that_others_write_all_the_time_is_imported(
+    cluster: FakeCluster, cli: Cli, file: Path, level: int
+) -> None:
+    """The feature level stays."""
+    cluster.machine.raise_level(level)
+    before_each_write(cluster, lambda _: apply(cluster, kv.Increment(b"job", 1)))
+    assert cli(f"kv import {file} -o json").json["written"] == 2
+    assert contents(cluster) == {b"a": b"1", b"job": b"old"}
+    assert (kv.Transact in commands(cluster)) == (level == 2)
+
+
+@pytest.mark.parametrize("level", [1, 2])
+def test_a_busy_key_that_becomes_a_lock_is_left_alone(cluster: FakeCluster, cli: Cli, file: Path, level: int) -> None:
+    """The lock comes just before the first write that ignores other writes. Another key has raised the level before."""
+    cluster.machine.raise_level(level)
+
+    def act(command: kv.KvCommand) -> None:
+        cluster.machine.raise_level(2)
+        conditions = command.when if isinstance(command, kv.Transact) else []
+        if getattr(command, "expected_revision", None) is not None or kv.ModRevisionIs in map(type, conditions):
+            apply(cluster, kv.Increment(b"job", 1))
+        else:
+            take_lock(cluster)
+
+    before_each_write(cluster, act)
+    assert cli(f"kv import {file} -o json").json["unchanged_expiring"] == 1
+    assert lock_is_untouched(cluster)
+
+
+def test_a_key_that_is_always_created_anew_fails_the_import_after_the_other_keys(
+    cluster: FakeCluster, cli: Cli, file: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(import_selection, "BATCH_KEYS", 1)
+    cluster.machine.raise_level(2)
+    export_of(file, reversed(ITEMS))
+    numbers = count()
+    before_each_write(cluster, lambda _: apply(cluster, kv.Delete(b"job"), kv.Put(b"job", b"%d" % next(numbers))))
+    got = cli(f"kv import {file}")
+    assert (got.code, got.error, "'job'" in got.err, contents(cluster)[b"a"]) == (7, "E_CONFLICT", True, b"1")
