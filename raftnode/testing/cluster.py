@@ -71,6 +71,8 @@ class RaftCluster:
 
     Faults take effect before the call returns. It does not wait for the next leader, because the service under test
     should live through the election; `wait_leader()` does.
+
+    A method raises ValueError if no node has the name, if a node to kill or freeze is down, or if a node to start runs.
     """
 
     def __init__(self, nodes: NodeProcesses, proxies: ProxyProcess, resources: contextlib.ExitStack) -> None:
@@ -79,6 +81,11 @@ class RaftCluster:
         self._resources = resources
         self._frozen: set[str] = set()
         self._cut: set[str] = set()
+
+    @property
+    def names(self) -> list[str]:
+        """The nodes' names, in the order of `endpoints`."""
+        return list(self._nodes.names)
 
     @property
     def endpoints(self) -> list[str]:
@@ -101,23 +108,36 @@ class RaftCluster:
         """Wait until a node that is neither frozen nor cut off leads a majority; return its name."""
         return self._nodes.wait_leader()
 
+    def followers(self) -> list[str]:
+        """Wait for a leader; return the names of the other nodes that are not killed, frozen or cut off."""
+        leader = self.wait_leader()
+        return sorted(set(self._nodes.running) - self._nodes.silent - {leader})
+
+    def kill(self, name: str | None = None) -> str:
+        """End a node's process with SIGKILL; without a name, the leader's. Return the name, for `start()`.
+
+        Killing a frozen node ends its freeze. A node that is cut off stays cut off.
+        """
+        name = self._running_node(name)
+        self._nodes.kill(name)
+        self._frozen.discard(name)
+        self._update_silent()
+        return name
+
     def kill_leader(self) -> str:
         """End the leader's process with SIGKILL; return the node's name."""
-        name = self.wait_leader()
-        self._nodes.kill(name)
-        return name
+        return self.kill()
 
     def start(self, name: str) -> None:
         """Start a killed node again, on the data that it had, and wait until it answers."""
+        self._check_name(name)
         self._nodes.start(name)
         if name not in self._cut:
             self._nodes.wait_started(name)
 
     def freeze(self, name: str | None = None) -> Fault:
         """Stop a node's process with SIGSTOP; without a name, the leader's. Its connections stay open."""
-        name = name or self.wait_leader()
-        if name not in self._nodes.running:
-            raise ValueError(f"{name} is not running")
+        name = self._running_node(name)
         self._nodes.signal(name, signal.SIGSTOP)
         # The signal takes effect a little later than it is sent.
         os.waitid(os.P_PID, self._nodes.pid(name), os.WSTOPPED | os.WEXITED | os.WNOWAIT)
@@ -131,6 +151,7 @@ class RaftCluster:
         Nothing is carried to or from it, but no connection breaks. What was sent arrives when the fault is undone.
         """
         name = name or self.wait_leader()
+        self._check_name(name)
         self._set_cut(self._cut | {name})
         return Fault(name, lambda name: self._set_cut(self._cut - {name}))
 
@@ -139,6 +160,18 @@ class RaftCluster:
         for name in list(self._frozen):
             self._thaw(name)
         self._set_cut(set())
+
+    def _check_name(self, name: str) -> None:
+        if name not in self.names:
+            raise ValueError(f"there is no node {name!r}: the nodes are {', '.join(self.names)}")
+
+    def _running_node(self, name: str | None) -> str:
+        """Return `name`, or without one the leader's. Raises ValueError unless that node runs."""
+        name = name or self.wait_leader()
+        self._check_name(name)
+        if name not in self._nodes.running:
+            raise ValueError(f"{name} is not running")
+        return name
 
     def _thaw(self, name: str) -> None:
         if name in self._frozen:

@@ -1,9 +1,11 @@
 """A pytest plugin with real nodes for the tests of a service that uses `raftnode.client`.
 
 `raft_client` is a `Client` of a new cluster of one node, with an empty store. `raft_cluster` is a `RaftCluster`: three
-nodes with a leader, which a test can kill, freeze and cut off. Each test gets new nodes, also with pytest-xdist. They
-listen on loopback, at ports that the system chooses. Their logs stay in pytest's temporary directory. For a fixture of
-your own with another scope, use `running_cluster()` of `raftnode.testing.cluster`.
+nodes, n1, n2 and n3, with a leader. A test can kill, freeze and cut off each by name; the default is the leader.
+
+Each test gets new nodes, also with pytest-xdist. They listen on loopback, at ports that the system chooses. Their logs
+stay in pytest's temporary directory. For a fixture of your own with another scope, use `running_cluster()` of
+`raftnode.testing.cluster`.
 
 These nodes elect a leader sooner than by default, so the `ttl` of a lock or a key may be as short as 3 seconds.
 
@@ -58,6 +60,9 @@ The tests then use the fixtures by their names:
 
             with raft_cluster.cut():  # the leader's network carries nothing
                 assert visits.count("home") == 4
+
+            raft_cluster.kill(raft_cluster.followers()[0])  # or by name: kill("n2")
+            assert visits.count("home") == 5
 """
 
 from collections.abc import Iterator

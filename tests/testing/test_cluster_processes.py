@@ -79,6 +79,31 @@ def test_a_killed_node_starts_again_with_its_data(cluster: RaftCluster) -> None:
     assert item.value == b"1"
 
 
+def test_any_node_can_be_killed(cluster: RaftCluster) -> None:
+    """First a follower, then a frozen node, then the last one. All come back with their data."""
+    client = cluster.client()
+    first, second = cluster.followers()
+    assert cluster.kill(first) == first
+    with pytest.raises(ValueError, match=f"{first} is not running"):
+        cluster.kill(first)
+    client.put("survives", "1")
+    assert len(cluster.followers()) == 1
+    assert first not in cluster.followers()
+    with cluster.freeze(second):
+        cluster.kill(second)
+    (last,) = set(cluster.names) - {first, second}
+    cluster.kill(last)
+    for name in cluster.names:
+        cluster.start(name)
+    assert client.get("survives") is not None
+
+
+@pytest.mark.parametrize("method", [RaftCluster.kill, RaftCluster.start, RaftCluster.freeze, RaftCluster.cut])
+def test_the_error_for_a_wrong_name_lists_the_nodes(cluster: RaftCluster, method: type) -> None:
+    with pytest.raises(ValueError, match="there is no node 'n4': the nodes are n1, n2, n3"):
+        method(cluster, "n4")
+
+
 def test_the_error_shows_why_a_node_did_not_start(tmp_path: Path) -> None:
     """The end of the log comes with the exception, as soon as the process has ended."""
     with reserved_ports(1) as (port,):
