@@ -42,7 +42,7 @@ class Site:
     def __init__(self, path: Path) -> None:
         self.path, self.file = path, path / "cluster.toml"
         base = neighboring_ports(3)
-        self._endpoints = ",".join(f"127.0.0.1:{base + number}" for number in range(3))
+        self.endpoints = ",".join(f"127.0.0.1:{base + number}" for number in range(3))
         raftctl("cluster", "init", path, "--name", "demo", "--nodes", 3, "--base-port", base, "--tls")
 
     def install(self, name: str) -> tuple[str, dict[str, str]]:
@@ -51,7 +51,7 @@ class Site:
         (certificate,) = re.findall(r"^#   raftctl (tls client .*) -f cluster.toml$", text, re.MULTILINE)
         raftctl(*certificate.split(), "-f", self.file)
         for old, new in (
-            ("10.0.0.11:7001,10.0.0.12:7001,10.0.0.13:7001", self._endpoints),
+            ("10.0.0.11:7001,10.0.0.12:7001,10.0.0.13:7001", self.endpoints),
             ("/opt/raft/venv/bin", PROGRAMS),
             ("/opt/raft/reboot-in-turn.sh", CLUSTERS / "reboot-in-turn.sh"),
             ("/opt/raft/", f"{self.path}/pki/"),
@@ -149,6 +149,21 @@ def test_machines_reboot_in_turn(site: Site) -> None:
         assert run(*done, "n1") == 0
         assert second.stdout.read().endswith("reboots\n")
     assert [run(*done, "n2"), run(*done, "n2")] == [0, 0]
+
+
+def test_a_late_deletion_does_not_end_the_next_machines_turn(site: Site, tmp_path: Path) -> None:
+    """The turn passes to n2 just before n1's deletion arrives, as after a timeout and a second try."""
+    real = PROGRAMS / "raftctl"
+    (tmp_path / "raftctl").write_text(
+        f'#!/bin/sh\n[ "$2" != delete ] || {real} kv put ops/reboot n2\nexec {real} "$@"\n'
+    )
+    (tmp_path / "raftctl").chmod(0o755)
+    admin = {"RAFTCTL_ENDPOINTS": site.endpoints, "RAFTCTL_CREDENTIALS": f"{site.path}/pki/admin"}
+    environment = {**admin, "PATH": f"{tmp_path}:/usr/bin:/bin"}
+    script = f"{real} kv put ops/reboot n1 && {CLUSTERS}/reboot-in-turn.sh --done n1 && {real} kv get ops/reboot"
+    with started(["/bin/sh", "-c", f"{script} && {real} kv delete ops/reboot >/dev/null"], environment) as process:
+        output = process.communicate()[0]
+    assert (process.returncode, output.splitlines()[-1]) == (0, "n2")
 
 
 def test_a_virtual_address_leaves_a_host_that_is_cut_off(tmp_path: Path) -> None:

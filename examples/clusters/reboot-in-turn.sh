@@ -50,10 +50,12 @@ take_turn() {
   [ "$(raftctl kv get "$key" --raw 2>/dev/null)" = "$name" ] || raftctl kv cas "$key" --absent "$name"
 }
 
+# A deletion that has timed out may still arrive. With the revision, it cannot end the next machine's turn.
 end_turn() {
-  local holder
-  holder=$(raftctl kv get "$key" --raw) || return $(($? == 3 ? 0 : $?))
-  [ "$holder" != "$name" ] || raftctl kv delete "$key" --if-exists
+  local revision holder
+  revision=$(raftctl kv get "$key" -o jsonl | sed 's/.*"revision":\([0-9]*\).*/\1/') &&
+    holder=$(raftctl kv get "$key" --raw) || return $(($? == 3 ? 0 : $?))
+  [ "$holder" != "$name" ] || raftctl kv delete "$key" --expected-revision "$revision"
 }
 
 if $is_done; then
