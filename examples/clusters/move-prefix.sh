@@ -8,7 +8,8 @@
 #
 # It can be interrupted and run again at any time. It starts raftctl for each change, so it suits some changes a second. The
 # changes of one transaction arrive one by one, and a key that is created during the move has no time to live in the new
-# cluster. Copy common.bash along with this script.
+# cluster. Locks do not exclude each other across the two clusters, and a copied change would overwrite or delete a lock in the
+# new one: keep to the order of the steps. Copy common.bash along with this script.
 #
 # usage: move-prefix.sh FROM TO PREFIX DIR [--follow]
 #

@@ -63,9 +63,10 @@ def bench(
 ) -> None:
     """Measure requests per second and their latencies.
 
-    It writes keys under raftctl-bench/ and removes them at the end. Each connection has a session and sends its next
-    request when an answer comes. Puts and linearizable gets go to the leader; with --consistency local, gets go to all
-    nodes. --timeout limits only the search for the leader.
+    It overwrites keys under raftctl-bench/ and removes them at the end, so keep no data and no locks there.
+
+    Each connection has a session and sends its next request when an answer comes. Puts and linearizable gets go to the
+    leader; with --consistency local, gets go to all nodes. --timeout limits only the search for the leader.
 
     One Python process may be too slow to load a fast cluster: try whether --processes 2 gives more. If the load runs on
     a node's machine, it slows that node down.
