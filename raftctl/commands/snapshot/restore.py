@@ -99,6 +99,11 @@ def restore(
         snapshot=head_record(stored),
     )
     ctx.output.emit(Report("snapshot.restore", *record, names=[path]))
+    if not dry_run and level > 1:
+        ctx.note(
+            "if programs use locks, stop all nodes of the old cluster and wait for the longest time to live of a lock "
+            "before you start the new cluster: until then, a holder may still be at work"
+        )
     if not dry_run and (machine := machine_of(stored)):
         ctx.note(f"when every node is restored from the same file, start the program of {machine} on each directory")
     elif not dry_run:
