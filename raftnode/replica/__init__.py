@@ -23,7 +23,7 @@ The parts share one `Home` (`part.py`) and do not refer to the replica. These pa
     who leads next              succession.py, shutdown.py
     damaged files               scrubbing.py finds them, healing.py replaces them
     long turns                  pauses.py
-    keys that expire            requests/expiry.py
+    keys that expire            requests/expiry.py, cluster_clock.py
     members of older versions   levels.py
     reports to operators        status.py, events.py, audit.py, outages.py
 """

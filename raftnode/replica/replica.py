@@ -196,6 +196,7 @@ class Replica:
             home, durability=durability, reach=reach, evidence=evidence, successors=successors, transfers=transfers
         )
         durability.on_full = handover.disk_full
+        transfers.before_begin = requests.expiry.flush_clock
         self._quorum_watch = quorum_watch = QuorumWatch(home, evidence=evidence, pauses=pauses)
         self._transitions = Transitions(
             home,

@@ -50,6 +50,7 @@ class Shutdown(Part):
         self._alarm.set(self._deadline)
         self._watch.set(self._begun_at + self._settings.heartbeat_interval)
         self._requests.close()
+        self._requests.expiry.flush_clock()
         if self._healer.damaged_files:
             self._heals_until = self._begun_at + HEALING_SECONDS
         else:

@@ -130,6 +130,8 @@ class Transfers(Part):
         """The cause of the latest transfer."""
         self.latest_at = 0.0
         """When it began."""
+        self.before_begin: Callable[[], None] = lambda: None
+        """Called before each transfer, while this leader can still propose entries."""
 
     @property
     def under_way(self) -> bool:
@@ -150,6 +152,7 @@ class Transfers(Part):
         is added.
         """
         repeated = self._node.transfer_target == target
+        self.before_begin()
         self._node.transfer_leadership(target)
         waiting = [on_end] if on_end else []
         if repeated:

@@ -232,7 +232,7 @@ def test_a_long_time_ends_by_the_cluster_clock_whoever_leads() -> None:
     cluster.run_for(59.0)
     assert is_there(cluster, b"session")
     cluster.run_until(lambda: not is_there(cluster, b"session"), 15 * 60.0, "the end of the session")
-    assert 11 * 60 <= cluster.clock.now - begun < 20 * 60
+    assert 11 * 60 <= cluster.clock.now - begun < 13 * 60
     last = cluster.replica(cluster.leader()).node.last_log_index
     cluster.run_for(130.0)
     assert cluster.replica(cluster.leader()).node.last_log_index == last, "without such keys, nobody needs the clock"
@@ -250,7 +250,6 @@ def test_a_long_time_is_renewed_in_the_log() -> None:
     assert answer == KeptAlive(answer.id, [700_000])
     assert machine_of(cluster, leader).times.find(b"session") > before
     assert Renew([(b"session", token)]) in commands(cluster)
-    assert Clock(60_000) in commands(cluster)
 
 
 def test_many_keys_end_in_few_entries() -> None:
@@ -289,16 +288,16 @@ def test_a_renewal_that_was_confirmed_is_not_answered_after_the_leadership_is_lo
 
 
 def test_a_long_time_is_not_stretched_by_the_leader_that_stays() -> None:
-    """Each minute of the cluster clock takes a minute, however long its entry takes: the delays would add up."""
+    """The cluster clock keeps time, however long its entries take: the delays would add up."""
     cluster = Cluster(settings=SLOW)
     cluster.network.delay = (0.1, 0.1)
     ask(cluster, cluster.client(), PutExpiring(b"session", b"", 3600_000))
     times = machine_of(cluster, cluster.leader()).times
-    steps = []
-    for minute in (1, 2, 3):
-        cluster.run_until(lambda: times.clock_ms == minute * 60_000, 70.0)  # noqa: B023
-        steps.append(cluster.clock.now)
-    assert 120.0 <= steps[2] - steps[0] < 120.01
+    behind = []
+    for seconds in (10, 130):
+        cluster.run_until(lambda: times.clock_ms >= seconds * 1000, 140.0)  # noqa: B023
+        behind.append(cluster.clock.now - times.clock_ms / 1000)
+    assert 0.0 <= behind[1] - behind[0] < 0.03
 
 
 def test_a_deleted_key_costs_the_leader_nothing_any_more() -> None:
@@ -309,11 +308,12 @@ def test_a_deleted_key_costs_the_leader_nothing_any_more() -> None:
     for number in range(150):
         for command in (PutExpiring(b"%d" % number, b"", 10**10 if number % 2 else 500_000), Delete(b"%d" % number)):
             client.ask(1, wire.Write(client.next_id(), 0, 1, 0, encode(command)))
+    written = len(commands(cluster))
     cluster.run_for(61.0)
     expiry = cluster.replica(1).requests.expiry
     assert (len(expiry._short), len(expiry._long)) == (1, 0)
     assert len(expiry._short._heap) + len(expiry._long._heap) < 140
-    assert Clock(60_000) not in commands(cluster)
+    assert not any(isinstance(command, Clock) for command in commands(cluster)[written:])
 
 
 def test_a_long_renewal_whose_entry_is_replaced_is_not_answered_as_done() -> None:

@@ -2,7 +2,7 @@
 
 A key with a short time to live ends when the leader writes that it has ended. Only the leader's memory has the time.
 A long time would begin again with each new leader and never end, so it ends by the cluster clock: a number of
-milliseconds that the leader advances in the log, about once a minute.
+milliseconds that the leader advances in the log, at least once a minute.
 
     written or renewed ---- TTL ----+---- a minute ----+
                                                        deadline on the cluster clock

@@ -12,7 +12,7 @@ The time of this module passes by half a second between two turns at most. After
 therefore read before keys end.
 
 A TTL above SHORT_TTL_MS_MAX ends by the cluster clock (see `raftnode.machine.kv.times`), which the leader advances in
-the log. Its renewal is an entry, too.
+the log (see `cluster_clock`). Its renewal is an entry, too.
 """
 
 from collections import deque
@@ -28,13 +28,13 @@ from raftnode.machine.kv.record import key_of
 from raftnode.machine.sessions.machine import NO_SESSION, SessionMachine, encode_write
 from raftnode.replica.durability import Durability
 from raftnode.replica.part import Home, Part
+from raftnode.replica.requests.cluster_clock import ClusterClock
 from raftnode.replica.requests.writes import ENTRY_OVERHEAD_BYTES, UncommittedBytes
 from raftnode.storage.wal import LogFullError
 from raftnode.wire.client import KeepAlive, KeptAlive
 from raftnode.wire.kv import (
     CHANGED_KEY_BYTES_MAX,
     CHANGED_KEYS_MAX,
-    CLOCK_STEP_MS_MAX,
     KEY_BYTES_MAX,
     Clock,
     Expire,
@@ -124,11 +124,7 @@ class Expiry(Part):
         self._seen_at = home.clock()
         self._now = 0.0
         """The time of this module, in seconds."""
-        self._clock_ms = 0
-        self._clock_since = 0.0
-        """The cluster clock, and when this node proposed this time or else noticed it."""
-        self._clock_proposed = (0, 0)
-        """The term and the resulting time of the last Clock that this node proposed."""
+        self._cluster_clock = ClusterClock()
         self._looked_at = 0.0
         """When this node last looked for keys whose time is over."""
         self._term = 0
@@ -153,11 +149,7 @@ class Expiry(Part):
         seen = self._clock()
         self._now += min(seen - self._seen_at, STEP_MAX)
         self._seen_at = seen
-        if self._machine.times.clock_ms != self._clock_ms:
-            self._clock_ms = self._machine.times.clock_ms
-            # Its own entry counts from the proposal. Otherwise each minute would be longer by the time of a commit.
-            if self._clock_proposed != (self._node.current_term, self._clock_ms):
-                self._clock_since = self._now
+        self._cluster_clock.notice(self._machine.times.clock_ms, self._node.current_term, self._now)
 
     def _leads(self) -> bool:
         """Return whether this node leads and has applied an entry of its term. If so, follow the machine's state."""
@@ -169,6 +161,7 @@ class Expiry(Part):
         if self._term != node.current_term:
             self._forget()
             self._term = node.current_term
+            self._cluster_clock.lead(self._now)
             self._unread = times.pages.read_all()
             times.started = []
         while self._proposed and self._proposed[0][0] <= node.last_applied:
@@ -276,7 +269,11 @@ class Expiry(Part):
         if self._now - self._looked_at >= NEXT_SECONDS / 2 and len(self._proposed) < PROPOSED_MAX:
             self._expire(self._pop_over())
         if self._long:
-            self._advance_clock()
+            if self._cluster_clock.due <= self._now:
+                self._step_clock()
+            # A step must not be late, because it covers a minute at most.
+            if (left := self._cluster_clock.due - self._now) > 0:
+                self._alarm.set(self._seen_at + max(left, NEXT_SECONDS / 10))
 
     def _expire(self, over: list[bytes]) -> None:
         """Propose the end of these keys."""
@@ -297,17 +294,22 @@ class Expiry(Part):
         self._under_way.update(dict.fromkeys(over, index))
         self._proposed.append((index, over))
 
-    def _advance_clock(self) -> None:
-        """Propose the next minute of the cluster clock when it is over, and not later: the delays would add up."""
-        if (left := self._clock_since + CLOCK_STEP_MS_MAX / 1000 - self._now) > 0:
-            self._alarm.set(self._seen_at + max(left, NEXT_SECONDS / 10))
+    def flush_clock(self) -> None:
+        """Propose the time that the cluster clock lacks, because this node is about to stop or to hand over."""
+        # This also notices a former leader's step that was applied in the last turn.
+        self.advance()
+        if self._leads() and self._long and not self._durability.cannot_store:
+            self._step_clock()
+
+    def _step_clock(self) -> None:
+        """Propose the time since the last step of the cluster clock, unless that is next to nothing."""
+        if (step_ms := self._cluster_clock.step_ms(self._now)) < NEXT_SECONDS * 1000:
             return
         try:
-            self._propose(Clock(CLOCK_STEP_MS_MAX))
+            self._propose(Clock(step_ms))
         except ProposalRejected:
             return  # a transfer is under way: this leader or the next one does it afterwards
-        self._clock_since = self._now
-        self._clock_proposed = (self._term, self._clock_ms + CLOCK_STEP_MS_MAX)
+        self._cluster_clock.proposed(self._term, self._now)
 
     def _pop_over(self) -> list[bytes]:
         """Return keys whose time is over, as many as one entry can end."""
