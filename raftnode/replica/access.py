@@ -116,6 +116,8 @@ class Access(Part):
             return tuple(key for key, _ in request.keys)
         if type(request) is wire.AwaitLock:
             return slot_keys(request.key, request.slots)
+        if type(request) is wire.GetTtl:
+            return (request.key,)
         return ALL_KEYS if request.shows_all_keys else ()
 
     def allows_session(self, client: Hashable, request: wire.Write, by: str) -> bool:

@@ -116,6 +116,18 @@ class AwaitLock(Request["LockTurn"], frozen=True, array_like=True, gc=False, tag
         return self.wait_ms / 1000
 
 
+class GetTtl(Request["KeyTtl"], frozen=True, array_like=True, gc=False, tag=27):
+    """Read a key together with the rest of its time to live. Leader only, linearizable. It renews nothing."""
+
+    right: ClassVar = Right.READ
+    leader_only: ClassVar = True
+    uses_keys: ClassVar = True
+    is_later: ClassVar = True
+
+    key: bytes
+    with_value: bool = False
+
+
 class GetLog(Request["LogResult"], frozen=True, array_like=True, gc=False, tag=31):
     """Ask for the committed entries `first`..`last`, both included. Waits up to `wait_ms` for `first` to commit.
 
@@ -327,6 +339,7 @@ AnyRequest = (
     | EvaluateWrite
     | KeepAlive
     | AwaitLock
+    | GetTtl
     | GetStatus
     | GetLog
     | GetEvents
@@ -398,6 +411,19 @@ class LockTurn(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=76):
     holders: list[KeyValue]
     key: bytes = b""
     guard: tuple[bytes, int] | None = None
+
+
+class KeyTtl(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=77):
+    """A key at `revision`, the machine's latest. `item` is None if the key does not exist.
+
+    The value is empty without `with_value`. `ttl_ms` is the whole time to live (0: none), and `remaining_ms` its rest.
+    """
+
+    id: int
+    item: KeyValue | None
+    revision: int
+    ttl_ms: int
+    remaining_ms: int
 
 
 class LogResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=64):
@@ -531,6 +557,7 @@ Answer = (
     | KeysDigest
     | KeptAlive
     | LockTurn
+    | KeyTtl
     | Failed
 )
 

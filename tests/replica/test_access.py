@@ -38,6 +38,7 @@ ALLOWED: dict[type[AnyRequest], set[str]] = {
     wire.KeepAlive: KEYS,
     wire.AwaitLock: KEYS,
     wire.Read: KEYS | {"reader"},
+    wire.GetTtl: KEYS | {"reader"},
     wire.Watch: KEYS | {"reader"},
     wire.GetStatus: ALL,
     wire.GetCaller: ALL,
@@ -61,6 +62,7 @@ SAMPLES: dict[type[AnyRequest], Callable[[int], AnyRequest]] = {
     wire.KeepAlive: lambda at: wire.KeepAlive(at, [(b"k", 1)]),
     wire.AwaitLock: lambda at: wire.AwaitLock(at, b"k", 1, 6000),
     wire.Read: lambda at: wire.Read(at, GET),
+    wire.GetTtl: lambda at: wire.GetTtl(at, b"k"),
     wire.Watch: lambda at: wire.Watch(at, kv.encode(kv.Changes(b"", 0)), 1),
     wire.GetLog: lambda at: wire.GetLog(at, 1, 1),
     wire.GetLogDigest: lambda at: wire.GetLogDigest(at, 1, 1),
@@ -118,6 +120,8 @@ def test_prefixes_hold_for_every_key_of_a_transaction_a_deletion_and_a_renewal()
         denied(client.ask(1, wire.Write(client.next_id(), 0, 1, 0, kv.encode(command))))
         denied(client.ask(1, wire.EvaluateWrite(client.next_id(), kv.encode(command))))
     denied(client.ask(1, wire.KeepAlive(client.next_id(), [(b"app/a", 1), (b"x", 1)])))
+    denied(client.ask(1, wire.GetTtl(client.next_id(), b"x")))
+    assert isinstance(client.ask(1, wire.GetTtl(client.next_id(), b"app/a")), wire.KeyTtl)
     assert not cluster.levels
     allowed = kv.encode(kv.DeletePrefix(b"app/"))
     assert isinstance(client.ask(1, wire.Write(client.next_id(), 0, 1, 0, allowed)), wire.Written)

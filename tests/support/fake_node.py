@@ -421,6 +421,11 @@ class FakeCluster:
                 return wire.KeptAlive(0, [self.ttl_ms(key) if held else 0 for key, held in found])
             case wire.AwaitLock():
                 return self._await_lock(request)
+            case wire.GetTtl(key=key):
+                with self.machine.lock:
+                    item = self.machine.lookup(key, with_value=request.with_value)
+                    ttl_ms = self.machine.times.find(key)[0]
+                    return wire.KeyTtl(0, item, self.machine.revision, ttl_ms, ttl_ms)
             case wire.ChangeMembers() | wire.TransferLeadership():
                 return self._decide(request)
         raise AssertionError(f"no script for {request}")

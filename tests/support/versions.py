@@ -15,6 +15,7 @@ MADE: Final = {
     wire.EvaluateWrite: wire.EvaluateWrite(0, b"x"),
     wire.KeepAlive: wire.KeepAlive(0, [(b"x", 1)]),
     wire.AwaitLock: wire.AwaitLock(0, b"x", 1, 6000),
+    wire.GetTtl: wire.GetTtl(0, b"x"),
     wire.GetLog: wire.GetLog(0, 1, 1),
     wire.GetLogDigest: wire.GetLogDigest(0, 1, 1),
     wire.GetKeysDigest: wire.GetKeysDigest(0, 1),

@@ -254,6 +254,8 @@ class Router(Part):
         elif isinstance(request, wire.KeepAlive):
             self.expiry.renew(request)
             self.reads.add(client, request, since)
+        elif isinstance(request, wire.GetTtl):
+            self.reads.add(client, request, since)
         else:
             self._handlers[type(request)](client, request)
 
