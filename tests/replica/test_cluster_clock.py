@@ -84,7 +84,7 @@ def test_the_steps_grow_to_one_a_minute() -> None:
 
 
 def test_a_step_of_the_former_leader_that_commits_late_is_not_counted_twice() -> None:
-    """The new leader applies it, and stops before its next turn."""
+    """The new leader has counted the same seconds."""
     cluster = with_long_ttl(3)
     started = cluster.clock.now - SLOW.election_timeout_max
     cluster.run_for(60.0)
@@ -96,7 +96,6 @@ def test_a_step_of_the_former_leader_that_commits_late_is_not_counted_twice() ->
     others = {node: cluster.replica(node).node for node in cluster.followers(old)}
     cluster.run_until(lambda: any(core.last_applied > last for core in others.values()), what="its commit")
     new = next(node for node, core in others.items() if core.last_applied > last)
-    cluster.replica(new).begin_shutdown()
     cluster.run_for(1.0)
     assert machine_of(cluster, new).times.clock_ms / 1000 <= cluster.clock.now - started
 

@@ -123,6 +123,13 @@ class KvMachine:
         packed = self._records.get(key)
         return None if packed is None else unpack(packed)
 
+    def lookup(self, key: bytes, *, with_value: bool) -> KeyValue | None:
+        """Return `record()` for a client, with an empty value unless it wants that. Raises CommandRefused."""
+        _check_query(Get(key))
+        if (packed := self._records.get(key)) is None:
+            return None
+        return unpack(packed) if with_value else KeyValue(key, b"", *numbers_at(packed, NUMBERS_AT))
+
     def check(self, command: bytes) -> int:
         """Return the size of what a conflict or a transaction would return; 0 if that is little.
 

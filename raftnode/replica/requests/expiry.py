@@ -1,4 +1,4 @@
-"""Ends keys whose time to live (TTL) is over, and renews them.
+"""Ends keys whose time to live (TTL) is over, renews them, and reports their remaining time.
 
 Only the leader knows how long a key still has. The log only has that a key has ended. So a renewal needs no write:
 
@@ -18,7 +18,7 @@ the log (see `cluster_clock`). Its renewal is an entry, too.
 from collections import deque
 from collections.abc import Iterator
 from heapq import heapify, heappop, heappush
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftnode.core.errors import NotLeader, ProposalRejected
 from raftnode.core.types import NodeRole
@@ -31,7 +31,7 @@ from raftnode.replica.part import Home, Part
 from raftnode.replica.requests.cluster_clock import ClusterClock
 from raftnode.replica.requests.writes import ENTRY_OVERHEAD_BYTES, UncommittedBytes
 from raftnode.storage.wal import LogFullError
-from raftnode.wire.client import KeepAlive, KeptAlive
+from raftnode.wire.client import ErrorCode, Failed, GetTtl, KeepAlive, KeptAlive, KeyTtl
 from raftnode.wire.kv import (
     CHANGED_KEY_BYTES_MAX,
     CHANGED_KEYS_MAX,
@@ -68,6 +68,16 @@ PAGES_AT_ONCE: Final = 10
 """How many pages of TTLs a new leader reads in one turn. A key that was not read yet does not end."""
 
 
+class Ending(NamedTuple):
+    """An Expire entry at `log_index`, which ends a key if it still has this `mod_revision`."""
+
+    log_index: int = 0
+    mod_revision: int = 0
+
+
+NO_ENDING: Final = Ending()
+
+
 class Ends:
     """When each key ends. The time may be changed as often as a key is renewed, so the heap follows later."""
 
@@ -78,6 +88,10 @@ class Ends:
 
     def __len__(self) -> int:
         return len(self._ends)
+
+    def get(self, key: bytes) -> float | None:
+        """Return the end of a key; None if it has none."""
+        return self._ends[key][0] if key in self._ends else None
 
     def set(self, key: bytes, end: float) -> None:
         """Let a key end at this time."""
@@ -131,10 +145,12 @@ class Expiry(Part):
         """The term whose state the following fields are; 0: this node does not lead, or has not begun to."""
         self._short, self._long = Ends(), Ends()
         """The ends of keys by this module's time, and by the cluster clock."""
+        self._long_begun: dict[bytes, int] = {}
+        """When this leader started each long TTL, on the cluster clock. Its deadline has up to a minute more."""
         self._unread: PagesLeft | None = None
         """The TTLs that this leader has not read yet."""
-        self._under_way: dict[bytes, int] = {}
-        """The log index of the entry that is to end a key, if it is not applied yet."""
+        self._under_way: dict[bytes, Ending] = {}
+        """The entry that is to end a key, if it is not applied yet."""
         self._proposed: deque[tuple[int, list[bytes]]] = deque()
         """These entries with their keys."""
         self._renewing = UncommittedBytes()
@@ -167,7 +183,7 @@ class Expiry(Part):
         while self._proposed and self._proposed[0][0] <= node.last_applied:
             index, keys = self._proposed.popleft()
             for key in keys:
-                if self._under_way.get(key) == index:
+                if self._under_way.get(key, NO_ENDING).log_index == index:
                     del self._under_way[key]
                     # If the entry has not ended the key, somebody has written it again.
                     self._start(key)
@@ -182,6 +198,7 @@ class Expiry(Part):
         self._short, self._long = Ends(), Ends()
         if self._unread is not None:
             self._unread.clear()
+        self._long_begun.clear()
         self._under_way.clear()
         self._proposed.clear()
         self._renewing.clear()
@@ -192,8 +209,10 @@ class Expiry(Part):
         ttl_ms, deadline = self._machine.times.find(key)
         if deadline:
             self._long.set(key, deadline)
+            self._long_begun[key] = self._cluster_clock.now_ms(self._now)
         else:
             self._long.discard(key)
+            self._long_begun.pop(key, None)
         if ttl_ms and not deadline and key not in self._under_way:
             self._short.set(key, self._now + ttl_ms / 1000)
         else:
@@ -226,7 +245,7 @@ class Expiry(Part):
         }
         if long:
             return self._renew_in_log(long)
-        return max((self._under_way.get(key, 0) for key, _ in request.keys), default=0)
+        return max((self._under_way.get(key, NO_ENDING).log_index for key, _ in request.keys), default=0)
 
     def _renew_in_log(self, keys: dict[bytes, int]) -> int:
         """Propose the renewal of keys with a long TTL, and return the index of its last entry."""
@@ -247,6 +266,27 @@ class Expiry(Part):
             for key, created in request.keys
         ]
         return KeptAlive(request.id, kept)
+
+    # The remaining time.
+
+    def read_ttl(self, request: GetTtl) -> KeyTtl | Failed:
+        """Answer a GetTtl, now that a quorum has confirmed this leader. Raises CommandRefused."""
+        if not self._leads():
+            return Failed(request.id, ErrorCode.NOT_LEADER, f"{self._directory.own_name} no longer leads")
+        machine, key = self._machine, request.key
+        item = machine.lookup(key, with_value=request.with_value)
+        ttl_ms, deadline = machine.times.find(key)
+        if deadline:
+            now_ms = self._cluster_clock.now_ms(self._now)
+            left = min(self._long_begun.get(key, now_ms) + ttl_ms, deadline) - now_ms
+        elif (short_end := self._short.get(key)) is not None:
+            left = round((short_end - self._now) * 1000)
+        elif item is not None and self._under_way.get(key, NO_ENDING).mod_revision == item.mod_revision:
+            left = 0
+        else:
+            # The TTL has yet to begin: this leader has not read it, or a write has overtaken the key's Expire.
+            left = ttl_ms
+        return KeyTtl(request.id, item, machine.revision, ttl_ms, max(left, 0))
 
     # Ends.
 
@@ -283,20 +323,20 @@ class Expiry(Part):
             self._looked_at = self._now
         if not over:
             return
+        named = [(key, self._machine.revisions(key)[1]) for key in over]
         try:
-            index = self._propose(Expire([(key, self._machine.revisions(key)[1]) for key in over]))
+            index = self._propose(Expire(named))
         except ProposalRejected:
             # A transfer is under way. If it fails, these keys are still due.
             for key in over:
                 deadline = self._machine.times.find(key)[1]
                 (self._long if deadline else self._short).set(key, deadline or self._now)
             return
-        self._under_way.update(dict.fromkeys(over, index))
+        self._under_way.update((key, Ending(index, revision)) for key, revision in named)
         self._proposed.append((index, over))
 
     def flush_clock(self) -> None:
         """Propose the time that the cluster clock lacks, because this node is about to stop or to hand over."""
-        # This also notices a former leader's step that was applied in the last turn.
         self.advance()
         if self._leads() and self._long and not self._durability.cannot_store:
             self._step_clock()

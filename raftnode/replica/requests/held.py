@@ -143,7 +143,9 @@ class ParkedRequests(Tickets[Parked]):
 def _size_of(request: AnyRequest) -> int:
     """Return about how many bytes a waiting request takes."""
     match request:
-        case wire.Write(command=data) | wire.EvaluateWrite(command=data) | wire.Read(query=data):
+        case (
+            wire.Write(command=data) | wire.EvaluateWrite(command=data) | wire.Read(query=data) | wire.GetTtl(key=data)
+        ):
             return len(data) + ENTRY_OVERHEAD_BYTES
         case wire.ChangeMembers(operations=operations):
             return (len(operations) + 1) * ENTRY_OVERHEAD_BYTES

@@ -20,9 +20,9 @@ from raftnode.replica.part import Home, Part
 from raftnode.replica.requests.expiry import Expiry
 from raftnode.replica.requests.replies import Replies, memory_short, refusal
 from raftnode.storage.wal import LogFullError
-from raftnode.wire.client import Answer, ErrorCode, EvaluateWrite, KeepAlive, Read, ReadResult
+from raftnode.wire.client import Answer, ErrorCode, EvaluateWrite, GetTtl, KeepAlive, Read, ReadResult
 
-LinearizableRequest = Read | EvaluateWrite | KeepAlive
+LinearizableRequest = Read | EvaluateWrite | KeepAlive | GetTtl
 
 
 class WaitingRead(msgspec.Struct, gc=False):
@@ -132,6 +132,8 @@ class Reads(Part):
                 result = self._machine.query(request.query)
             elif isinstance(request, KeepAlive):
                 return self._expiry.answer(request)
+            elif isinstance(request, GetTtl):
+                return self._expiry.read_ttl(request)
             else:
                 result = self._machine.evaluate(request.command)
             node = self._node
