@@ -5,6 +5,7 @@
 `Client` blocks. `AsyncClient` is for asyncio, which is loaded only for it. Both have:
 
     put(), get(), delete(), cas(), incr()   one key; with put(ttl=) it expires
+    ttl()                                   the time until a key expires
     txn()                                   several keys at one revision, if conditions hold
     list(), delete_prefix()                 all keys with a prefix
     watch(), mirror(), history()            changes: as they happen, in a local copy, or the recent ones of a key

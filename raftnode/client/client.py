@@ -129,6 +129,14 @@ class Client:
         """
         return run(self._operations.get(key, consistency=consistency, timeout=timeout))
 
+    def ttl(self, key: Text, *, timeout: float | None = None) -> float | None:
+        """Return the seconds until a key expires; math.inf if it has no time to live, None if it does not exist.
+
+        The key may live longer: a write or a renewal starts its time again, and a new leader may extend it.
+        0 means that it is about to expire. Raises VersionMismatch if the leader is older than 0.3.0.
+        """
+        return run(self._operations.ttl(key, timeout=timeout))
+
     def delete(self, key: Text, *, expected_revision: int | None = None, timeout: float | None = None) -> bool:
         """Remove a key, and return whether it was there.
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable
 from typing import TypeVar
 
@@ -13,6 +14,7 @@ from raftnode.client.locks import HeldLock
 from raftnode.client.store import Store
 from raftnode.client.transactions import Condition, Operation, transaction
 from raftnode.wire import kv
+from raftnode.wire.client import GetTtl
 from raftnode.wire.common import MemberStatus, NodeStatus, Request
 from raftnode.wire.kv import KeyValue, Transacted
 from raftnode.wire.kv import PutResult as Written
@@ -73,6 +75,17 @@ class Operations:
         """
         query = kv.Get(as_bytes("key", key))
         return (await self._store.read(query, kv.GetResult, timeout, as_consistency(consistency))).item
+
+    async def ttl(self, key: Text, *, timeout: float | None = None) -> float | None:
+        """Return the seconds until a key expires; math.inf if it has no time to live, None if it does not exist.
+
+        The key may live longer: a write or a renewal starts its time again, and a new leader may extend it.
+        0 means that it is about to expire. Raises VersionMismatch if the leader is older than 0.3.0.
+        """
+        found = await self._store.call(GetTtl(0, as_bytes("key", key)), timeout)
+        if found.item is None:
+            return None
+        return found.remaining_ms / 1000 if found.ttl_ms else math.inf
 
     async def delete(self, key: Text, *, expected_revision: int | None = None, timeout: float | None = None) -> bool:
         """Remove a key, and return whether it was there.
