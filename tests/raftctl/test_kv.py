@@ -32,6 +32,8 @@ def test_a_value_that_was_put_is_read_back(cluster: FakeCluster, cli: Cli) -> No
         "revision": 1,
         "create_revision": 1,
         "version": 1,
+        "ttl_ms": 0,
+        "ttl_remaining_ms": None,
     }
 
 

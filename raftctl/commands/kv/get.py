@@ -1,15 +1,19 @@
 """raftctl kv get."""
 
 import sys
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
+from raftctl.cluster import Cluster
 from raftctl.commands.kv.store import CONSISTENCY, check_complete, no_such_key, read, resolve_key
 from raftctl.commands.kv.values import HEX, decode_key, get_command, pair_record
-from raftctl.output.text import escape_bytes, escape_key
+from raftctl.output.text import escape_bytes, escape_key, human_duration
 from raftnode.config.errors import NotFound, UsageError
 from raftnode.wire import one_key
+
+if TYPE_CHECKING:
+    from raftnode.wire.client import KeyTtl
 
 
 @command("kv get", connects=True)
@@ -27,18 +31,27 @@ def get(
     The value is printed on one line, with escapes; --raw writes exactly its bytes. KEY may also be written as `raftctl
     kv list` prints it.
 
+    With -o wide or json, the output also has the key's time to live (TTL), and how much of it remains:
+
+    - ttl_ms: The whole TTL in milliseconds; 0 if the key has none.
+    - ttl_remaining_ms: The time until the key expires; null if it has no TTL.
+
+    Both are null with --consistency local, for a value that was replaced, and if the leader is older than 0.3.0.
+
     With --revision, the exit code is also 3 if that value is no longer known: see `raftctl kv history`.
 
     Example: raftctl kv get greeting --raw >file
     """
     if raw and hex_:
         raise UsageError("--raw and --hex exclude each other", "both say how it is printed", "leave one of them out")
+    shows_time = not raw and ctx.output.format not in ("table", "name") and consistency != "local"
     if revision is None:
-        item = _present(ctx, key, consistency, hex_=hex_)
+        item, time = _present(ctx, key, consistency, hex_=hex_, with_time=shows_time)
     else:
         from raftctl.commands.kv.earlier import earlier_write
 
         item = earlier_write(ctx, key, revision, consistency, hex_=hex_)
+        time = _time_of(ctx, item) if shows_time else None
     if raw:
         ctx.output.emit_bytes(item.value)
         return
@@ -46,18 +59,24 @@ def get(
     if ctx.output.format == "table":
         ctx.output.emit_text(shown)
     else:
-        _emit_report(ctx, item, shown)
+        _emit_report(ctx, item, shown, time)
     is_shown = ctx.output.format in ("table", "wide")
     if is_shown and not hex_ and not sys.stdout.isatty() and shown.encode() != item.value:
         ctx.note("the value is printed with escapes, on one line; to write its own bytes, add --raw")
 
 
-def _present(ctx: CommandContext, key: str, consistency: str, *, hex_: bool) -> one_key.KeyValue:
-    """Return the key as it is now. Raises CommandError."""
+def _present(
+    ctx: CommandContext, key: str, consistency: str, *, hex_: bool, with_time: bool
+) -> tuple[one_key.KeyValue, "KeyTtl | None"]:
+    """Return the key as it is now, and its TTL if that is wanted and known. Raises CommandError."""
     wanted = decode_key(key, hex_=hex_)
     with ctx.cluster() as cluster:
         wanted = resolve_key(cluster, wanted, consistency, hex_=hex_)
-        result, unapplied = read(cluster, one_key.Get(wanted), one_key.GetResult, consistency)
+        if with_time and (time := _read_ttl(cluster, wanted, with_value=True)) is not None:
+            result, unapplied = one_key.GetResult(time.item, time.revision), 0
+        else:
+            time = None
+            result, unapplied = read(cluster, one_key.Get(wanted), one_key.GetResult, consistency)
     item = result.item
     check_complete(ctx, unapplied, found=item is not None)
     if item is None and consistency == "local":
@@ -68,15 +87,38 @@ def _present(ctx: CommandContext, key: str, consistency: str, *, hex_: bool) -> 
         )
     if item is None:
         raise no_such_key(ctx, wanted, result.revision, "see which there are: raftctl kv list --keys-only")
-    return item
+    return item, time
 
 
-def _emit_report(ctx: CommandContext, item: one_key.KeyValue, shown: str) -> None:
+def _time_of(ctx: CommandContext, item: one_key.KeyValue) -> "KeyTtl | None":
+    """Return the TTL of a write; None if it is not the key's last write. Raises CommandError."""
+    with ctx.cluster() as cluster:
+        time = _read_ttl(cluster, item.key, with_value=False)
+    return time if time and time.item and time.item.mod_revision == item.mod_revision else None
+
+
+def _read_ttl(cluster: Cluster, key: bytes, *, with_value: bool) -> "KeyTtl | None":
+    """Return a key with its TTL; None if the leader is too old for that. Raises CommandError."""
+    from raftnode.wire.client import GetTtl
+
+    try:
+        return cluster.call(GetTtl(0, key, with_value))
+    except UsageError as error:
+        if error.code != "E_VERSION":
+            raise
+        return None
+
+
+def _emit_report(ctx: CommandContext, item: one_key.KeyValue, shown: str, time: "KeyTtl | None") -> None:
     # Loaded here because it takes time, and most calls print only the value.
     from raftctl.output.report import Column, Report
 
     key = escape_key(item.key)
-    columns = [Column(name) for name in ("KEY", "VALUE", "REVISION", "CREATED", "VERSION")]
+    columns = [Column(name) for name in ("KEY", "VALUE", "REVISION", "CREATED", "VERSION", "TTL", "REMAINING")]
     since = (str(item.create_revision), str(item.version)) if item.version else (None, None)
-    row = [key, shown, str(item.mod_revision), *since]
-    ctx.output.emit(Report("kv.get", pair_record(item), columns=columns, rows=[row], names=[key]))
+    ttl_ms = None if time is None else time.ttl_ms
+    remaining_ms = time.remaining_ms if time is not None and ttl_ms else None
+    times = [None if ms is None else human_duration(ms / 1000) for ms in (ttl_ms, remaining_ms)]
+    row = [key, shown, str(item.mod_revision), *since, "none" if ttl_ms == 0 else times[0], times[1]]
+    record = {**pair_record(item), "ttl_ms": ttl_ms, "ttl_remaining_ms": remaining_ms}
+    ctx.output.emit(Report("kv.get", record, columns=columns, rows=[row], names=[key]))
