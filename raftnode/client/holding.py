@@ -51,8 +51,10 @@ class HoldTime:
         """When the holder must have stopped."""
         self.renew_at = sent + ttl / 3
         self.is_deleted = False
-        """Whether the cluster has said that the key is gone."""
-        self._ttl = ttl
+        """Whether the cluster has said that the key is gone, or no longer has a TTL."""
+        self.ttl = ttl
+        self.is_shortened = False
+        """Whether a write has given the key a shorter TTL."""
         self._is_lost = False
 
     @property
@@ -63,11 +65,11 @@ class HoldTime:
     @property
     def patience(self) -> float:
         """How long a renewal waits for one node, in seconds."""
-        return self._ttl / 12
+        return self.ttl / 12
 
     def may_start(self, moment: float) -> bool:
         """Return whether enough time is left to begin the work. If not, renew first, and use the `HoldTime` of that."""
-        return moment <= self.stop_at - self._ttl / 3
+        return moment <= self.stop_at - self.ttl / 3
 
     def is_lost(self, moment: float) -> bool:
         """Return whether the lock is lost. It is never regained."""
@@ -89,7 +91,8 @@ class HoldTime:
         if not ttl:
             self.lose()
             return
-        # Somebody may have given the key a shorter TTL.
-        self._ttl = min(self._ttl, ttl)
-        self.until = sent + HELD_PART * self._ttl
-        self.renew_at = sent + self._ttl / 3
+        # The cluster rounds a TTL to milliseconds.
+        self.is_shortened |= ttl < self.ttl - 0.001
+        self.ttl = min(self.ttl, ttl)
+        self.until = sent + HELD_PART * self.ttl
+        self.renew_at = sent + self.ttl / 3

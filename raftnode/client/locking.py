@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from _thread import RLock
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from heapq import heappop, heappush
 from itertools import count
@@ -18,7 +19,7 @@ from raftnode.client.reading import SILENCE_S, ChangeReader, expect
 from raftnode.client.transport import PAUSE_S, Deadline
 from raftnode.wire import kv
 from raftnode.wire.client import KEPT_KEYS_MAX, KeepAlive
-from raftnode.wire.common import ErrorCode
+from raftnode.wire.common import ErrorCode, Read
 
 if TYPE_CHECKING:
     from raftnode.client.cluster import Dispatcher
@@ -37,6 +38,11 @@ CHECK_S: Final = 1.0
 CHECKED_KEYS: Final = 100
 """If no watch covers the held keys, so many of them are renewed this often, which shows whether they still exist."""
 
+DELETED: Final = "its key was deleted, or another client has it"
+
+LOOKUP_S: Final = 0.25
+"""How long the report of lost keys may wait for the reads that find the reason."""
+
 
 def _nothing() -> None:
     pass
@@ -53,8 +59,18 @@ class HeldKey:
         """The revision up to which its changes are known."""
         self.watch_at = now() + WATCH_AFTER_S
         """From when its keeper may watch it; inf: after the next renewal."""
+        self.failure: ClientError | None = None
+        """Why its last renewal had no answer in time; None if it had one."""
+        self.refusal = "its key was deleted or overwritten"
+        """Why the cluster no longer renews it, as far as that is known. Valid if `time.is_deleted`."""
         self.on_lost: Callable[[], object] = _nothing
         """Called by its keeper, which no longer renews it. It must not wait."""
+
+    def lose(self) -> None:
+        """Record that the key is gone. If its time was over before, that remains the reason."""
+        if not self.time.is_lost(now()):
+            self.refusal = DELETED
+            self.time.lose()
 
 
 class Keeper:
@@ -94,6 +110,17 @@ class Keeper:
             self._held.discard(held)
             if not self._held:
                 self._interrupt()
+
+    def why_lost(self, held: HeldKey) -> str:
+        """Return why a key is lost, or about to be. A lost key may still exist, even without a TTL: release it."""
+        if held.time.is_deleted:
+            return held.refusal
+        reasons = []
+        if held.time.is_shortened:
+            reasons.append(f"its key was overwritten with a shorter TTL of {held.time.ttl:g}s")
+        if (failure := held.failure or self.failure) is not None:
+            reasons.append(f"no node has renewed it: {failure}")
+        return ", and ".join(reasons) or "it was not renewed in time, because this process stood still"
 
     def _enqueue(self, held: HeldKey) -> None:
         heappush(self._queue, (held.time.renew_at, next(self._numbers), held))
@@ -176,11 +203,19 @@ class Keeper:
         try:
             ttls = await renew(self._dispatcher, [(held.key, held.token) for held in batch], patience)
             self.failure, self._check_at = None, sent + CHECK_S
-            for held, ttl in zip(batch, ttls, strict=True):
+            lookup = Deadline(LOOKUP_S)
+            # The renewed keys come first, so that no lookup delays them.
+            for held, ttl in sorted(zip(batch, ttls, strict=True), key=lambda answer: not answer[1]):
+                if not ttl and held in self._held and not lookup.passed:
+                    await self._explain_refusal(held, lookup)
                 held.time.take_answer(sent, ttl, now())
                 held.watch_at = min(held.watch_at, sent)
+                if held.failure is not None and not held.time.is_lost(now()):
+                    held.failure = None
         except ClientError as error:
             self.failure = error
+            for held in batch:
+                held.failure = error
             # A refusal may have come at once.
             await self._dispatcher.network.sleep(min(max(patience.remaining(), PAUSE_S), REST_S))
         finally:
@@ -190,6 +225,14 @@ class Keeper:
                         self._forget(held)
                     else:
                         self._enqueue(held)
+
+    async def _explain_refusal(self, held: HeldKey, deadline: Deadline) -> None:
+        """Find out why a renewal was refused. If the read fails, the reason stays the general one."""
+        with suppress(ClientError):
+            query = kv.encode(kv.List(held.key, limit=1, keys_only=True))
+            items = expect((await self._dispatcher.call(Read(0, query), deadline)).result, kv.ListResult).items
+            exists = any((item.key, item.create_revision) == (held.key, held.token) for item in items)
+            held.refusal = "its key was overwritten without a TTL" if exists else DELETED
 
     async def _watch(self, held: HeldKey, changes: ChangeReader, deadline: Deadline) -> None:
         """Wait for changes of a key until the deadline."""
@@ -204,7 +247,7 @@ class Keeper:
             return
         values = [change.value for change in found.changes if change.key == held.key]
         if None in values:
-            held.time.lose()
+            held.lose()
         elif values or found.lost_before > held.seen:
             # It may be gone, or have another TTL.
             held.watch_at, self._check_at = math.inf, 0.0

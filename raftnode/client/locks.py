@@ -46,14 +46,6 @@ class SharedKeeper(Keeper):
         """Do some work in the background."""
         return start_new_thread(lambda: run(work()), ())
 
-    def why_lost(self, held: HeldKey) -> str:
-        """Return why a key is lost, or about to be."""
-        if held.time.is_deleted:
-            return "its key was deleted, or another client has it"
-        if self.failure is None:
-            return "it was not renewed in time, because this process or its event loop stood still"
-        return f"no node has renewed it: {self.failure}"
-
 
 class Claim:
     """The arguments of `lock()` or `keep()`, for one `with` block at a time. Raises TypeError, ValueError, Refused."""
@@ -333,6 +325,6 @@ async def release(store: Store, held: HeldKey) -> bool:
     limit = Deadline(min(store.timeout, LAST_S if is_lost else max(LAST_S, held.time.until - moment)))
     with suppress(ClientError):
         if not (await write_as_holder(store.dispatcher, held, [kv.Delete(held.key)], limit)).held and not is_lost:
-            held.time.lose()
+            held.lose()
             return False
     return not is_lost
