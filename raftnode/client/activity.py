@@ -37,6 +37,11 @@ class Activity:
         """Return all counters by their names."""
         return {name: value for name, value in vars(self).items() if not name.startswith("_")}
 
+    @property
+    def leader(self) -> str:
+        """The address of the leader that answered last, or "" if no leader has answered."""
+        return self._leader
+
     def __enter__(self) -> None:
         """Count a call that begins."""
         self.calls += 1
@@ -73,13 +78,14 @@ class Activity:
             _log("trying again (%d times so far): %s", self.retries, reason)
 
 
-def log_warning(text: str) -> None:
-    """Log a warning that needs an operator's attention."""
-    if (logging := sys.modules.get("logging")) is not None:
-        logging.getLogger(LOGGER).warning("%s", text)
+def log_warning(text: str, error: BaseException | None = None) -> None:
+    """Log a warning, with the traceback of `error`. If the program has not set up logging, it goes to stderr."""
+    import logging
+
+    logging.getLogger(LOGGER).warning("%s", text, exc_info=error)
 
 
 def _log(message: str, *values: object) -> None:
-    # Loading `logging` takes longer than a short command, and a program that has not loaded it shows no messages.
+    # Loading `logging` takes longer than a short command, and a program that has not loaded it shows only warnings.
     if (logging := sys.modules.get("logging")) is not None:
         logging.getLogger(LOGGER).info(message, *values)
