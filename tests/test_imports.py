@@ -113,6 +113,7 @@ RULES = (
     Rule("raftnode.client.async_locks", _own("client")),
     Rule("raftnode.client.async_network", _own("client", "wire")),
     Rule("raftnode.client.link", _own("client", "wire")),
+    Rule("raftnode.client.loop_keeper", _own("client")),
     Rule("raftnode.client.timeouts", _own("client")),
     # The simulation runs these with a clock, a network and a disk of its own.
     Rule(

@@ -13,7 +13,7 @@ import os
 import sys
 import time
 
-from raftnode.client import AsyncClient, AsyncLock, LockLost, NotDone, OutcomeUnknown, Put, Unchanged
+from raftnode.client import AsyncClient, AsyncLock, LockLost, NotDone, OutcomeUnknown, Put
 
 
 async def schedule(client: AsyncClient, lock: AsyncLock, seconds: float, command: str) -> None:
@@ -23,7 +23,7 @@ async def schedule(client: AsyncClient, lock: AsyncLock, seconds: float, command
         if last is None or float(last.value) < due:
             await client.txn(
                 # This process may stand still just here, and go on when another one has the lock.
-                when=[Unchanged(lock.key, lock.token)],
+                locked=lock,
                 then=[Put(f"jobs/{due}", json.dumps([None, command])), Put("scheduler/last", str(due))],
             )
         await asyncio.sleep(due + seconds - time.time())

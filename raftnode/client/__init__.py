@@ -9,7 +9,7 @@
     txn()                                   several keys at one revision, if conditions hold
     list(), delete_prefix()                 all keys with a prefix
     watch(), mirror(), history()            changes: as they happen, in a local copy, or the recent ones of a key
-    lock()                                  a `with` block that one client runs at a time
+    lock()                                  a lock that one client holds at a time
     keep()                                  a key that exists while a `with` block runs
     members(), status(), call()             the cluster itself
 
@@ -34,11 +34,14 @@ The modules, from the bottom up:
     reading         reads keys part by part, and their changes
     history         the result of history()
     holding         when the holder of a lock renews it, and when it must have stopped
-    locking         renews held keys, and writes as their holder
+    locking         renews held keys
+    fencing         writes that only the holder of a lock can make
     key_contender   creates a key that does not exist, or waits for its deletion
     contender       acquires locks, in the order of the leader's queue
     transactions    the conditions and operations of txn()
-    locks           the results of lock() and keep(); async_locks has those of asyncio
+    shared_keeper   the background work for locks and kept keys; loop_keeper is that of asyncio
+    locks           the result of lock()
+    kept            the result of keep(); async_locks has both for asyncio
     store           runs commands and queries within their timeouts
     operations      put, get and the others that return one answer
     iterators       the results of list() and watch(); mirror has that of mirror()
@@ -48,6 +51,7 @@ The modules, from the bottom up:
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
+    from raftnode.client.arguments import Duration as Duration
     from raftnode.client.arguments import Reading as Reading
     from raftnode.client.arguments import Text as Text
     from raftnode.client.async_client import AsyncClient as AsyncClient
@@ -77,9 +81,9 @@ if TYPE_CHECKING:
     from raftnode.client.history import History as History
     from raftnode.client.iterators import Listing as Listing
     from raftnode.client.iterators import Watcher as Watcher
+    from raftnode.client.kept import Kept as Kept
+    from raftnode.client.kept import KeptKey as KeptKey
     from raftnode.client.locks import HeldLock as HeldLock
-    from raftnode.client.locks import Kept as Kept
-    from raftnode.client.locks import KeptKey as KeptKey
     from raftnode.client.locks import Lock as Lock
     from raftnode.client.mirror import Mirror as Mirror
     from raftnode.client.operations import Members as Members
@@ -115,10 +119,9 @@ _HOMES = {
     ),
     "raftnode.client.locks": (
         "HeldLock",
-        "Kept",
-        "KeptKey",
         "Lock",
     ),
+    "raftnode.client.kept": ("Kept", "KeptKey"),
     "raftnode.client.transactions": (
         "Absent",
         "Condition",
@@ -131,6 +134,7 @@ _HOMES = {
         "Value",
     ),
     "raftnode.client.arguments": (
+        "Duration",
         "Reading",
         "Text",
     ),

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from datetime import timedelta
 from typing import Final, Literal, TypeAlias
 
 from raftnode.client.errors import Refused
@@ -13,6 +14,9 @@ from raftnode.wire.kv import VALUE_BYTES_MAX, whole_ms
 
 Text: TypeAlias = bytes | str
 """A key or a value; a str is sent as UTF-8."""
+
+Duration: TypeAlias = float | timedelta
+"""A length of time; a number counts seconds."""
 
 Reading: TypeAlias = Literal["linearizable", "local"]
 """The consistency of a read."""
@@ -79,8 +83,10 @@ def require_integer(name: str, value: int, *, least: int = -INTEGER_MAX - 1, mos
         raise ValueError(f"{name} must be from {least} to {most}, not {value}")
 
 
-def check_seconds(name: str, value: float) -> float:
+def check_seconds(name: str, value: Duration) -> float:
     """Return a time in seconds. Raises TypeError, ValueError."""
+    if isinstance(value, timedelta):
+        value = value.total_seconds()
     if isinstance(value, bool) or not hasattr(value, "__float__"):
         raise TypeError(f"{name} must be a number of seconds, not {type(value).__name__}")
     if not value >= 0:
@@ -91,11 +97,28 @@ def check_seconds(name: str, value: float) -> float:
         return math.inf
 
 
-def as_ttl_ms(ttl: float) -> int:
+def as_ttl_ms(ttl: Duration) -> int:
     """Return a time to live in milliseconds; 0: none. Raises TypeError, ValueError."""
-    if check_seconds("ttl", ttl) * 1000 > INTEGER_MAX:
+    if (seconds := check_seconds("ttl", ttl)) * 1000 > INTEGER_MAX:
         raise ValueError(f"ttl must be a number of seconds up to {INTEGER_MAX // 1000}, not {ttl}")
-    return whole_ms(ttl)
+    return whole_ms(seconds)
+
+
+def check_callback(name: str, callback: Callable[..., object], *, may_await: bool) -> None:
+    """Raise TypeError unless this can be called with one argument. Otherwise the mistake would show too late."""
+    # Loaded here, because it takes longer than a short command.
+    import inspect
+
+    if not callable(callback):
+        raise TypeError(f"{name} must be a function, not {type(callback).__name__}")
+    if not may_await and inspect.iscoroutinefunction(callback):
+        raise TypeError(f"{name} must not be a coroutine function; only AsyncClient can await it")
+    try:
+        inspect.signature(callback).bind(None)
+    except TypeError as error:
+        raise TypeError(f"{name} must take one argument: {error}") from None
+    except ValueError:
+        return  # Some built-in functions have no signature.
 
 
 def as_consistency(value: Reading) -> Consistency:

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from functools import partial
 
-from raftnode.client.arguments import Text, check_text, parse_endpoints
+from raftnode.client.arguments import Duration, Text, check_text, parse_endpoints
 from raftnode.client.async_iterators import AsyncListing, AsyncMirror, AsyncWatcher
 from raftnode.client.async_locks import AsyncKept, AsyncLock
 from raftnode.client.async_network import AsyncioNetwork, LoopSignal
+from raftnode.client.errors import ClientClosed, LockLost
 from raftnode.client.guard import ClusterGuard, load_trust
 from raftnode.client.holding import TTL_S
+from raftnode.client.loop_keeper import LoopKeeper
 from raftnode.client.operations import Operations
 from raftnode.client.reading import SILENCE_S
 from raftnode.client.store import Store
@@ -34,12 +37,13 @@ class AsyncClient(Operations):
         cluster_id: str | None = None,
         credentials: str | os.PathLike[str] | None = None,
         token: str = "",
-        timeout: float = TIMEOUT_S,
+        timeout: Duration = TIMEOUT_S,
     ) -> None:
         addresses = parse_endpoints(endpoints)
         trust = load_trust(credentials, check_text("token", token))
         guard = ClusterGuard(check_text("cluster_id", cluster_id or ""), trust=trust)
         self._network = AsyncioNetwork(guard)
+        self._is_closing = False
         super().__init__(Store(addresses, self._network, timeout))
         self._again = partial(AsyncClient, addresses, credentials=credentials, token=token, timeout=timeout)
 
@@ -49,6 +53,7 @@ class AsyncClient(Operations):
 
     async def __aenter__(self) -> AsyncClient:
         """Open the client again if it was closed."""
+        self._is_closing = False
         self._network.open()
         return self
 
@@ -56,8 +61,22 @@ class AsyncClient(Operations):
         await self.close()
 
     async def close(self) -> None:
-        """Close every connection. Calls under way end, and later calls raise ClientClosed."""
-        self._network.close()
+        """Close every connection. Calls under way end, and later calls raise ClientClosed.
+
+        It first waits up to 2 seconds for locks that are being acquired or released, so that none stays taken. A lock
+        that is held is no longer renewed, but its holder can still release it.
+        """
+        self._is_closing = True
+        with suppress(ClientClosed):
+            if (keeper := LoopKeeper.of(self._store)).unsettled:
+                await keeper.settle(self._close_now)
+                return
+        self._close_now()
+
+    def _close_now(self) -> None:
+        # If `close()` was cancelled, the client may have been opened again since.
+        if self._is_closing:
+            self._network.close()
 
     @property
     def counters(self) -> dict[str, int]:
@@ -68,9 +87,16 @@ class AsyncClient(Operations):
         return self._network.guard.activity.counters()
 
     def lock(
-        self, key: Text, *, value: Text | None = None, ttl: float = TTL_S, wait: float | None = None, slots: int = 1
+        self,
+        key: Text,
+        *,
+        value: Text | None = None,
+        ttl: Duration = TTL_S,
+        wait: Duration | None = None,
+        slots: int = 1,
+        on_lost: Callable[[LockLost], object] | None = None,
     ) -> AsyncLock:
-        """Return a lock for an `async with` block, which only one client has at a time.
+        """Return a lock for an `async with` block or `acquire()`. Only one client has it at a time.
 
         `wait` is how many seconds to wait for it; None: for ever. Raises LockTaken. `value` is what others can read at
         the key, by default this host's name. If this process dies, the lock ends after `ttl` seconds. With `slots`, so
@@ -78,10 +104,14 @@ class AsyncClient(Operations):
 
         The first answer may take the client's timeout, and raises as any write does. Later, an outage counts as
         waiting. The lock is not reentrant, and waiting clients get it in no particular order.
-        """
-        return AsyncLock(self._store, key, value, ttl=ttl, wait=wait, slots=slots)
 
-    def keep(self, key: Text, value: Text, *, ttl: float = TTL_S) -> AsyncKept:
+        `on_lost` is called once with a LockLost if the lock is lost or the client is closed. If no node renews the
+        lock, the call comes up to 5 seconds before another client can have it. From then on, the lock counts as lost.
+        An exception of `on_lost` is logged. It runs in the event loop, so it must not block; it may be async.
+        """
+        return AsyncLock(self._store, key, value, ttl=ttl, wait=wait, slots=slots, on_lost=on_lost)
+
+    def keep(self, key: Text, value: Text, *, ttl: Duration = TTL_S) -> AsyncKept:
         """Return an `async with` block in which a key exists, to register a service.
 
         If the key exists before, it is replaced. If this process dies, the key ends after `ttl` seconds.
@@ -95,7 +125,7 @@ class AsyncClient(Operations):
         start: Text = b"",
         limit: int | None = None,
         keys_only: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> AsyncListing:
         """Iterate over the keys that begin with `prefix`, in byte order: at most `limit`, from the key `start` on.
 
@@ -105,7 +135,12 @@ class AsyncClient(Operations):
         return AsyncListing(self._store.parts(prefix, start=start, limit=limit, keys_only=keys_only, timeout=timeout))
 
     def watch(
-        self, prefix: Text = b"", *, after: int | None = None, timeout: float | None = None, silence: float = SILENCE_S
+        self,
+        prefix: Text = b"",
+        *,
+        after: int | None = None,
+        timeout: Duration | None = None,
+        silence: Duration = SILENCE_S,
     ) -> AsyncWatcher:
         """Iterate over the changes of keys that begin with `prefix`, as they happen, oldest first.
 
@@ -117,7 +152,9 @@ class AsyncClient(Operations):
         """
         return AsyncWatcher(self._store.events(prefix, after=after, timeout=timeout, silence=silence))
 
-    def mirror(self, prefix: Text = b"", *, timeout: float | None = None, silence: float = SILENCE_S) -> AsyncMirror:
+    def mirror(
+        self, prefix: Text = b"", *, timeout: Duration | None = None, silence: Duration = SILENCE_S
+    ) -> AsyncMirror:
         """Return a local copy of the keys that begin with `prefix`: a mapping that follows all changes.
 
             async with client.mirror("flags/") as flags:

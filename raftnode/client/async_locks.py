@@ -3,79 +3,20 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine
+from functools import partial
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
+from typing import Self
 
-from raftnode.client.holding import now
+from raftnode.client.arguments import Duration
+from raftnode.client.errors import LockLost
+from raftnode.client.kept import Keeping, KeptKey
 from raftnode.client.locking import HeldKey
-from raftnode.client.locks import HeldLock, Keeping, KeptKey, SharedKeeper, release
-
-if TYPE_CHECKING:
-    from raftnode.client.cluster import Dispatcher
-
-LOOK_S: Final = 1.0
-"""How often to look at the clock: the event loop does not count the time in which the machine was suspended."""
-
-EARLY_S: Final = 0.02
-"""Blocks that must stop within this time are stopped together, because each look reads all locks."""
-
-T = TypeVar("T")
-
-
-class LoopKeeper(SharedKeeper):
-    """Renews all keys that a client holds in one event loop. A timer stops their blocks, even if the renewals hang."""
-
-    def __init__(self, dispatcher: Dispatcher) -> None:
-        super().__init__(dispatcher)
-        self._loop = asyncio.get_running_loop()
-        self._tasks: set[asyncio.Task[Any]] = set()
-        self._stops: dict[HeldKey, Callable[[], object]] = {}
-        self._timer: asyncio.TimerHandle | None = None
-        self._timer_at = 0.0
-        """When the timer fires. uvloop's handle has no `when()` if that time had passed when it was set."""
-
-    def start(self, work: Callable[[], Coroutine[Any, Any, T]]) -> asyncio.Task[T]:
-        """Do some work in a task."""
-        task = self._loop.create_task(work())
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
-        return task
-
-    def guard(self, held: HeldKey, stop: Callable[[], object]) -> None:
-        """Call `stop` once if the key is lost or about to be, unless it is removed before."""
-        self._stops[held] = stop
-        held.on_lost = lambda: self._stop(held)
-        self._look_at(held.time.stop_at)
-
-    def remove(self, held: HeldKey) -> None:
-        """Stop renewing and guarding a key."""
-        super().remove(held)
-        self._stops.pop(held, None)
-
-    def _stop(self, held: HeldKey) -> None:
-        if (stop := self._stops.pop(held, None)) is not None:
-            stop()
-
-    def _look_at(self, moment: float) -> None:
-        when = self._loop.time() + min(moment - now(), LOOK_S)
-        if self._timer is not None:
-            if self._timer_at <= when:
-                return
-            self._timer.cancel()
-        self._timer, self._timer_at = self._loop.call_at(when, self._look), when
-
-    def _look(self) -> None:
-        self._timer = None
-        soon = now() + EARLY_S
-        for held in [held for held in self._stops if held.time.stop_at <= soon or held.time.is_deleted]:
-            self._stop(held)
-        if self._stops:
-            self._look_at(min(held.time.stop_at for held in self._stops))
+from raftnode.client.locks import HeldLock, end_block
+from raftnode.client.loop_keeper import LoopKeeper
 
 
 class AsyncLock(HeldLock):
-    """A lock, which this client holds within an `async with` block.
+    """A lock, which this client holds within an `async with` block, or from `acquire()` to `release()`.
 
         async with client.lock("svc/scheduler") as lock:
             await scheduler.run()
@@ -85,34 +26,53 @@ class AsyncLock(HeldLock):
     too, but the next holder does not wait for it. Code that blocks the event loop stops the renewals as well.
     """
 
-    _keeper: LoopKeeper
+    _body: asyncio.Task[object] | None = None
+    """The task that runs the block; None outside of a block."""
+
+    async def acquire(self, blocking: bool = True, timeout: Duration | None = None) -> bool:
+        """Acquire the lock, and return False if it is still taken after `timeout`, by default the lock's `wait`.
+
+        If `blocking` is False, do not wait. Raises as `async with` does if the cluster does not answer.
+
+        Without a block, a loss cancels no task. Use `on_lost`, `check()` or `locked=` to notice it, and call
+        `release()` in any case.
+        """
+        return await self._try_acquire(LoopKeeper.of(self._store), blocking, timeout)
+
+    async def release(self) -> None:
+        """Release the lock. Raises LockLost if it was lost before, and RuntimeError if it was not acquired.
+
+        The release continues if the caller is cancelled.
+        """
+        await self._release_or_raise()
 
     async def __aenter__(self) -> Self:
         body = asyncio.current_task()
         assert body is not None, "a coroutine runs in a task"
-        held = await self._acquire(LoopKeeper.of(self._store))
+        held = await self._acquire(LoopKeeper.of(self._store), self._wait)
         self._body, self._cancelling = body, body.cancelling()
-        self._cause: Exception | None = None
-        self._keeper.guard(held, lambda: self._cancel(held))
+        self._cause: LockLost | None = None
+        self._keeper.guard(held, partial(self._stop, held))
         return self
 
-    def _cancel(self, held: HeldKey) -> None:
-        self._cause = self._lost(held, ", and the block was cancelled")
-        self._body.cancel()
+    def _stop(self, held: HeldKey) -> None:
+        if self._body is not None:
+            self._cause = self._lost(held, ", and the block was cancelled")
+            self._body.cancel()
+        super()._stop(held)
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        if (held := self._let_go()) is None:
+        body, self._body = self._body, None
+        if body is None:
             return
         cause = self._cause
-        is_only_cause = cause is not None and self._body.uncancel() <= self._cancelling
-        # The release goes on if this task is cancelled now.
-        is_held = await asyncio.shield(self._keeper.start(lambda: release(self._store, held)))
+        is_only_cause = cause is not None and body.uncancel() <= self._cancelling
+        lost = None if self._held is None else await self._release(" before the block ended")
         if cause is not None and is_only_cause and kind is asyncio.CancelledError:
             raise cause from error
-        if not is_held and kind is None:
-            raise self._lost(held, " before the block ended")
+        end_block(cause or lost, error)
 
 
 class AsyncKept(KeptKey):
@@ -125,18 +85,16 @@ class AsyncKept(KeptKey):
     """
 
     async def __aenter__(self) -> Self:
-        keeper = LoopKeeper.of(self._store)
-        await self._begin(keeper)
-        self._keeper = keeper
+        await self._begin(LoopKeeper.of(self._store))
         return self
 
     async def __aexit__(self, *_: object) -> None:
         if (keeping := self._let_go()) is not None:
-            # The removal goes on if this task is cancelled now.
-            await asyncio.shield(self._keeper.start(lambda: _end(keeping)))
+            await keeping.keeper.finish(partial(_end, keeping))
 
 
 async def _end(keeping: Keeping) -> None:
-    if isinstance(task := keeping.restoring, asyncio.Task) and task.cancel():
+    if isinstance(task := keeping.restoring, asyncio.Task) and not task.done():
+        task.cancel()
         await asyncio.wait({task})
     await keeping.end()

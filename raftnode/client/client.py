@@ -11,13 +11,15 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import TypeVar
 
-from raftnode.client.arguments import Reading, Text, check_text, parse_endpoints
+from raftnode.client.arguments import Duration, Reading, Text, check_text, parse_endpoints
 from raftnode.client.blocking import BlockingNetwork, ThreadSignal, run
+from raftnode.client.errors import LockLost
 from raftnode.client.guard import ClusterGuard, load_trust
 from raftnode.client.history import History
 from raftnode.client.holding import TTL_S
 from raftnode.client.iterators import Listing, Watcher
-from raftnode.client.locks import HeldLock, Kept, Lock
+from raftnode.client.kept import Kept
+from raftnode.client.locks import HeldLock, Lock
 from raftnode.client.mirror import Mirror
 from raftnode.client.operations import Members, Operations, Statuses
 from raftnode.client.reading import SILENCE_S
@@ -51,6 +53,8 @@ class Client:
     is the client's. A call fails at once if no endpoint listens and no node has ever answered. The logger
     `raftnode.client` reports lost connections, new leaders and repeated requests.
 
+    Every duration is a number of seconds or a timedelta.
+
     With thousands of threads, Python and the kernel can delay a call by seconds beyond its timeout. Use AsyncClient for
     that many calls at once.
     """
@@ -62,7 +66,7 @@ class Client:
         cluster_id: str | None = None,
         credentials: str | os.PathLike[str] | None = None,
         token: str = "",
-        timeout: float = TIMEOUT_S,
+        timeout: Duration = TIMEOUT_S,
     ) -> None:
         addresses = parse_endpoints(endpoints)
         trust = load_trust(credentials, check_text("token", token))
@@ -87,7 +91,7 @@ class Client:
     def close(self) -> None:
         """Close every connection. Calls of other threads end, and later calls raise ClientClosed.
 
-        A `with` opens the client again.
+        A lock is no longer renewed, but its holder can still release it. A `with` opens the client again.
         """
         self._network.close()
 
@@ -105,9 +109,9 @@ class Client:
         value: Text,
         *,
         expected_revision: int | None = None,
-        ttl: float | None = None,
+        ttl: Duration | None = None,
         locked: HeldLock | None = None,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Written:
         """Set a key to a value.
 
@@ -122,14 +126,16 @@ class Client:
             )
         )
 
-    def get(self, key: Text, *, consistency: Reading = "linearizable", timeout: float | None = None) -> KeyValue | None:
+    def get(
+        self, key: Text, *, consistency: Reading = "linearizable", timeout: Duration | None = None
+    ) -> KeyValue | None:
         """Return a key's value and revisions; None if it does not exist.
 
         A "linearizable" read is never stale. A "local" read returns what one node has now, which may be old.
         """
         return run(self._operations.get(key, consistency=consistency, timeout=timeout))
 
-    def ttl(self, key: Text, *, timeout: float | None = None) -> float | None:
+    def ttl(self, key: Text, *, timeout: Duration | None = None) -> float | None:
         """Return the seconds until a key expires; math.inf if it has no time to live, None if it does not exist.
 
         The key may live longer: a write or a renewal starts its time again, and a new leader may extend it.
@@ -137,14 +143,21 @@ class Client:
         """
         return run(self._operations.ttl(key, timeout=timeout))
 
-    def delete(self, key: Text, *, expected_revision: int | None = None, timeout: float | None = None) -> bool:
+    def delete(
+        self,
+        key: Text,
+        *,
+        expected_revision: int | None = None,
+        locked: HeldLock | None = None,
+        timeout: Duration | None = None,
+    ) -> bool:
         """Remove a key, and return whether it was there.
 
-        With `expected_revision`, only if the key is at that revision. Raises Conflict.
+        With `expected_revision`, only if the key is at that revision. Raises Conflict. `locked` is as in `put()`.
         """
-        return run(self._operations.delete(key, expected_revision=expected_revision, timeout=timeout))
+        return run(self._operations.delete(key, expected_revision=expected_revision, locked=locked, timeout=timeout))
 
-    def delete_prefix(self, prefix: Text, *, timeout: float | None = None) -> int:
+    def delete_prefix(self, prefix: Text, *, timeout: Duration | None = None) -> int:
         """Remove all keys that begin with `prefix`, and return their number. The prefix must not be empty.
 
         Keys are removed in byte order, a thousand at one revision; `timeout` is for each thousand. If the call fails
@@ -152,7 +165,7 @@ class Client:
         """
         return run(self._operations.delete_prefix(prefix, timeout=timeout))
 
-    def history(self, key: Text, *, timeout: float | None = None) -> History:
+    def history(self, key: Text, *, timeout: Duration | None = None) -> History:
         """Return the recent changes of a key, oldest first. The result says if the nodes no longer have older ones.
 
         It takes several requests; `timeout` is for each of them.
@@ -166,7 +179,7 @@ class Client:
         start: Text = b"",
         limit: int | None = None,
         keys_only: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Listing:
         """Iterate over the keys that begin with `prefix`, in byte order: at most `limit`, from the key `start` on.
 
@@ -175,19 +188,36 @@ class Client:
         """
         return Listing(self._store.parts(prefix, start=start, limit=limit, keys_only=keys_only, timeout=timeout))
 
-    def cas(self, key: Text, expected: Text | None, value: Text, *, timeout: float | None = None) -> bool:
-        """Set a key to `value` if its value is `expected` (None: no such key). Return whether it was set."""
-        return run(self._operations.cas(key, expected, value, timeout=timeout))
+    def cas(
+        self,
+        key: Text,
+        expected: Text | None,
+        value: Text,
+        *,
+        locked: HeldLock | None = None,
+        timeout: Duration | None = None,
+    ) -> bool:
+        """Set a key to `value` if its value is `expected` (None: no such key). Return whether it was set.
 
-    def incr(self, key: Text, by: int = 1, *, timeout: float | None = None) -> int:
+        `locked` is as in `put()`.
+        """
+        return run(self._operations.cas(key, expected, value, locked=locked, timeout=timeout))
+
+    def incr(self, key: Text, by: int = 1, *, locked: HeldLock | None = None, timeout: Duration | None = None) -> int:
         """Add to the decimal number at a key (a missing key counts as 0) and return the sum.
 
         Raises Refused if the value is not a number, or the sum is outside the range of a signed 64-bit integer.
+        `locked` is as in `put()`.
         """
-        return run(self._operations.incr(key, by, timeout=timeout))
+        return run(self._operations.incr(key, by, locked=locked, timeout=timeout))
 
     def watch(
-        self, prefix: Text = b"", *, after: int | None = None, timeout: float | None = None, silence: float = SILENCE_S
+        self,
+        prefix: Text = b"",
+        *,
+        after: int | None = None,
+        timeout: Duration | None = None,
+        silence: Duration = SILENCE_S,
     ) -> Watcher:
         """Iterate over the changes of keys that begin with `prefix`, as they happen, oldest first.
 
@@ -199,7 +229,7 @@ class Client:
         """
         return Watcher(self._store.events(prefix, after=after, timeout=timeout, silence=silence))
 
-    def mirror(self, prefix: Text = b"", *, timeout: float | None = None, silence: float = SILENCE_S) -> Mirror:
+    def mirror(self, prefix: Text = b"", *, timeout: Duration | None = None, silence: Duration = SILENCE_S) -> Mirror:
         """Return a local copy of the keys that begin with `prefix`: a mapping that follows all changes.
 
             with client.mirror("flags/") as flags:
@@ -215,7 +245,8 @@ class Client:
         then: Iterable[Operation] = (),
         otherwise: Iterable[Operation] = (),
         *,
-        timeout: float | None = None,
+        locked: HeldLock | None = None,
+        timeout: Duration | None = None,
     ) -> Transacted:
         """Do all operations in `then` at one revision if every condition in `when` holds, else those in `otherwise`.
 
@@ -224,13 +255,22 @@ class Client:
         The conditions are Value, Absent and Unchanged, the operations Put, Delete, Increment and Get. Each key may be
         written once. `done.held` says whether the conditions held, and `done.results` has a result for each operation.
         If an operation cannot be done, nothing changes. Raises Refused.
+
+        `locked` is as in `put()`. With it, `otherwise` may only read.
         """
-        return run(self._operations.txn(when, then, otherwise, timeout=timeout))
+        return run(self._operations.txn(when, then, otherwise, locked=locked, timeout=timeout))
 
     def lock(
-        self, key: Text, *, value: Text | None = None, ttl: float = TTL_S, wait: float | None = None, slots: int = 1
+        self,
+        key: Text,
+        *,
+        value: Text | None = None,
+        ttl: Duration = TTL_S,
+        wait: Duration | None = None,
+        slots: int = 1,
+        on_lost: Callable[[LockLost], object] | None = None,
     ) -> Lock:
-        """Return a lock for a `with` block, which only one client has at a time.
+        """Return a lock for a `with` block or `acquire()`. Only one client has it at a time.
 
         `wait` is how many seconds to wait for it; None: for ever. Raises LockTaken. `value` is what others can read at
         the key, by default this host's name. If this process dies, the lock ends after `ttl` seconds. With `slots`, so
@@ -238,24 +278,28 @@ class Client:
 
         The first answer may take the client's timeout, and raises as any write does. Later, an outage counts as
         waiting. The lock is not reentrant, and waiting clients get it in no particular order.
-        """
-        return Lock(self._store, key, value, ttl=ttl, wait=wait, slots=slots)
 
-    def keep(self, key: Text, value: Text, *, ttl: float = TTL_S) -> Kept:
+        `on_lost` is called once with a LockLost if the lock is lost or the client is closed. If no node renews the
+        lock, the call comes up to 5 seconds before another client can have it. From then on, the lock counts as lost.
+        An exception of `on_lost` is logged. It runs in a new thread.
+        """
+        return Lock(self._store, key, value, ttl=ttl, wait=wait, slots=slots, on_lost=on_lost)
+
+    def keep(self, key: Text, value: Text, *, ttl: Duration = TTL_S) -> Kept:
         """Return a `with` block in which a key exists, to register a service.
 
         If the key exists before, it is replaced. If this process dies, the key ends after `ttl` seconds.
         """
         return Kept(self._store, key, value, ttl=ttl)
 
-    def members(self, *, timeout: float | None = None) -> Members:
+    def members(self, *, timeout: Duration | None = None) -> Members:
         """Return the members as the leader sees them, in the order of their ids."""
         return run(self._operations.members(timeout=timeout))
 
-    def status(self, *, timeout: float | None = None) -> Statuses:
+    def status(self, *, timeout: Duration | None = None) -> Statuses:
         """Return the status of every node that answers, in the order of their ids. Raises NoNodeAnswers."""
         return run(self._operations.status(timeout=timeout))
 
-    def call(self, request: Request[T], *, timeout: float | None = None) -> T:
+    def call(self, request: Request[T], *, timeout: Duration | None = None) -> T:
         """Send any request of `raftnode.wire.client` to a node that can answer it. The request's id may be 0."""
         return run(self._operations.call(request, timeout=timeout))

@@ -77,6 +77,10 @@ class HoldTime:
             self._is_lost = True
         return self._is_lost
 
+    def give_up(self) -> None:
+        """Count the lock as lost before its time is over, because the holder was told to stop."""
+        self._is_lost = True
+
     def lose(self) -> None:
         """Take note that the key is gone, or has another holder."""
         self.is_deleted = self._is_lost = True

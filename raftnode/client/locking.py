@@ -1,4 +1,4 @@
-"""Renews the keys that a client holds, and writes as their holder, over any network."""
+"""Renews the keys that a client holds, over any network."""
 
 from __future__ import annotations
 
@@ -11,15 +11,13 @@ from heapq import heappop, heappush
 from itertools import count
 from typing import TYPE_CHECKING, Final
 
-from msgspec.structs import replace
-
-from raftnode.client.errors import ClientClosed, ClientError, Conflict, LockLost, OutcomeUnknown
+from raftnode.client.errors import ClientClosed, ClientError
 from raftnode.client.holding import HoldTime, now
 from raftnode.client.reading import SILENCE_S, ChangeReader, expect
 from raftnode.client.transport import PAUSE_S, Deadline
 from raftnode.wire import kv
 from raftnode.wire.client import KEPT_KEYS_MAX, KeepAlive
-from raftnode.wire.common import ErrorCode, Read
+from raftnode.wire.common import Read
 
 if TYPE_CHECKING:
     from raftnode.client.cluster import Dispatcher
@@ -135,12 +133,13 @@ class Keeper:
             if self._is_running:
                 return
             self._is_running = True
-        self._check_at = now() + CHECK_S
+        self.failure, self._check_at = None, now() + CHECK_S
         try:
             while (step := self._next_step()) is not None:
                 await step()
-        except BaseException:
-            self._is_running = False
+        except BaseException as error:
+            self.failure = ClientError(f"the renewals ended with {error!r}")
+            self._wake, self._is_running = _nothing, False
             raise
 
     def _next_step(self) -> Callable[[], Awaitable[None]] | None:
@@ -260,27 +259,6 @@ async def write_as_holder(
     """Write only if this key is still held: see `Transacted.held`. Raises as `Dispatcher.write` does."""
     command = kv.Transact([kv.CreateRevisionIs(held.key, held.token)], [*operations])
     return expect((await dispatcher.write(kv.encode(command), deadline)).result, kv.Transacted)
-
-
-def put_as_holder(key: bytes, token: int, change: kv.Put | kv.PutExpiring) -> kv.Transact:
-    """Return a transaction that writes only if the lock `key` has this token. See `result_as_holder`."""
-    conditions: list[kv.Condition] = [kv.CreateRevisionIs(key, token)]
-    if change.expected_revision is not None:
-        conditions.append(kv.ModRevisionIs(change.key, change.expected_revision))
-    return kv.Transact(conditions, [replace(change, expected_revision=None)], [kv.GetKey(key), kv.GetKey(change.key)])
-
-
-def result_as_holder(token: int, change: kv.Put | kv.PutExpiring, done: kv.Transacted) -> kv.PutResult:
-    """Return the result of that write. Raises LockLost, Conflict."""
-    match done.results:
-        case [kv.PutResult() as result]:
-            return result
-        case [kv.GetResult(item=holder), kv.GetResult(item=current)]:
-            if holder is None or holder.create_revision != token:
-                raise LockLost("nothing was written, because the lock was lost", holder)
-            actual = 0 if current is None else current.mod_revision
-            raise Conflict(f"the key's revision is {actual}; {change.expected_revision} was expected", current)
-    raise OutcomeUnknown(f"the store answers a transaction with {done.results}", ErrorCode.INTERNAL)
 
 
 async def renew(dispatcher: Dispatcher, keys: Sequence[tuple[bytes, int]], deadline: Deadline) -> list[float]:

@@ -6,13 +6,23 @@ import math
 from collections.abc import Iterable
 from typing import TypeVar
 
-from raftnode.client.arguments import Reading, Text, as_bytes, as_consistency, as_ttl_ms, check_integer, require_integer
-from raftnode.client.errors import ClientError, Conflict, NoNodeAnswers, OutcomeUnknown
+from raftnode.client.arguments import (
+    Duration,
+    Reading,
+    Text,
+    as_bytes,
+    as_consistency,
+    as_ttl_ms,
+    check_integer,
+    require_integer,
+)
+from raftnode.client.errors import ClientError, Conflict, LockLost, NoNodeAnswers, OutcomeUnknown
+from raftnode.client.fencing import KeyWrite, as_transaction, conflict_reason, fenced, only_result
 from raftnode.client.history import History, read_history
-from raftnode.client.locking import put_as_holder, result_as_holder
 from raftnode.client.locks import HeldLock
 from raftnode.client.store import Store
 from raftnode.client.transactions import Condition, Operation, transaction
+from raftnode.client.transport import Deadline
 from raftnode.wire import kv
 from raftnode.wire.client import GetTtl
 from raftnode.wire.common import MemberStatus, NodeStatus, Request
@@ -29,7 +39,8 @@ class Operations:
     """The operations of `Client` and `AsyncClient`. Each ends within its timeout, whatever goes wrong.
 
     They raise NotDone, OutcomeUnknown, Refused or ClientClosed: see `raftnode.client.errors`. Keys and values are
-    bytes, or str as UTF-8. `timeout` is for one call, in seconds; by default it is the client's.
+    bytes, or str as UTF-8. `timeout` is for one call; by default it is the client's. Every duration is a number of
+    seconds or a timedelta.
     """
 
     def __init__(self, store: Store) -> None:
@@ -41,9 +52,9 @@ class Operations:
         value: Text,
         *,
         expected_revision: int | None = None,
-        ttl: float | None = None,
+        ttl: Duration | None = None,
         locked: HeldLock | None = None,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Written:
         """Set a key to a value.
 
@@ -59,15 +70,39 @@ class Operations:
             command = kv.PutExpiring(name, content, as_ttl_ms(ttl), expected_revision)
         if locked is None:
             return await self._store.write(command, Written, timeout)
+        return await self._write_locked(command, Written, locked, timeout)
+
+    async def _write_locked(self, change: KeyWrite, expected: type[T], locked: HeldLock, timeout: Duration | None) -> T:
+        """Change one key only while the lock is held. Raises LockLost, Conflict."""
+        deadline = self._store.deadline(timeout)
+        done = await self._transact_locked(as_transaction(change), locked, deadline)
+        if not done.held:
+            current = await self.get(change.key, timeout=deadline.remaining())
+            raise Conflict(conflict_reason(change, current), current)
+        return only_result(done, expected)
+
+    async def _transact_locked(self, command: kv.Transact, locked: HeldLock, deadline: Deadline) -> Transacted:
+        """Run a transaction only while the lock is held. Raises LockLost."""
         if not isinstance(locked, HeldLock):
             raise TypeError(f"locked must be the result of lock(), not {type(locked).__name__}")
-        locked.check()
-        token = locked.token
-        done = await self._store.write(put_as_holder(locked.key, token, command), kv.Transacted, timeout)
-        return result_as_holder(token, command, done)
+        held = locked._checked()
+        done = await self._store.write(fenced(command, held.key, held.token), Transacted, deadline.seconds)
+        if done.held:
+            return done
+        try:
+            holder = await self.get(held.key, timeout=deadline.remaining())
+        except ClientError:
+            if command.when:
+                raise
+            # The lock was the only condition, so only its new holder is unknown.
+            holder = None
+        if holder is not None and holder.create_revision == held.token:
+            return done
+        held.lose()
+        raise LockLost("nothing was written, because the lock was lost", holder)
 
     async def get(
-        self, key: Text, *, consistency: Reading = "linearizable", timeout: float | None = None
+        self, key: Text, *, consistency: Reading = "linearizable", timeout: Duration | None = None
     ) -> KeyValue | None:
         """Return a key's value and revisions; None if it does not exist.
 
@@ -76,7 +111,7 @@ class Operations:
         query = kv.Get(as_bytes("key", key))
         return (await self._store.read(query, kv.GetResult, timeout, as_consistency(consistency))).item
 
-    async def ttl(self, key: Text, *, timeout: float | None = None) -> float | None:
+    async def ttl(self, key: Text, *, timeout: Duration | None = None) -> float | None:
         """Return the seconds until a key expires; math.inf if it has no time to live, None if it does not exist.
 
         The key may live longer: a write or a renewal starts its time again, and a new leader may extend it.
@@ -87,16 +122,25 @@ class Operations:
             return None
         return found.remaining_ms / 1000 if found.ttl_ms else math.inf
 
-    async def delete(self, key: Text, *, expected_revision: int | None = None, timeout: float | None = None) -> bool:
+    async def delete(
+        self,
+        key: Text,
+        *,
+        expected_revision: int | None = None,
+        locked: HeldLock | None = None,
+        timeout: Duration | None = None,
+    ) -> bool:
         """Remove a key, and return whether it was there.
 
-        With `expected_revision`, only if the key is at that revision. Raises Conflict.
+        With `expected_revision`, only if the key is at that revision. Raises Conflict. `locked` is as in `put()`.
         """
         check_integer("expected_revision", expected_revision, least=0)
         command = kv.Delete(as_bytes("key", key), expected_revision)
-        return (await self._store.write(command, kv.DeleteResult, timeout)).deleted
+        if locked is None:
+            return (await self._store.write(command, kv.DeleteResult, timeout)).deleted
+        return (await self._write_locked(command, kv.DeleteResult, locked, timeout)).deleted
 
-    async def delete_prefix(self, prefix: Text, *, timeout: float | None = None) -> int:
+    async def delete_prefix(self, prefix: Text, *, timeout: Duration | None = None) -> int:
         """Remove all keys that begin with `prefix`, and return their number. The prefix must not be empty.
 
         Keys are removed in byte order, a thousand at one revision; `timeout` is for each thousand. If the call fails
@@ -117,7 +161,7 @@ class Operations:
             if not done.more:
                 return count
 
-    async def history(self, key: Text, *, timeout: float | None = None) -> History:
+    async def history(self, key: Text, *, timeout: Duration | None = None) -> History:
         """Return the recent changes of a key, oldest first. The result says if the nodes no longer have older ones.
 
         It takes several requests; `timeout` is for each of them.
@@ -126,23 +170,42 @@ class Operations:
         present = await self._store.read(kv.Get(name), kv.GetResult, timeout)
         return await read_history(name, present, lambda query: self._store.read(query, kv.ChangesResult, timeout))
 
-    async def cas(self, key: Text, expected: Text | None, value: Text, *, timeout: float | None = None) -> bool:
-        """Set a key to `value` if its value is `expected` (None: no such key). Return whether it was set."""
+    async def cas(
+        self,
+        key: Text,
+        expected: Text | None,
+        value: Text,
+        *,
+        locked: HeldLock | None = None,
+        timeout: Duration | None = None,
+    ) -> bool:
+        """Set a key to `value` if its value is `expected` (None: no such key). Return whether it was set.
+
+        `locked` is as in `put()`.
+        """
         old = None if expected is None else as_bytes("expected", expected)
         command = kv.CompareAndSet(as_bytes("key", key), old, as_bytes("value", value))
+        if locked is not None:
+            return (await self._transact_locked(as_transaction(command), locked, self._store.deadline(timeout))).held
         try:
             await self._store.write(command, Written, timeout)
         except Conflict:
             return False
         return True
 
-    async def incr(self, key: Text, by: int = 1, *, timeout: float | None = None) -> int:
+    async def incr(
+        self, key: Text, by: int = 1, *, locked: HeldLock | None = None, timeout: Duration | None = None
+    ) -> int:
         """Add to the decimal number at a key (a missing key counts as 0) and return the sum.
 
         Raises Refused if the value is not a number, or the sum is outside the range of a signed 64-bit integer.
+        `locked` is as in `put()`.
         """
         require_integer("by", by)
-        return (await self._store.write(kv.Increment(as_bytes("key", key), by), kv.IncrementResult, timeout)).value
+        command = kv.Increment(as_bytes("key", key), by)
+        if locked is None:
+            return (await self._store.write(command, kv.IncrementResult, timeout)).value
+        return (await self._write_locked(command, kv.IncrementResult, locked, timeout)).value
 
     async def txn(
         self,
@@ -150,7 +213,8 @@ class Operations:
         then: Iterable[Operation] = (),
         otherwise: Iterable[Operation] = (),
         *,
-        timeout: float | None = None,
+        locked: HeldLock | None = None,
+        timeout: Duration | None = None,
     ) -> Transacted:
         """Do all operations in `then` at one revision if every condition in `when` holds, else those in `otherwise`.
 
@@ -159,16 +223,21 @@ class Operations:
         The conditions are Value, Absent and Unchanged, the operations Put, Delete, Increment and Get. Each key may be
         written once. `done.held` says whether the conditions held, and `done.results` has a result for each operation.
         If an operation cannot be done, nothing changes. Raises Refused.
-        """
-        return await self._store.write(transaction(when, then, otherwise), kv.Transacted, timeout)
 
-    async def members(self, *, timeout: float | None = None) -> Members:
+        `locked` is as in `put()`. With it, `otherwise` may only read.
+        """
+        command = transaction(when, then, otherwise)
+        if locked is None:
+            return await self._store.write(command, kv.Transacted, timeout)
+        return await self._transact_locked(command, locked, self._store.deadline(timeout))
+
+    async def members(self, *, timeout: Duration | None = None) -> Members:
         """Return the members as the leader sees them, in the order of their ids."""
         deadline = self._store.deadline(timeout)
         with self._store.activity:
             return (await self._store.dispatcher.leader_status(deadline)).members
 
-    async def status(self, *, timeout: float | None = None) -> Statuses:
+    async def status(self, *, timeout: Duration | None = None) -> Statuses:
         """Return the status of every node that answers, in the order of their ids. Raises NoNodeAnswers.
 
         In the leader's status, `MemberStatus.state` says whether each member can acknowledge an entry now. It is None
@@ -182,7 +251,7 @@ class Operations:
         statuses = {a.status.node_id: a.status for a in found.answers.values()}
         return [statuses[i] for i in sorted(statuses)]
 
-    async def call(self, request: Request[T], *, timeout: float | None = None) -> T:
+    async def call(self, request: Request[T], *, timeout: Duration | None = None) -> T:
         """Send any request of `raftnode.wire.client` to a node that can answer it. The request's id may be 0."""
         if not isinstance(request, Request):
             raise TypeError(f"request must be a Request of raftnode.wire.client, not {type(request).__name__}")

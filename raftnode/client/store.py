@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from raftnode.client.arguments import Text, as_bytes, check_integer, check_seconds
+from raftnode.client.arguments import Duration, Text, as_bytes, check_integer, check_seconds
 from raftnode.client.cluster import Dispatcher
 from raftnode.client.copying import Copy
 from raftnode.client.errors import NotDone
@@ -32,18 +32,19 @@ class Store:
     """
 
     def __init__(
-        self, endpoints: Sequence[str], network: ClientNetwork, timeout: float, *, blocks: bool = False
+        self, endpoints: Sequence[str], network: ClientNetwork, timeout: Duration, *, blocks: bool = False
     ) -> None:
-        self._blocks = blocks
+        self.blocks = blocks
+        self.endpoints = endpoints
         self.timeout = check_seconds("timeout", timeout)
         self.dispatcher = Dispatcher(endpoints, network, explain_s=0.0)
         self.activity = network.guard.activity
 
-    def deadline(self, timeout: float | None) -> Deadline:
+    def deadline(self, timeout: Duration | None) -> Deadline:
         """Return the deadline of a call that begins now."""
         return Deadline(self.timeout if timeout is None else check_seconds("timeout", timeout))
 
-    def write(self, command: kv.KvCommand, expected: type[R], timeout: float | None) -> Coroutine[Any, Any, R]:
+    def write(self, command: kv.KvCommand, expected: type[R], timeout: Duration | None) -> Coroutine[Any, Any, R]:
         """Apply a command exactly once, and return its result. Await it at once."""
         return self._in_turn(Dispatcher.write, kv.encode(command), expected, timeout)
 
@@ -51,19 +52,21 @@ class Store:
         self,
         query: kv.KvQuery,
         expected: type[R],
-        timeout: float | None,
+        timeout: Duration | None,
         consistency: Consistency = Consistency.LINEARIZABLE,
     ) -> Coroutine[Any, Any, R]:
         """Return the result of a query. Await it at once."""
         return self._in_turn(Dispatcher.call, Read(0, kv.encode(query), consistency), expected, timeout)
 
-    def _in_turn(self, send: Send[T], request: T, expected: type[R], timeout: float | None) -> Coroutine[Any, Any, R]:
+    def _in_turn(
+        self, send: Send[T], request: T, expected: type[R], timeout: Duration | None
+    ) -> Coroutine[Any, Any, R]:
         deadline = self.deadline(timeout)
         turns = self.dispatcher.network.scope().turns
         token = turns.take_free()
         # Thousands of threads may wait, and only one runs at a time, so the work of each delays them all. Waiting in
         # nested coroutines would cost each thread a page of stack, and more objects for the garbage collector to scan.
-        if token is None and self._blocks and (token := turns.take_blocking(deadline)) is None:
+        if token is None and self.blocks and (token := turns.take_blocking(deadline)) is None:
             with self.activity:
                 raise _not_sent(deadline)
         return self._send(send, request, expected, deadline, turns, token)
@@ -78,7 +81,7 @@ class Store:
             finally:
                 turns.give_back(token)
 
-    async def call(self, request: Request[T], timeout: float | None) -> T:
+    async def call(self, request: Request[T], timeout: Duration | None) -> T:
         """Send any request to a node that can answer it."""
         deadline = self.deadline(timeout)
         if request.wait_s() != 0.0:
@@ -94,7 +97,7 @@ class Store:
                 turns.give_back(token)
 
     def parts(
-        self, prefix: Text, *, start: Text, limit: int | None, keys_only: bool, timeout: float | None
+        self, prefix: Text, *, start: Text, limit: int | None, keys_only: bool, timeout: Duration | None
     ) -> PartReader:
         """Return a reader for the keys that begin with `prefix`, from `start` on."""
         check_integer("limit", limit)
@@ -105,13 +108,13 @@ class Store:
             lambda part: self.read(part, kv.ListResult, timeout), query, None if limit is None else max(limit, 0)
         )
 
-    def events(self, prefix: Text, *, after: int | None, timeout: float | None, silence: float) -> ChangeQueue:
+    def events(self, prefix: Text, *, after: int | None, timeout: Duration | None, silence: Duration) -> ChangeQueue:
         """Return the changes of keys that begin with `prefix`, one by one."""
         check_integer("after", after, least=0)
         until = None if timeout is None else self.deadline(timeout)
         return ChangeQueue(self._changes(prefix, silence), after, until)
 
-    def copy(self, prefix: Text, *, timeout: float | None, silence: float, signal: type[Signal]) -> Copy:
+    def copy(self, prefix: Text, *, timeout: Duration | None, silence: Duration, signal: type[Signal]) -> Copy:
         """Return an empty copy of the keys that begin with `prefix`. `timeout` is for each part that it reads."""
         self.deadline(timeout)
         return Copy(
@@ -122,7 +125,7 @@ class Store:
             signal,
         )
 
-    def _changes(self, prefix: Text, silence: float) -> ChangeReader:
+    def _changes(self, prefix: Text, silence: Duration) -> ChangeReader:
         silence = check_seconds("silence", silence)
         return ChangeReader(self.dispatcher, as_bytes("prefix", prefix), self.timeout, silence)
 

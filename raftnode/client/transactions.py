@@ -7,7 +7,7 @@ from typing import TypeVar
 
 from msgspec import Struct
 
-from raftnode.client.arguments import Text, as_bytes, as_ttl_ms, require_integer
+from raftnode.client.arguments import Duration, Text, as_bytes, as_ttl_ms, require_integer
 from raftnode.wire import kv
 
 T = TypeVar("T")
@@ -67,7 +67,7 @@ class Put(Operation, frozen=True):
 
     key: Text
     value: Text
-    ttl: float | None = None
+    ttl: Duration | None = None
 
     def encoded(self) -> kv.Operation:
         """Return it as the nodes read it. Raises TypeError, ValueError, Refused."""

@@ -1,16 +1,18 @@
 """What a program's author meets: names, types, mistakes, logs and counters."""
 
+import asyncio
 import builtins
 import inspect
 import logging
 import re
 from collections.abc import Callable, Iterator
+from datetime import timedelta
 from typing import Any
 
 import pytest
 
 import raftnode.client
-from raftnode.client import AsyncClient, Client, NotTrusted, Unchanged, Value
+from raftnode.client import AsyncClient, Client, NotTrusted, Put, Unchanged, Value
 from raftnode.client.errors import ConnectionDenied, denied_error
 from raftnode.wire import client as wire
 from raftnode.wire.hello import REJECT_TLS_REQUIRED
@@ -43,6 +45,10 @@ def client() -> Iterator[Client]:
         (lambda c: c.lock("k", ttl=None), "ttl must be a number of seconds, not NoneType"),
         (lambda c: c.lock("k", wait=False), "wait must be a number of seconds, not bool"),
         (lambda c: c.lock("k", slots=None), "slots must be an int, not NoneType"),
+        (lambda c: c.lock("k", on_lost="stop"), "on_lost must be a function, not str"),
+        (lambda c: c.lock("k", on_lost=lambda: None), "on_lost must take one argument"),
+        (lambda c: c.lock("k", on_lost=asyncio.sleep), "on_lost must not be a coroutine function"),
+        (lambda c: c.lock("k").acquire(5), "blocking must be a bool, not int"),
         (lambda c: c.keep("k", None), "value must be bytes or str, not NoneType"),
         (lambda c: c.txn(when=Value("a", "1")), "when must be a list, not Value"),
         (lambda c: c.txn(otherwise=None), "otherwise must be a list, not NoneType"),
@@ -97,6 +103,8 @@ def test_a_wrong_type_is_an_error_at_once(client: Client, call: Callable[[Any], 
         (lambda c: c.lock("k", ttl=601), "ttl must be a number of seconds above 0, and at most 600, not 601"),
         (lambda c: c.keep("k", "v", ttl=0), "ttl must be a number of seconds above 0"),
         (lambda c: c.lock("k", slots=0), "slots must be from 1 to 1000, not 0"),
+        (lambda c: c.lock("k").acquire(False, 5), "a call with blocking=False takes no timeout"),
+        (lambda c: c.lock("k", wait=timedelta(seconds=-1)), "wait must be a number of seconds from 0 on, not -1.0"),
         (lambda c: c.mirror(silence=-1), "silence must be a number of seconds from 0 on, not -1"),
         (lambda c: c.list(limit=1 << 70), "limit must be from -9223372036854775808 to 9223372036854775807"),
         (lambda c: c.put("k", "v", expected_revision=-1), "expected_revision must be from 0 to"),
@@ -109,6 +117,18 @@ def test_a_wrong_value_is_named(client: Client, call: Callable[[Any], object], m
     """With the rule that it breaks."""
     with pytest.raises(ValueError, match=re.escape(message)):
         call(client)
+
+
+def test_every_duration_can_be_a_timedelta() -> None:
+    minute, none = timedelta(minutes=1), timedelta()
+    with FakeCluster(level=2) as nodes, Client(nodes.endpoints, timeout=minute) as client:
+        client.put("a", "1", ttl=minute, timeout=minute)
+        client.txn(then=[Put("b", "1", ttl=minute)])
+        with client.lock("c", ttl=minute, wait=minute), client.keep("d", "", ttl=minute):
+            assert {nodes.ttl_ms(item.key) for item in client.list(timeout=minute)} == {60_000}
+        assert client.watch(timeout=minute, silence=minute).next(none) is None
+        with client.mirror(timeout=minute, silence=minute) as mirror:
+            assert mirror.wait(timeout=minute)
 
 
 def public_functions() -> Iterator[tuple[str, Any]]:

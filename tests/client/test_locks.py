@@ -26,9 +26,9 @@ from raftnode.client import (
     Value,
     copying,
 )
-from raftnode.client.contender import Contender
 from raftnode.client.holding import now
-from raftnode.client.locks import release
+from raftnode.client.key_contender import KeyContender
+from raftnode.client.shared_keeper import SharedKeeper
 from raftnode.client.transport import Deadline
 from raftnode.wire import client as wire
 from raftnode.wire import kv
@@ -49,7 +49,7 @@ def skip(monkeypatch: pytest.MonkeyPatch) -> Callable[[float], None]:
     """Lets seconds pass for holders, as in a suspended machine. A short TTL instead would end on a busy machine."""
     skipped: list[float] = []
     monkeypatch.setattr("raftnode.client.holding.BOOT_CLOCK", lambda: time.monotonic() + sum(skipped))
-    monkeypatch.setattr("raftnode.client.async_locks.LOOK_S", 0.01)
+    monkeypatch.setattr("raftnode.client.shared_keeper.LOOK_S", 0.01)
     monkeypatch.setattr("raftnode.client.locking.CHECK_S", 0.01)
     return skipped.append
 
@@ -221,7 +221,7 @@ def test_a_kept_key_is_removed_if_its_block_ends_while_it_is_created_again(
     nodes: FakeCluster, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The node has created it, but the client does not know the new token yet."""
-    released, claim = threading.Event(), Contender._claim
+    released, claim, release = threading.Event(), KeyContender._claim, SharedKeeper.release
 
     async def late_claim(*arguments):
         assert released.wait(30)
@@ -235,8 +235,8 @@ def test_a_kept_key_is_removed_if_its_block_ends_while_it_is_created_again(
 
     with client.keep("api/h1", "127.0.0.1:80"):
         until(lambda: nodes.count(wire.Watch))
-        monkeypatch.setattr("raftnode.client.locks.release", noted_release)
-        monkeypatch.setattr(Contender, "_claim", lambda *given: (claim if given[3] is None else late_claim)(*given))
+        monkeypatch.setattr(SharedKeeper, "release", noted_release)
+        monkeypatch.setattr(KeyContender, "_claim", lambda *given: (claim if given[3] is None else late_claim)(*given))
         change(nodes, kv.Delete(b"api/h1"))
         until(lambda: has(nodes, b"api/h1"))
     assert has(nodes, b"api/h1") is None

@@ -6,8 +6,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from raftnode.client.async_locks import LoopKeeper
 from raftnode.client.holding import now
+from raftnode.client.loop_keeper import LoopKeeper
 from tests.conftest import use_default_signals
 from tests.replica.fakes import running, until
 

@@ -149,6 +149,31 @@ def test_put_locked_can_have_another_condition(cluster: FakeCluster, cli: Cli, t
     assert "and holds monday" in again.err
 
 
+def test_the_other_writes_can_be_locked(cluster: FakeCluster, cli: Cli, token: int) -> None:
+    """A deletion by prefix cannot."""
+    assert cli("kv incr n --locked").out == "1\n"
+    assert [cli("kv cas n 1 2 --locked").code for _ in range(2)] == [0, 8]
+    assert cli("kv delete n --prefix --yes --locked").code == 2
+    assert cli("kv delete n --locked --dry-run -o json").json["would_change"]
+    assert [cli("kv delete n --locked").code for _ in range(2)] == [0, 3]
+    assert cli("kv put n 1").code == 0
+    cluster.expire(KEY)
+    assert {cli(f"kv {words} --locked").error for words in ("delete n", "incr n", "cas n 1 2")} == {"E_LOCK_LOST"}
+    assert cli("kv get n").out.strip() == "1"
+
+
+def test_large_values_do_not_change_the_errors_of_locked(cluster: FakeCluster, cli: Cli, token: int) -> None:
+    """A transaction cannot read them."""
+    large = b"x" * (kv.TRANSACT_READ_BYTES_MAX + 1)
+    take(cluster, large, b"a")
+    assert cli("kv put a 1 --locked --expected-revision 0").error == "E_CONFLICT"
+    cluster.expire(KEY)
+    take(cluster, large)
+    lost = cli("kv put a 1 --locked")
+    assert lost.error == "E_LOCK_LOST"
+    assert len(lost.err) < 1000
+
+
 @pytest.mark.parametrize("given", ["", "0", "-1", "9" * 20, "9" * 5000], ids=lambda given: given[:21])
 def test_put_locked_needs_a_lock(cluster: FakeCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch, given: str) -> None:
     """A free lock has the revision 0, so that token would write."""

@@ -1,6 +1,6 @@
 """raftctl kv put, delete, cas and incr."""
 
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
@@ -12,6 +12,11 @@ from raftctl.output.text import duration, escape_key
 from raftnode.config.errors import UsageError
 from raftnode.config.values import WHOLE_MAX
 from raftnode.wire import one_key
+
+if TYPE_CHECKING:
+    from raftnode.client.fencing import KeyWrite
+
+R = TypeVar("R")
 
 HEX_IN = Opt("--hex", "The key and the value are given in hexadecimal.")
 HEX_KEY = Opt("--hex", "The key is given in hexadecimal.")
@@ -50,12 +55,7 @@ def put(
     change: one_key.Put | one_key.PutExpiring = one_key.Put(name, content, expected_revision)
     if ttl is not None:
         change = one_key.PutExpiring(name, content, one_key.whole_ms(ttl), expected_revision)
-    if locked:
-        from raftctl.commands.lock.environment import write_locked
-
-        result = write_locked(ctx, change, dry_run=dry_run)
-    else:
-        result = write(ctx, name, change, one_key.PutResult, dry_run=dry_run)
+    result = _write(ctx, change, one_key.PutResult, locked=locked, dry_run=dry_run)
     _emit(ctx, "kv.put", name, result.revision, dry_run=dry_run, previous_revision=result.previous_revision)
 
 
@@ -70,6 +70,7 @@ def delete(
     if_exists: Annotated[bool, Opt("--if-exists", "Do not fail if the key does not exist.")] = False,
     expected_revision: Annotated[int | None, EXPECTED] = None,
     hex_: Annotated[bool, HEX_KEY] = False,
+    locked: Annotated[bool, LOCKED] = False,
     dry_run: Annotated[bool, DRY_RUN] = False,
 ) -> None:
     """Remove a key. If it does not exist, the exit code is 3; with --if-exists, it reports `changed: false`.
@@ -79,7 +80,7 @@ def delete(
     With --prefix, it shows the number of keys and asks; without a terminal it needs --yes. If no key has the prefix,
     the exit code is 0. Keys are removed in byte order, a thousand at one revision; --timeout is for each thousand. If
     the command stops, run it again. Its first use raises the cluster's feature level. After that, the nodes cannot run
-    an older version.
+    an older version. --locked works only without --prefix.
 
     Example: raftctl kv delete greeting --if-exists
       raftctl kv delete --prefix tmp/ --yes
@@ -87,6 +88,12 @@ def delete(
     if prefix and expected_revision is not None:
         raise UsageError(
             "--prefix and --expected-revision exclude each other", "each key has its own revision", "leave one out"
+        )
+    if prefix and locked:
+        raise UsageError(
+            "--prefix and --locked exclude each other",
+            "a deletion by prefix cannot depend on a lock",
+            "delete each key with --locked, or leave out --locked",
         )
     if prefix:
         from raftctl.commands.kv.delete_prefix import delete_prefix
@@ -97,7 +104,7 @@ def delete(
         raise UsageError("--all needs --prefix", "it allows an empty prefix", "add --prefix, or leave out --all")
     with ctx.cluster() as cluster:
         name = resolve_key(cluster, decode_key(key, hex_=hex_), hex_=hex_)
-    result = write(ctx, name, one_key.Delete(name, expected_revision), one_key.DeleteResult, dry_run=dry_run)
+    result = _write(ctx, one_key.Delete(name, expected_revision), one_key.DeleteResult, locked=locked, dry_run=dry_run)
     if not result.deleted and not if_exists:
         raise no_such_key(ctx, name, result.revision, "give --if-exists where a missing key is fine")
     _emit(ctx, "kv.delete", name, result.revision, changes=result.deleted, dry_run=dry_run)
@@ -113,6 +120,7 @@ def cas(
     absent: Annotated[bool, Opt("--absent", "The key must not exist; leave EXPECTED out.")] = False,
     file: Annotated[str | None, FILE] = None,
     hex_: Annotated[bool, HEX_IN] = False,
+    locked: Annotated[bool, LOCKED] = False,
     dry_run: Annotated[bool, DRY_RUN] = False,
 ) -> None:
     """Set a key only if its value is EXPECTED, or with --absent, if it does not exist. Else the exit code is 8.
@@ -136,7 +144,9 @@ def cas(
     content = take_value(value, file, hex_=hex_)
     wanted = None if expected is None else decode_text(expected, hex_=hex_, what="expected value")
     name = key_to_write(ctx, name, hex_=hex_, must_exist=not absent)
-    result = write(ctx, name, one_key.CompareAndSet(name, wanted, content), one_key.PutResult, dry_run=dry_run)
+    result = _write(
+        ctx, one_key.CompareAndSet(name, wanted, content), one_key.PutResult, locked=locked, dry_run=dry_run
+    )
     _emit(ctx, "kv.cas", name, result.revision, dry_run=dry_run, previous_revision=result.previous_revision)
 
 
@@ -147,6 +157,7 @@ def incr(
     *,
     by: Annotated[int, Opt("--by", "How much to add; may be negative.", "N", bounds=(-WHOLE_MAX - 1, WHOLE_MAX))] = 1,
     hex_: Annotated[bool, HEX_KEY] = False,
+    locked: Annotated[bool, LOCKED] = False,
     dry_run: Annotated[bool, DRY_RUN] = False,
 ) -> None:
     """Add to the decimal number at a key and print the new number.
@@ -154,8 +165,16 @@ def incr(
     Example: raftctl kv incr visits --by 5
     """
     name = key_to_write(ctx, decode_key(key, hex_=hex_), hex_=hex_)
-    result = write(ctx, name, one_key.Increment(name, by), one_key.IncrementResult, dry_run=dry_run)
+    result = _write(ctx, one_key.Increment(name, by), one_key.IncrementResult, locked=locked, dry_run=dry_run)
     _emit(ctx, "kv.incr", name, result.revision, dry_run=dry_run, value=result.value)
+
+
+def _write(ctx: CommandContext, change: "KeyWrite", expected: type[R], *, locked: bool, dry_run: bool) -> R:
+    if not locked:
+        return write(ctx, change.key, change, expected, dry_run=dry_run)
+    from raftctl.commands.lock.environment import write_locked
+
+    return write_locked(ctx, change, expected, dry_run=dry_run)
 
 
 def _emit(

@@ -1,20 +1,21 @@
-"""The variables of a program that runs under a lock, and the writes that depend on them: `kv put --locked`."""
+"""The variables of a program that runs under a lock, and the writes that depend on them: those with `--locked`."""
 
 import os
-from typing import Final
+from typing import Final, TypeVar
 
 from raftctl.cli.context import CommandContext
-from raftctl.commands.kv.store import write
-from raftctl.commands.kv.values import current_text, get_command
+from raftctl.commands.kv.store import read, write
+from raftctl.commands.kv.values import current_text, get_command, show_value
 from raftctl.commands.lock.advice import about_key
-from raftctl.output.text import escape_bytes, escape_key
-from raftnode.client.errors import Conflict, LockLost
-from raftnode.client.locking import put_as_holder, result_as_holder
-from raftnode.config.errors import ConflictError, UsageError
+from raftctl.output.text import escape_key
+from raftnode.client.fencing import KeyWrite, as_transaction, conflict_reason, fenced, only_result
+from raftnode.config.errors import CommandError, ConflictError, UsageError
 from raftnode.wire import kv
 
 KEY: Final = "RAFT_LOCK_KEY"
 TOKEN: Final = "RAFT_LOCK_TOKEN"
+
+R = TypeVar("R")
 
 
 def environment_for(ctx: CommandContext, key: bytes, token: int) -> dict[str, str]:
@@ -50,7 +51,7 @@ def outer_lock() -> tuple[bytes, int] | None:
     return os.fsencode(key), int(token)
 
 
-def write_locked(ctx: CommandContext, change: kv.Put | kv.PutExpiring, *, dry_run: bool) -> kv.PutResult:
+def write_locked(ctx: CommandContext, change: KeyWrite, expected: type[R], *, dry_run: bool) -> R:
     """Write only if the lock of this command still has the same holder. Raises CommandError."""
     if (found := outer_lock()) is None:
         raise UsageError(
@@ -59,17 +60,30 @@ def write_locked(ctx: CommandContext, change: kv.Put | kv.PutExpiring, *, dry_ru
             "run this command there: raftctl lock KEY -- COMMAND",
         )
     lock, token = found
-    done = write(ctx, change.key, put_as_holder(lock, token, change), kv.Transacted, dry_run=dry_run)
+    command = as_transaction(change)
+    done = write(ctx, change.key, fenced(command, lock, token), kv.Transacted, dry_run=dry_run)
+    if done.held:
+        return only_result(done, expected)
     try:
-        return result_as_holder(token, change, done)
-    except LockLost as error:
-        key = escape_key(lock)
-        raise ConflictError(
-            f"nothing was written: {key} was lost",
-            "it is free" if error.holder is None else f"held by {escape_bytes(error.holder.value)}",
-            f"see who has it: {about_key('lock', lock)}",
-            code="E_LOCK_LOST",
-        ) from None
-    except Conflict as error:
-        again = f"read it again: {get_command(change.key)}"
-        raise ConflictError(error.reason, current_text(error.current), again) from None
+        holder = _get(ctx, lock)
+    except CommandError as error:
+        if command.when:
+            raise
+        raise _lock_lost(lock, f"its holder could not be read: {error.what}") from None
+    if holder is None:
+        raise _lock_lost(lock, "it is free")
+    if holder.create_revision != token:
+        raise _lock_lost(lock, f"held by {show_value(holder.value, hex_=False)}")
+    current = _get(ctx, change.key)
+    again = f"read it again: {get_command(change.key)}"
+    raise ConflictError(conflict_reason(change, current), current_text(current), again)
+
+
+def _get(ctx: CommandContext, key: bytes) -> kv.KeyValue | None:
+    with ctx.cluster() as cluster:
+        return read(cluster, kv.Get(key), kv.GetResult, "linearizable")[0].item
+
+
+def _lock_lost(lock: bytes, why: str) -> ConflictError:
+    what = f"nothing was written: {escape_key(lock)} was lost"
+    return ConflictError(what, why, f"see who has it: {about_key('lock', lock)}", code="E_LOCK_LOST")
