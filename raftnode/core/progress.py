@@ -81,7 +81,7 @@ class Progress:
         self.probe: tuple[int, int] | None = None
         """In PROBE: (last index, bytes) of the one request in flight."""
         self.unanswered = False
-        """A probe was sent and not answered yet: the next one carries no entries."""
+        """A probe was sent and not answered yet: the next one carries no entries. Other answers do not count."""
         self.inflight: deque[tuple[int, int]] = deque()
         """(last index, bytes) of each unacknowledged request in REPLICATE."""
         self.inflight_bytes = 0
@@ -157,7 +157,7 @@ class Progress:
         if self.probe is None or (rejected_index and rejected_index != self.next_index - 1):
             return False
         self.next_index = max(self.match_index + 1, min(self.next_index - 1, next_hint))
-        self.probe = None
+        self.probe, self.unanswered = None, False
         return True
 
     def become_probe(self) -> None:
@@ -222,7 +222,7 @@ class Progress:
             self.catch_up_target, self.catch_up_started = last_index, now
 
     def _clear_window(self) -> None:
-        self.is_spare = False
+        self.is_spare = self.unanswered = False
         self.inflight.clear()
         self.inflight_bytes = 0
 

@@ -19,6 +19,9 @@ from raftnode.core.types import EntryKind, LogEntry, NodeId, NodeRole
 
 ROUND_TIMES_MAX = 4096
 
+PROBE_BYTES_MAX = 64 * 1024
+"""The most bytes of data in a probe. It may be refused or repeated, so larger entries wait until the logs match."""
+
 _CONFIGURATION = EntryKind.CONFIGURATION
 _SNAPSHOT = ProgressState.SNAPSHOT
 _index_of, _term_of, _kind_of = attrgetter("index"), attrgetter("term"), attrgetter("kind")
@@ -216,7 +219,6 @@ def member_caught_up(state: RaftState, progress: Progress, now: float) -> None:
 def record_answer(state: RaftState, progress: Progress, round_: int, now: float) -> None:
     """Record a member's answer of the current term, to any request. It confirms the round that it names."""
     progress.last_contact = now
-    progress.unanswered = False
     if state.round >= round_ > progress.acked_round:
         progress.acked_round = round_
         if state.reads:
@@ -333,8 +335,9 @@ def _collect_for(state: RaftState, progress: Progress, now: float, ready: Ready)
         entries: list[LogEntry] = []
         if waiting:
             last = min(log.last_index, progress.next_index + min(config.append_entries_max, ENTRIES_MAX) - 1)
+            bytes_max = min(config.append_bytes_max, PROBE_BYTES_MAX) if probing else config.append_bytes_max
             try:
-                entries = log.entries(progress.next_index, last, config.append_bytes_max)
+                entries = log.entries(progress.next_index, last, bytes_max)
             except StorageError:
                 if not config.heals_log or progress.next_index > state.applied_index:
                     raise
@@ -342,6 +345,8 @@ def _collect_for(state: RaftState, progress: Progress, now: float, ready: Ready)
                 progress.unreachable()
                 progress.unanswered = True
                 continue
+            if probing and data_bytes(entries) > PROBE_BYTES_MAX:
+                entries = []
             progress.batch_due = now + config.spare_batch_delay
         prev = progress.next_index - 1
         _send(state, progress, prev, _known_term(state, prev), entries, ready)

@@ -4,6 +4,7 @@ from msgspec.structs import replace
 
 from raftnode.core.messages import AppendEntriesRequest, AppendEntriesResponse
 from raftnode.core.ready import Ready
+from raftnode.core.replication import PROBE_BYTES_MAX
 from raftnode.core.types import NodeRole
 from raftnode.testing import Disk, Stage
 from tests.support.bench import Bench
@@ -448,3 +449,26 @@ def test_a_follower_far_behind_catches_up_over_a_lossless_network() -> None:
     stage.run(0.5)
     stage.heal()
     stage.until(lambda: stage.machines[3] == stage.machines[1] and len(stage.machines[1]) == 200)
+
+
+def test_a_long_entry_is_sent_only_when_the_logs_are_known_to_match() -> None:
+    """A probe may be refused or repeated, and each copy would take long on a slow link."""
+    bench = Bench([1, 1], term=1)
+    bench.lead()
+    bench.node.add_learner(4)
+    index = bench.node.propose(bytes(PROBE_BYTES_MAX + 1))
+    (probe,) = sent(bench.ready(), 4)
+    assert (probe.prev_log_index, probe.entries) == (index - 1, [])
+    bench.ack(4, index - 1)
+    (request,) = sent(bench.ready(), 4)
+    assert [entry.index for entry in request.entries] == [index]
+
+
+def test_answers_to_other_requests_do_not_repeat_the_entries_of_a_probe() -> None:
+    """On a slow link, the refusals of earlier heartbeats arrive while the probe is still on its way."""
+    bench = Bench([1, 1, 1], term=1)
+    bench.elect()
+    bench.reject(2, 1, rejected=3, hint=(1, 1))
+    assert sent(bench.ready(), 2)[0].entries
+    bench.reject(2, 1, rejected=3, hint=(1, 1))
+    assert [request.entries for request in sent(bench.heartbeat(), 2)] == [[]]
