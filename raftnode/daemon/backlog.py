@@ -14,7 +14,10 @@ from typing import Final, Protocol
 BACKLOG_BYTES: Final = 96 * 1024 * 1024
 
 FRAME_SECONDS: Final = 30.0
-"""How long a frame may take to arrive."""
+"""How long a frame may make no progress, and how long it may take while others wait for it."""
+
+BYTES_PER_SECOND_MIN: Final = 4096
+"""For each this many bytes that have arrived, a frame may take a second longer than FRAME_SECONDS."""
 
 STALL_SECONDS: Final = 2.0
 """How long a frame may make no progress while others wait for it."""
@@ -94,13 +97,16 @@ class Backlog:
         self._make_room()
 
     def check(self) -> None:
-        """Close connections that are too slow: after FRAME_SECONDS, or earlier if others wait."""
+        """Close connections whose frame stands still or only trickles. The limits are stricter if others wait."""
         now = self._clock()
         for holder, frame in list(self._frames.items()):
             if holder in self._waiting:
                 continue
-            if now - frame.since >= FRAME_SECONDS:
-                self._close(holder, f"a frame was not complete after {FRAME_SECONDS:g} s")
+            allowed = FRAME_SECONDS + (0 if self._waiting else frame.size // BYTES_PER_SECOND_MIN)
+            if now - frame.since >= allowed:
+                self._close(holder, f"a frame was not complete after {allowed:g} s")
+            elif now - frame.moved >= FRAME_SECONDS:
+                self._close(holder, f"nothing of a frame arrived for {FRAME_SECONDS:g} s")
             elif self._waiting and now - frame.moved >= STALL_SECONDS:
                 self._close(holder, f"nothing of a frame arrived for {STALL_SECONDS:g} s, and other clients wait")
         self._make_room()

@@ -111,3 +111,18 @@ def test_far_above_the_budget_the_oldest_is_closed() -> None:
     for reader in readers:
         backlog.forget(reader)
     assert (backlog.total, len(backlog)) == (0, 0)
+
+
+def test_a_long_frame_on_a_slow_link_may_take_long_but_not_stand_still() -> None:
+    """8 MiB need 34 s at 2 Mbit/s."""
+    clock = Clock()
+    backlog = Backlog(clock)
+    client = Client(backlog)
+    for _ in range(2 * int(FRAME_SECONDS)):
+        client.send()
+        clock.advance(1.0)
+        backlog.check()
+    assert not client.closed
+    clock.advance(FRAME_SECONDS)
+    backlog.check()
+    assert "nothing of a frame arrived for 30 s" in client.closed
