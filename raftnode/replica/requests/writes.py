@@ -29,6 +29,7 @@ from raftnode.replica.durability import Durability
 from raftnode.replica.levels import Levels
 from raftnode.replica.part import Home, Part
 from raftnode.replica.requests.replies import Replies, refusal
+from raftnode.replica.requests.retries import WRITE_BYTES_MIN, ProposedWrites, WriteId
 from raftnode.wire import client as wire
 from raftnode.wire.client import UNKNOWN, ErrorCode, session_full
 from raftnode.wire.codes import Refusal
@@ -160,6 +161,9 @@ class Writes(Part):
         self._uncommitted = UncommittedBytes()
         self._batch: list[tuple[Hashable, int, bytes]] = []
         self._batch_bytes = 0
+        self._proposed = ProposedWrites()
+        self._batch_positions: dict[WriteId, int] = {}
+        """Where the writes for `_proposed` are in the batch."""
         self._expected = UncommittedBytes()
         """The large results that sessions must remember when the proposed entries are applied."""
         self._batch_result_bytes = 0
@@ -174,6 +178,12 @@ class Writes(Part):
 
     def write(self, client: Hashable, request: wire.Write, by: str = "") -> None:
         """Take a write of the caller `by` into this turn's batch, or answer why not."""
+        write_id = None
+        if len(request.command) >= WRITE_BYTES_MIN and request.session:
+            write_id = (request.session, request.sequence, by)
+            if (index := self._proposed.index_of(write_id)) > self._node.last_applied:
+                self._wait_again(client, request.id, index)
+                return
         try:
             result_bytes = self._machine.check_write(
                 request.session, request.sequence, request.acknowledged, request.command
@@ -189,7 +199,18 @@ class Writes(Part):
             return
         if self._has_room(client, request.id):
             data = encode_write(request.session, request.sequence, request.acknowledged, request.command, by)
+            if write_id is not None:
+                self._batch_positions.setdefault(write_id, len(self._batch))
             self._add_to_batch(client, request.id, data)
+
+    def _wait_again(self, client: Hashable, request_id: int, index: int) -> None:
+        """Let a retry wait for the entry of an earlier try, in that try's place."""
+        if (earlier := self._waiters.pop(index)) is not None:
+            message = f"entry {index} is not applied yet, and a retry of this write now waits for it"
+            self._replies.fail(earlier.client, earlier.request_id, ErrorCode.TIMED_OUT, message, UNKNOWN)
+        deadline = self._clock() + self._settings.request_timeout
+        self._alarm.set(deadline)
+        self._waiters.add(Waiter(client, request_id, index, self._node.term_at(index), deadline))
 
     def open_session(self, client: Hashable, request: wire.OpenSession, by: str = "") -> None:
         """Take the opening of a session for the caller `by` into this turn's batch, or answer why not."""
@@ -296,9 +317,13 @@ class Writes(Part):
         try:
             first = node.propose_batch(commands)
         except (ProposalRejected, NotLeader) as error:
+            self._batch_positions.clear()
             for client, request_id, _ in batch:
                 self._replies.fail(client, request_id, ErrorCode.BUSY, str(error))
             return
+        if self._batch_positions:
+            self._proposed.add(self._batch_positions, first, node.last_applied)
+            self._batch_positions.clear()
         end = first + len(batch)
         self._uncommitted.committed(node.commit_index)
         self._uncommitted.add(end - 1, size)
@@ -356,6 +381,7 @@ class Writes(Part):
     def leadership_lost(self, deadline: float) -> None:
         """Shorten the deadlines of requests whose entries the next leader may overwrite."""
         self._uncommitted.clear()
+        self._proposed.clear()
         self._expected.clear()
         self._slow.clear()
         self._forgotten_at = 0
