@@ -45,7 +45,7 @@ from raftnode.wire.hello import (
     decode_hello,
 )
 from raftnode.wire.identity import Caller
-from raftnode.wire.peer import decode_message
+from raftnode.wire.peer import VERSIONS_WITHOUT_RECEIVING, Receiving, decode_message
 from raftnode.wire.tls import GREETING_BYTES_MAX, HANDSHAKE_BYTE, TlsError, TlsStream
 
 STALL_SECONDS: Final = 30.0
@@ -82,6 +82,7 @@ class AcceptedHandler(ConnectionHandler, Protocol):
     """Gets the reports of an accepted connection."""
 
     requests_in_flight_max: int
+    heartbeat_interval: float
     backlog: Backlog
     handshakes: Handshakes
 
@@ -105,8 +106,8 @@ class Accepted(FramedConnection):
 
     __slots__ = (
         "_asked_at", "_handshake_data", "_has_turn", "_intake", "_is_retired", "_loop", "_node_name", "_reading",
-        "_room_wanted", "_stall_check", "_trust", "_unread", "_waits_for_room", "_write_full", "caller", "data_dir",
-        "is_expected", "is_member", "peer", "run",
+        "_report_at", "_room_wanted", "_stall_check", "_trust", "_unread", "_waits_for_room", "_write_full", "caller",
+        "data_dir", "is_expected", "is_member", "peer", "run",
     )  # fmt: skip
 
     handler: AcceptedHandler
@@ -142,6 +143,8 @@ class Accepted(FramedConnection):
         self._reading = True
         self._waits_for_room = False
         self._asked_at = loop.time()
+        self._report_at: float | None = None
+        """When to send the peer the next `Receiving`; None: its last frame is complete."""
         self._room_wanted = False
         self._stall_check: asyncio.TimerHandle | None = None
 
@@ -178,6 +181,19 @@ class Accepted(FramedConnection):
     def on_partial(self, size: int, *, begun: bool) -> None:
         if self.is_open and not self.is_member:
             self.handler.backlog.note_frame(self, size, begun=begun)
+        if not size:
+            self._report_at = None
+        elif self.peer and self.version not in VERSIONS_WITHOUT_RECEIVING:
+            self._report_receiving()
+
+    def _report_receiving(self) -> None:
+        """Send `Receiving` after each heartbeat interval in which every read ended inside a frame."""
+        now = self._loop.time()
+        if self._report_at is not None:
+            if now < self._report_at:
+                return
+            self.send_now(Receiving())
+        self._report_at = now + self.handler.heartbeat_interval
 
     def welcome_member(self) -> None:
         """Note that the peer is a member. This may happen in the middle of a frame."""

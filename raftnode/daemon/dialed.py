@@ -6,6 +6,7 @@ import sys
 from typing import Final, Protocol
 
 from raftnode.core.messages import (
+    AppendEntriesRequest,
     AppendEntriesResponse,
     InstallSnapshotResponse,
     PreVoteResponse,
@@ -14,7 +15,7 @@ from raftnode.core.messages import (
 from raftnode.daemon.connections import HELLO_TIMEOUT, ConnectionHandler, FramedConnection
 from raftnode.wire.frame import FrameError
 from raftnode.wire.hello import Hello, Rejected, Welcome, decode_hello_answer
-from raftnode.wire.peer import PeerRequest, decode_message
+from raftnode.wire.peer import PeerMessage, PeerRequest, Receiving, decode_reply
 from raftnode.wire.tls import Credentials, TlsError, TlsStream
 
 _LAST_DATA_SENT_MS: Final = 44
@@ -67,6 +68,9 @@ class DialedHandler(ConnectionHandler, Protocol):
         """Called when the other side has proved its identity. Raises TlsError if it is not the dialed member."""
 
     def dialed_answered(self, connection: "Dialed", answer: Welcome | Rejected) -> None: ...
+    def dialed_receiving(self, connection: "Dialed") -> None:
+        """Called when the peer reports that this node's requests are arriving slowly."""
+
     def dialed_closed(self, connection: "Dialed", error: Exception | None) -> None: ...
 
 
@@ -129,11 +133,19 @@ class Dialed(FramedConnection):
             self.handler.dialed_answered(self, answer)
         if not bodies or not self.is_open:
             return
-        messages = [decode_message(body) for body in bodies]
-        for message in messages:
-            if type(message) not in _FROM_FOLLOWER:
-                raise FrameError(f"{type(message).__name__} on a connection for responses")
+        messages: list[PeerMessage] = []
+        for reply in map(decode_reply, bodies):
+            if isinstance(reply, Receiving):
+                self.handler.dialed_receiving(self)
+            elif type(reply) in _FROM_FOLLOWER or self._is_heartbeat(reply):
+                messages.append(reply)
+            else:
+                raise FrameError(f"{type(reply).__name__} on a connection for responses")
         self.handler.peer_messages(self.peer, messages)
+
+    def _is_heartbeat(self, message: PeerMessage) -> bool:
+        """Whether this is the peer's heartbeat, which overtakes its data on a slow link: see `wire/peer.py`."""
+        return isinstance(message, AppendEntriesRequest) and message.leader_id == self.peer and not message.entries
 
     def round_trip_us(self) -> int | None:
         """Return the round trip to the peer in microseconds; None: unknown, for example if nothing was sent lately."""

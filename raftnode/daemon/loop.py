@@ -5,8 +5,8 @@
     flush()       -> one write for each connection that has output: before the turn's fsync, and after the turn
 
 One port serves peers and clients. Each node dials every other member and sends its requests there. On connections that
-it accepted, it sends only answers. If the replica raises an exception, its disk has failed or it has found a bug: the
-daemon logs one line and stops, without sending anything more.
+it accepted, it sends only answers, and heartbeats that overtake data on a slow link. If the replica raises an
+exception, its disk has failed or it has found a bug: the daemon logs one line and stops, without sending anything more.
 """
 
 import asyncio
@@ -57,6 +57,7 @@ class HostedReplica(Protocol):
     def receive_client(self, client: Hashable, request: AnyRequest) -> None: ...
     def client_gone(self, client: Hashable) -> None: ...
     def peer_connected(self, peer: int) -> None: ...
+    def peer_receiving(self, peer: int) -> PeerRequest | None: ...
     def peer_disconnected(self, peer: int, *, is_alive: bool = False) -> None: ...
     def peer_unreachable(self, peer: int, reason: str, code: str = "") -> None: ...
     def dial_refused(self, refusal: Rejected) -> None: ...
@@ -103,6 +104,7 @@ class Runtime:
         self.backlog = Backlog(clock)
         self.handshakes = Handshakes(self._keep_followers)
         self.set_limits(settings)
+        self.heartbeat_interval = settings.heartbeat_interval
         self.turn_times = Durations.none()
         self._rng = rng
         self._clock = clock
@@ -489,6 +491,14 @@ class Runtime:
                 self._call(lambda: self._replica.dial_refused(refusal))
             link.note_failure(f"{refusal.code}: {refusal.reason}", refusal.code)
         connection.close()
+
+    def dialed_receiving(self, connection: Dialed) -> None:
+        if self._stopped:
+            return
+        heartbeat = self._replica.peer_receiving(connection.peer)
+        other = self._callers.peers.get(connection.peer)
+        if heartbeat is not None and other is not None and other.has_room():
+            other.send_now(heartbeat)
 
     def dialed_closed(self, connection: Dialed, error: Exception | None) -> None:
         link = self._links.get(connection.peer)

@@ -113,7 +113,8 @@ class Evidence(Part):
         self._rejected: set[NodeId] = set()
         self._advances: dict[NodeId, _Advance] = {}
         self._measured_at = 0.0
-        looks = math.ceil(home.settings.election_timeout_max / self._watch_interval) + 1
+        # One more than fits, so that the oldest check is old enough even if it was late.
+        looks = math.ceil(home.settings.election_timeout_max / self._watch_interval) + 2
         self._ends: deque[tuple[float, int]] = deque(maxlen=looks)
         """The last log index at each of the latest checks, with the time."""
         self._known: dict[NodeId, Standing] = {}
@@ -268,6 +269,10 @@ class Evidence(Part):
         self._faults.clear()
         leads = self._node.role is NodeRole.LEADER
         self._watch_at = self._clock() + self._settings.election_timeout_max if leads else NEVER
+
+    def note_receiving(self, peer: NodeId) -> None:
+        """Note that data is still arriving at `peer`, so it is not stuck."""
+        self._advances.pop(peer, None)
 
     def tell(self, messages: list[tuple[NodeId, AppendEntriesRequest]]) -> list[tuple[NodeId, AppendEntriesRequest]]:
         """Return a leader's messages. They tell a member why it is not up if it cannot detect this itself."""

@@ -144,5 +144,20 @@ class Heartbeats(Part):
             self.due = float("inf")
             return
         for peer, message in self._latest.items():
-            if message.term == self._node.current_term and self._node.configuration.holds(peer):
+            if self._is_current(peer, message):
                 self._transport.send_request(peer, replace(message, entries=[]))
+
+    def overtaking(self, peer: NodeId) -> AppendEntriesRequest | None:
+        """Return a heartbeat that may arrive before the entries in flight to `peer`; None: this node does not lead it.
+
+        It names the beginning of the log, which every member accepts. It has the latest round, so the answer confirms
+        reads as usual.
+        """
+        message = self._latest.get(peer)
+        if message is None or not self._is_current(peer, message):
+            return None
+        return replace(message, prev_log_index=0, prev_log_term=0, entries=[])
+
+    def _is_current(self, peer: NodeId, message: AppendEntriesRequest) -> bool:
+        node = self._node
+        return node.role is NodeRole.LEADER and message.term == node.current_term and node.configuration.holds(peer)

@@ -61,6 +61,12 @@ APPLYING_SECONDS: Final = 0.1
 READY_BYTES_MAX: Final = 256 * 1024
 """How much committed data is applied before the next Ready: a node with a long log to apply stays responsive."""
 
+INFLIGHT_BYTES_MAX: Final = 12 * 1024 * 1024
+"""The most unacknowledged bytes to a member. It is below the limit at which a connection drops requests.
+
+Otherwise a slow link would carry the requests behind a dropped one twice, because the member refuses them.
+"""
+
 COMMIT_BROADCAST_DELAY: Final = 0.005
 """Seconds: followers learn of a commit with the next entry, or after this long."""
 
@@ -330,6 +336,15 @@ class Replica:
         self._reach.opened(peer)
         self.events.emit("peer.connected", self.node.current_term, peer=self.directory.name_of(peer))
 
+    def peer_receiving(self, peer: NodeId) -> PeerRequest | None:
+        """Note that this node's requests are reaching `peer` slowly. If it leads, return a heartbeat for `peer`.
+
+        Send the heartbeat on the connection that `peer` dialed, where it does not wait behind these requests.
+        """
+        self.snapshots.note_receiving(peer)
+        self._evidence.note_receiving(peer)
+        return self._heartbeats.overtaking(peer)
+
     def peer_disconnected(self, peer: NodeId, *, is_alive: bool = False) -> None:
         """Note that the connection dialed to `peer` ended. If `peer` leads and may not be alive, campaign soon.
 
@@ -516,6 +531,7 @@ def core_config(identity: NodeIdentity, settings: NodeSettings) -> RaftConfig:
         check_quorum=settings.check_quorum,
         priority=settings.priority,
         contexts=first.contexts,
+        inflight_bytes_max=INFLIGHT_BYTES_MAX,
         ready_bytes_max=READY_BYTES_MAX,
         commit_broadcast_delay=COMMIT_BROADCAST_DELAY,
         read_hedge_delay=READ_HEDGE_DELAY,

@@ -25,7 +25,7 @@ CATCH_UP_STEPS: Final = 4
 """How many times longer a turn may work on a snapshot that has fallen behind the writes."""
 
 RESEND_SECONDS: Final = 1.0
-"""A chunk without an answer is sent again after this time."""
+"""A chunk without an answer is sent again if nothing has arrived at the member for this long."""
 
 
 def read_on(chunks: Iterator[object], clock: Callable[[], float]) -> bool:
@@ -137,6 +137,11 @@ class SnapshotSending:
         self.is_doubtful = self.is_doubtful or self.tries in _DOUBTFUL_TRIES
         self.resend_at = now + RESEND_SECONDS
         self._next_at = now + (self._chunk_bytes / self.bytes_per_second if self.bytes_per_second else 0.0)
+
+    def still_arriving(self, now: float) -> None:
+        """Wait longer for the answer to a chunk that was sent."""
+        if self.tries:
+            self.resend_at = now + RESEND_SECONDS
 
     def answered(self, response: InstallSnapshotResponse) -> bool:
         """Go on at the offset in the member's answer. Return whether the answer was about this snapshot.

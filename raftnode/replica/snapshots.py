@@ -456,6 +456,11 @@ class Snapshots(Part):
         else:
             self._send_alarm.set(sending.resend_at)
 
+    def note_receiving(self, peer: NodeId) -> None:
+        """Note that data is still arriving at `peer`, so its chunk is not lost."""
+        if (sending := self._sending.get(peer)) is not None:
+            sending.still_arriving(self._clock())
+
     def _end_sending(self, peer: NodeId) -> None:
         self._store.unpin(self._sending.pop(peer).stored)
 

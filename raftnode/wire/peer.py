@@ -1,6 +1,15 @@
 """The protocol between nodes: the core's messages, one a frame, with their types and ranges checked.
 
 Each node dials every other node once and sends its requests on that connection. The answers come back on it.
+
+On a slow link, heartbeats wait behind entries and snapshots. They then overtake these on the other connection:
+
+    leader  --- a long frame, still arriving --->  follower     on the connection that the leader dialed
+    leader  <----------- Receiving --------------  follower     on the same connection
+    leader  ------------ heartbeat ------------->  follower     on the connection that the follower dialed
+    leader  <------- the usual response ---------  follower     on the connection that the leader dialed
+
+The arriving bytes alone prove nothing, because buffers still deliver them when the leader is dead or has stepped down.
 """
 
 from typing import Final, TypeAlias
@@ -26,7 +35,16 @@ PeerMessage: TypeAlias = messages.Message
 
 SNAPSHOT_INDEX_MAX: Final = 2**62
 
+VERSIONS_WITHOUT_RECEIVING: Final = ("", "0.1.0", "0.2.0")
+"""Nodes of these versions close a connection on which `Receiving` arrives."""
+
+
+class Receiving(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=19):
+    """To the node that dialed: its requests are arriving slowly. This acknowledges nothing."""
+
+
 _decoder: msgspec.msgpack.Decoder[PeerMessage] = msgspec.msgpack.Decoder(PeerMessage)
+_reply_decoder: msgspec.msgpack.Decoder[PeerMessage | Receiving] = msgspec.msgpack.Decoder(PeerMessage | Receiving)
 _encoder = msgspec.msgpack.Encoder()
 
 
@@ -48,7 +66,17 @@ def decode_message(body: bytes) -> PeerMessage:
     only it can know, for example that entries follow each other. Raises SerializationError for bytes that are not a
     message: close the connection that they came from.
     """
-    message = decode_as(_decoder, body, "a peer message")
+    return _checked(decode_as(_decoder, body, "a peer message"))
+
+
+def decode_reply(body: bytes) -> PeerMessage | Receiving:
+    """Return what a peer sent on a connection that this node dialed. Raises as `decode_message()` does."""
+    reply = decode_as(_reply_decoder, body, "a peer message")
+    return reply if isinstance(reply, Receiving) else _checked(reply)
+
+
+def _checked(message: PeerMessage) -> PeerMessage:
+    """Return `message`. Raises FrameError if its numbers do not fit together."""
     match message:
         case AppendEntriesRequest():
             _check_position(message, message.prev_log_index, message.prev_log_term, message.term)

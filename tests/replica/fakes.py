@@ -70,6 +70,9 @@ class FakeReplica:
     def peer_connected(self, peer: int) -> None:
         self.connected.append(peer)
 
+    def peer_receiving(self, peer: int) -> None:
+        """This replica never leads, so it has no heartbeat."""
+
     def peer_disconnected(self, peer: int, *, is_alive: bool = False) -> None:
         self.disconnected.append(peer)
         if not is_alive:

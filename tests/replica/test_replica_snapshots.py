@@ -125,7 +125,8 @@ def test_all_nodes_take_the_same_snapshots(monkeypatch: pytest.MonkeyPatch) -> N
     """At the same entries, and equal to the byte up to the trailer, whatever each applied while it wrote them."""
     monkeypatch.setattr(transfers, "STEP_SECONDS", -1.0)
     monkeypatch.setattr(snapshots, "BYTES_PER_ENTRY", 1 << 20)
-    cluster = Cluster(settings=replace(COMPACT, snapshot_entries=40), seed=7)
+    # With trailing entries, a follower that lags gets no snapshot from the leader in place of its own.
+    cluster = Cluster(settings=replace(COMPACT, snapshot_entries=40, snapshot_trailing=200), seed=7)
     client = cluster.client()
     leader = cluster.leader()
     cluster.network.delay = (0.0005, 0.02)
@@ -875,6 +876,17 @@ def test_a_doubled_answer_does_not_double_the_stream() -> None:
     assert sending.answered(answer)
     assert not sending.is_due(5.2)
     assert sending.is_due(5.1 + transfers.RESEND_SECONDS)
+
+
+def test_a_chunk_is_not_sent_again_while_it_arrives() -> None:
+    """A chunk takes two seconds at 2 Mbit/s, and each copy would delay the next chunk."""
+    sending = transfers.SnapshotSending(2, StoredSnapshot(10, 1, first_configuration([1]), 1000, "", "/x", 0))
+    sending.still_arriving(now=5.0)
+    assert sending.is_due(5.0)
+    sending.sent(now=5.0)
+    sending.still_arriving(now=9.0)
+    assert not sending.is_due(9.1)
+    assert sending.is_due(9.0 + transfers.RESEND_SECONDS)
 
 
 @pytest.mark.parametrize("rate", [0, 500])
