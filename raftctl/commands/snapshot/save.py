@@ -59,6 +59,7 @@ from raftnode.config.errors import (
     UsageError,
 )
 from raftnode.wire.client import (
+    SNAPSHOT_LEASE_S,
     GetLog,
     ListSnapshots,
     ReadSnapshot,
@@ -67,6 +68,8 @@ from raftnode.wire.client import (
 )
 
 PIECE_BYTES: Final = 512 * 1024
+FIRST_PIECE_BYTES: Final = 64 * 1024
+"""Pieces grow from this size while the link is fast enough, because each piece must arrive within --timeout."""
 CONFIRM_S: Final = 5.0
 NO_ENTRY: Final = 2**62
 """An index that no log reaches."""
@@ -318,7 +321,7 @@ def _save_from(
         with reported(f"{member.name} is taking a snapshot"):
             taken = take_snapshot(cluster, member, barrier)
         index, term = taken.snapshot.index, taken.snapshot.term
-    request = ReadSnapshot(0, index, term, 0, PIECE_BYTES)
+    request = ReadSnapshot(0, index, term, 0, min(FIRST_PIECE_BYTES, PIECE_BYTES))
     pieces = _pieces(ctx, cluster, member, request, target=target, only=only)
     # Do not open a pipe before there is something to write: until then, another member can give the snapshot.
     first = next(pieces)
@@ -424,12 +427,13 @@ def _pieces(
     start again from another member. Raises MemberLost, CannotGive, CommandError.
     """
     snapshot: SnapshotInfo | None = None
-    offset = 0
+    offset, piece_bytes = 0, request.bytes_max
     while snapshot is None or offset < snapshot.size_bytes:
         if snapshot is not None:
-            request = ReadSnapshot(0, snapshot.index, snapshot.term, offset, PIECE_BYTES)
+            request = ReadSnapshot(0, snapshot.index, snapshot.term, offset, piece_bytes)
         is_bound = offset > 0 and not target.is_file
         cluster.deadline = Deadline(ctx.timeout)
+        quick = Deadline(min(ctx.timeout, SNAPSHOT_LEASE_S) / 3)
         try:
             piece = ask_member(cluster, member, request, ctx.timeout if only or is_bound else SILENT_S)
         except MemberLost as error:
@@ -451,4 +455,6 @@ def _pieces(
             )
             raise CannotGive(f"{member.name} sent a bad piece of the snapshot", bad)
         offset += len(piece.data)
+        if not quick.passed:
+            piece_bytes = min(2 * piece_bytes, PIECE_BYTES)
         yield piece
