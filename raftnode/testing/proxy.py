@@ -3,6 +3,7 @@
     member or client  ->  Proxy (the member's address)  ->  raftnode (node.listen)
 
 A proxy reads the first frame of a connection, the Hello, to know who dialed. Nodes are numbers, and a client is 0.
+With TLS the Hello is encrypted, so every caller counts as a client.
 
 As a program, it runs a proxy for each argument "PORT:TARGET_PORT", for the nodes 1, 2 and so on. Its standard input is
 a socket. Each line from there names the nodes to cut off from then on, and is answered with an empty line.
@@ -17,6 +18,7 @@ from typing import Any, Final
 
 from raftnode.wire.frame import HEADER_BYTES, HELLO_BYTES_MAX, FrameError
 from raftnode.wire.hello import decode_hello
+from raftnode.wire.tls import HANDSHAKE_BYTE
 
 PIECE_BYTES: Final = 64 * 1024
 LOOK_S: Final = 0.02
@@ -90,16 +92,11 @@ class Proxy:
             await self._connect(reader, writer)
 
     async def _connect(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        header = await reader.readexactly(HEADER_BYTES)
-        size = int.from_bytes(header, "big")
-        if size > HELLO_BYTES_MAX:
-            raise FrameError("no Hello")
-        body = await reader.readexactly(size)
-        dialer = decode_hello(body).node_id
+        dialer, opening = await _read_opening(reader)
         await self.admit(dialer)
         far = await asyncio.open_connection("127.0.0.1", self._target_port)
         try:
-            far[1].write(header + body)
+            far[1].write(opening)
             flows = [asyncio.create_task(flow) for flow in self.flows(dialer, (reader, writer), far)]
             try:
                 done, _ = await asyncio.wait(flows, return_when=asyncio.FIRST_COMPLETED)
@@ -111,6 +108,18 @@ class Proxy:
                 await asyncio.gather(*flows, return_exceptions=True)
         finally:
             far[1].transport.abort()
+
+
+async def _read_opening(reader: asyncio.StreamReader) -> tuple[int, bytes]:
+    """Return who dialed, and the bytes that were read to find out. Raises FrameError."""
+    header = await reader.readexactly(HEADER_BYTES)
+    if header[0] == HANDSHAKE_BYTE:
+        return 0, header
+    size = int.from_bytes(header, "big")
+    if size > HELLO_BYTES_MAX:
+        raise FrameError("no Hello")
+    body = await reader.readexactly(size)
+    return decode_hello(body).node_id, header + body
 
 
 async def _run(pairs: Sequence[str]) -> None:

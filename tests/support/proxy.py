@@ -122,13 +122,13 @@ def _ends_inside(frames: FrameDecoder, data: bytes) -> bool:
 class ProxyNetwork:
     """A proxy before each node, run by one thread."""
 
-    def __init__(self, target_ports: Mapping[int, int], seed: int = 0) -> None:
+    def __init__(self, target_ports: Mapping[int, int], seed: int = 0, kind: type[FaultyProxy] = FaultyProxy) -> None:
         self.faults = Faults()
         self.rng = random.Random(seed)
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, name="proxies", daemon=True)
         self._thread.start()
-        self.proxies = {node: FaultyProxy(self, node, port) for node, port in target_ports.items()}
+        self.proxies = {node: kind(self, node, port) for node, port in target_ports.items()}
         for proxy in self.proxies.values():
             self._do(proxy.start())
 

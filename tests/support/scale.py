@@ -137,6 +137,9 @@ PAUSE_SECONDS = scaled(3.0, 5.0)
 BUSY_SECONDS = scaled(12.0, 60.0)
 """How long nodes have little time (tests/faults/test_busy_processes.py)."""
 
+SLOW_LINK_BYTES = scaled(900_000, 7 << 20)
+"""How much goes over a link of 2 Mbit/s (tests/faults/test_slow_links_processes.py)."""
+
 FLOOD_CALLERS = scaled(200, 10_000)
 """How many come to a leader at once (tests/faults/test_floods_processes.py)."""
 
