@@ -67,7 +67,7 @@ def every_refusal_sends_a_probe(patch: Patch) -> None:
 
     def rejected(self: Progress, rejected_index: int, next_hint: int) -> bool:
         news = real(self, rejected_index, next_hint)
-        self.probe = None
+        self.probe, self.unanswered = None, False
         return news
 
     on_refusal(patch, rejected)
