@@ -4,12 +4,16 @@ Every kind of client uses these coroutines. They run over a `ClientNetwork` and 
 `BlockingNetwork` they never suspend (see `blocking.run`), over the asyncio network they do. Threads may share a
 `Dispatcher`, and so may event loops: the network's `scope()` has the state of each loop.
 
+A client must know the new members before the old ones are gone. So before a request, it asks the node for its status
+if it has not done so for REFRESH_S. During a long poll, the connection asks.
+
 If a node refuses this client, or the client refuses the node, another node can still take the request. If none does,
 the request fails at once with that refusal, even if other nodes are down. It is not repeated until the deadline.
 """
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, TypeVar
@@ -28,6 +32,7 @@ from raftnode.client.errors import (
     denied_error,
     failed_error,
 )
+from raftnode.client.membership import gets_entries
 from raftnode.client.nodes import KnownNodes, StatusAnswers, leader_as_told, leader_itself
 from raftnode.client.protocol import is_for_leader
 from raftnode.client.session import WriteSession
@@ -59,9 +64,13 @@ EXPLAIN_S: Final = 0.5
 INTERRUPTED_S: Final = 1.0
 """How long to ask for the result of an interrupted write, if the caller needs it."""
 
+REFRESH_S: Final = 1.0
+"""How long requests go to a node before it is asked for the members again."""
+
 T = TypeVar("T")
 
 if TYPE_CHECKING:
+    from raftnode.client.fanout import Answers
     from raftnode.client.long_poll import LongPoll
     from raftnode.client.network import ClientNetwork
 
@@ -80,6 +89,13 @@ class Dispatcher:
         """The address of the last known leader; "": unknown."""
         self._node = ""
         """The address of the last node that answered a request for any node."""
+        self._refresh_leader_at = self._refresh_node_at = 0.0
+        """When to ask each of these two for its status, on the monotonic clock."""
+
+    @property
+    def endpoints(self) -> list[str]:
+        """The endpoints for another client of this cluster: the given ones, and the members added since."""
+        return list(dict.fromkeys([*self._nodes.endpoints, *self.network.guard.membership.added]))
 
     async def survey(self, deadline: Deadline, *, probe: bool = False) -> StatusAnswers:
         """Ask known members, and the members that they name, for their status. Raises as `KnownNodes.survey` does."""
@@ -90,7 +106,29 @@ class Dispatcher:
         leader = leader_itself(found)
         if leader and self._nodes.is_vouched(found):
             self._leader = leader
+            self._refresh_leader_at = time.monotonic() + REFRESH_S
         return found
+
+    async def status_of(self, address: str, deadline: Deadline, poll: LongPoll | None = None) -> NodeStatus | None:
+        """Return one node's status, and learn the members from it. None: no answer, so requests look for another."""
+        began = time.monotonic()
+        try:
+            answer = await self._attempt(address, GetStatus(0), deadline, poll)
+        except ConnectionFailed:
+            self._lose_leader(address)
+            self._lose_node(address)
+            return None
+        if isinstance(answer, Failed):
+            return None
+        self._nodes.round_trip_s = time.monotonic() - began
+        self.network.guard.learn(answer.status)
+        return answer.status
+
+    async def ask_others(
+        self, address: str, request: Request[T], deadline: Deadline, enough: Callable[[Answers[T]], bool]
+    ) -> Answers[T]:
+        """Send a request to the known nodes except the one at `address`. See `KnownNodes.ask_others`."""
+        return await self._nodes.ask_others(address, request, deadline, enough)
 
     async def call(self, request: Request[T], deadline: Deadline) -> T:
         """Send a request to a node that can answer it, and return the answer.
@@ -106,6 +144,8 @@ class Dispatcher:
 
         Raises NoNodeAnswers, NoLeader, OutcomeUnknown, Refused, WrongCluster.
         """
+        if self._leader and time.monotonic() >= self._refresh_leader_at:
+            await self._refresh_leader(deadline)
         is_repeatable, is_write = request.is_repeatable(), isinstance(request, Write)
         doubt = ""  # Why an earlier try of a write may have taken effect.
         said = ""
@@ -152,7 +192,7 @@ class Dispatcher:
                     raise Refused(said, ErrorCode.BAD_REQUEST)
                 elif not answer.code.is_temporary:
                     raise failed_error(answer)
-                elif answer.code is ErrorCode.SHUTTING_DOWN:
+                elif answer.code in (ErrorCode.SHUTTING_DOWN, ErrorCode.NO_LEADER):
                     self._lose_leader(address)
                 await self._pause(deadline, said, f"{address}: {said}")
         except (NotDone, Refused, SessionLost, ClientClosed) as error:
@@ -163,6 +203,13 @@ class Dispatcher:
                     now = f"{error}; before that: "
                 raise OutcomeUnknown(now + doubt) from error
             raise
+
+    async def _refresh_leader(self, deadline: Deadline) -> None:
+        """Learn the members from the leader. Forget it if it no longer leads: it may have been removed."""
+        address, self._refresh_leader_at = self._leader, time.monotonic() + REFRESH_S
+        status = await self.status_of(address, deadline)
+        if status is not None and status.role != "leader":
+            self._lose_leader(address)
 
     async def _find_leader(self, deadline: Deadline, said: str, *, quick: bool) -> str:
         """Return the leader's address. Raises as `call_leader` does.
@@ -190,6 +237,7 @@ class Dispatcher:
             while True:
                 found = await self._nodes.look_for(deadline, is_clear, quick=is_first)
                 if leader_itself(found) or leader_as_told(found):
+                    self._refresh_leader_at = time.monotonic() + REFRESH_S
                     return found
                 is_first = False
                 if not await self._sleep(deadline):
@@ -243,7 +291,7 @@ class Dispatcher:
 
     def start_at(self, address: str) -> None:
         """Try this address first for requests that any node can answer."""
-        self._node = address
+        self._node, self._refresh_node_at = address, time.monotonic() + REFRESH_S
 
     @property
     def node(self) -> str:
@@ -257,6 +305,8 @@ class Dispatcher:
 
         Raises as `call_leader` does.
         """
+        if poll is None and self._node and time.monotonic() >= self._refresh_node_at:
+            await self._refresh_node(deadline)
         tried: dict[str, int] = {}
         while True:
             preferred = self._node
@@ -265,7 +315,7 @@ class Dispatcher:
             try:
                 answer = await self._attempt(address, request, deadline, poll)
             except ConnectionFailed as error:
-                self._node = ""
+                self._lose_node(address)
                 if isinstance(error, ConnectionDenied) and not preferred:
                     raise denied_error(error) from error
                 if error.sent and poll is not None and poll.until is None:
@@ -273,13 +323,33 @@ class Dispatcher:
                 if error.sent or not preferred:
                     await self._pause(deadline, "", str(error))
                 continue
-            self._node = address
+            # Another call may have chosen a better node while this one waited.
+            if not self._node:
+                self.start_at(address)
             if not isinstance(answer, Failed):
                 return answer
             if not answer.code.is_temporary:
                 raise failed_error(answer)
-            self._node = ""
+            self._lose_node(address)
             await self._pause(deadline, answer.message, f"{address}: {answer.message}")
+
+    async def _refresh_node(self, deadline: Deadline) -> None:
+        """Learn the members from the node. If it gets no entries, it learns of no new members: prefer another."""
+        address, self._refresh_node_at = self._node, time.monotonic() + REFRESH_S
+        status = await self.status_of(address, deadline)
+        if status is None or gets_entries(status):
+            return
+
+        def fit(found: StatusAnswers) -> list[str]:
+            return [other for other, answer in found.answers.items() if gets_entries(answer.status)]
+
+        limit = deadline.capped(deadline.remaining() / 4)
+        if better := fit(await self.ask_others(address, GetStatus(0), limit, lambda found: bool(fit(found)))):
+            self.start_at(better[0])
+
+    def _lose_node(self, address: str) -> None:
+        if self._node == address:
+            self._node = ""
 
     async def call_node(self, address: str, request: Request[T], deadline: Deadline) -> T:
         """Send a request to the node at this address, and return the answer. Raises as `call_leader` does."""

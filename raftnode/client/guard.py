@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from raftnode import __version__
 from raftnode.client.activity import Activity, log_warning
 from raftnode.client.errors import ConnectionDenied, ConnectionFailed, UnknownProtocol
+from raftnode.client.membership import Membership
 from raftnode.wire.hello import (
     DISTRUST,
     PROTOCOL_VERSION,
@@ -22,6 +23,7 @@ from raftnode.wire.hello import (
 
 if TYPE_CHECKING:
     from raftnode.client.trust import NodeStream, Trust
+    from raftnode.wire.common import NodeStatus
 
 
 class ClusterGuard:
@@ -40,6 +42,7 @@ class ClusterGuard:
         """The cluster's id, once it is known. A dictionary, because `setdefault()` is one step for other threads."""
         self.trust = trust
         self.activity = Activity()
+        self.membership = Membership()
         self.is_decided = cluster_id != ""
         """Whether the id is final: the user gave it, most of its voters answered, or a request was sent there."""
         self.mistaken_id = ""
@@ -59,6 +62,14 @@ class ClusterGuard:
             self.mistaken_id = self.cluster_id
             self._admitted[""] = cluster_id
         self.is_decided = True
+
+    def learn(self, status: NodeStatus) -> None:
+        """Remember the members in a node's status, for all dispatchers and connections that share this guard."""
+        if self._any_cluster:
+            return
+        self.membership = self.membership.updated(status)
+        if self.trust is not None:
+            self.trust.learn(status.members, status.configuration_index)
 
     def for_any_cluster(self) -> ClusterGuard:
         """Return a guard that admits nodes of any cluster id, with the same credentials."""

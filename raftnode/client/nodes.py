@@ -1,4 +1,6 @@
-"""The nodes that a client knows: some addresses at first, and more from the nodes' answers.
+"""The nodes that a client knows: its endpoints, and the present members.
+
+The endpoints are never forgotten, because the members' own addresses may be unreachable behind a proxy or NAT.
 
 A client never talks to two clusters. The user's cluster id selects the cluster. Without an id, the endpoints select it:
 see `meant_cluster()`. After its first request, a client stays with its cluster. Endpoints of other clusters are
@@ -8,7 +10,7 @@ ignored, but raise an error if it is unclear which cluster is meant.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from raftnode.client.dialer import DIAL_S
 from raftnode.client.errors import (
@@ -24,11 +26,12 @@ from raftnode.client.errors import (
 from raftnode.client.fanout import HEAD_START_S, Answers, Round
 from raftnode.client.transport import Deadline
 from raftnode.wire.address import same_address
-from raftnode.wire.common import STATUS_PROBE_S, GetStatus, NodeStatus, StatusResult
+from raftnode.wire.common import STATUS_PROBE_S, GetStatus, NodeStatus, Request, StatusResult
 
 if TYPE_CHECKING:
     from raftnode.client.network import ClientNetwork
 
+T = TypeVar("T")
 StatusAnswers = Answers[StatusResult]
 
 MOMENT_S: Final = 0.05
@@ -46,6 +49,15 @@ SILENT_S: Final = 2 * PROOF_S
 An fsync rarely takes as long. If the node led, the others have elected another leader by then.
 """
 
+OTHERS_S: Final = 0.3
+"""How long `ask_others()` waits, in addition to the round trips of a new connection."""
+
+CONNECT_ROUND_TRIPS: Final = 5
+"""How many round trips it takes at most to connect with TLS and get an answer."""
+
+SKIP_S: Final = (5.0, 60.0)
+"""How long `ask_others()` skips a silent address: if a node has answered there before, and if none has."""
+
 NEVER_MS: Final = -1
 """The `last_contact_ms` of a member that the leader has not heard from."""
 
@@ -60,7 +72,12 @@ class KnownNodes:
         self.endpoints = list(endpoints)
         self._network = network
         self._explain_s = explain_s
-        self._known = dict.fromkeys(endpoints)
+        self.round_trip_s = 0.0
+        """How long the last status request to a single node took."""
+        self._reached: set[str] = set()
+        """The known addresses where a node has answered."""
+        self._skipped: dict[str, Deadline] = {}
+        """The silent addresses, each with the time at which `ask_others()` tries it again."""
         self._has_answered = False
         """Whether any node has ever answered."""
         self._statuses: dict[str, NodeStatus] = {}
@@ -70,6 +87,35 @@ class KnownNodes:
         """When to stop waiting for silent endpoints: they may be of another cluster. None: no node has answered."""
         self._left_out: list[str] = []
         """The endpoints of other clusters in the last warning."""
+
+    @property
+    def _known(self) -> list[str]:
+        """The endpoints, then the other addresses of members."""
+        return list(dict.fromkeys([*self.endpoints, *self._network.guard.membership.addresses]))
+
+    async def ask_others(
+        self, address: str, request: Request[T], deadline: Deadline, enough: Callable[[Answers[T]], bool]
+    ) -> Answers[T]:
+        """Send a request to the known nodes except the one at `address`, and return the answers that come soon.
+
+        The caller has a node that works, so unreachable addresses must rarely delay it: they are skipped for a while.
+        """
+        skipped = {other: until for other, until in self._skipped.items() if not until.passed}
+        others = [other for other in self._known if other != address and other not in skipped]
+        patience = Deadline(OTHERS_S + CONNECT_ROUND_TRIPS * self.round_trip_s)
+        limit = patience if patience.remaining() < deadline.remaining() else deadline
+        found = await self._network.ask_all(Round(others, limit, enough=enough), request)
+        self._note_reached(found.answers)
+        if patience.passed:
+            reached_s, unreached_s = SKIP_S
+            for other, failure in found.failures.items():
+                if not failure.refused:
+                    skipped[other] = Deadline(reached_s if other in self._reached else unreached_s)
+        self._skipped = skipped
+        return found
+
+    def _note_reached(self, addresses: Iterable[str]) -> None:
+        self._reached = self._reached.union(addresses).intersection(self._known)
 
     async def survey(
         self,
@@ -99,7 +145,8 @@ class KnownNodes:
             elif was_decided or not guard.is_decided:
                 break
         strangers = self._strangers(found)
-        if strangers and not found.answers and 2 * len(strangers) > len(self.endpoints):
+        # After members were replaced, another cluster may have their addresses. The new members may only be down.
+        if not found.answers and 2 * len(strangers) > len(self.endpoints) and not guard.membership.added:
             raise (await self._ask_whose(found, deadline))[1]
         if strangers and strangers != self._left_out:
             self._left_out = strangers
@@ -117,7 +164,9 @@ class KnownNodes:
         earlier = {address: status for address, status in self._statuses.items() if address not in stopped}
         # New dictionaries, because another thread may be reading the old ones.
         self._statuses = {address: answer.status for address, answer in found.answers.items()} or earlier
-        self._failures = {a: f for a, f in (self._failures | found.failures).items() if a not in found.answers}
+        failures, known = self._failures | found.failures, self._known
+        self._failures = {a: f for a, f in failures.items() if a in known and a not in found.answers}
+        self._note_reached(found.answers)
 
     async def _ask(
         self,
@@ -273,11 +322,8 @@ class KnownNodes:
         return all(found.is_settled(e) or (e in listed and e not in unheard) for e in self.endpoints)
 
     def _learn(self, answer: StatusResult) -> list[str]:
-        if (trust := self._network.guard.trust) is not None:
-            trust.learn(answer.status.members, answer.status.configuration_index)
-        addresses = [m.address for m in answer.status.members if m.address]
-        self._known.update(dict.fromkeys(addresses))
-        return addresses
+        self._network.guard.learn(answer.status)
+        return [m.address for m in answer.status.members if m.address]
 
     async def no_leader(self, deadline: Deadline, said: str, reason: str = "") -> NotDone:
         """Return the error for a request that no leader took by the deadline.
@@ -285,7 +331,7 @@ class KnownNodes:
         `said` is the last error message of a node. Without `said` and `explain_s`, the error gives `reason` instead.
         """
         if not self._has_answered:
-            return NoNodeAnswers({a: ConnectionFailed(a, "no answer") for a in list(self._known)} | self._failures)
+            return NoNodeAnswers({a: ConnectionFailed(a, "no answer") for a in self._known} | self._failures)
         if not self._explain_s:
             now = said or reason if self._statuses else "no node answers any more"
             return NoLeader(deadline.seconds, now, list(self._statuses.values()), self._failures)
@@ -331,8 +377,11 @@ def meant_cluster(endpoints: Iterable[str], found: StatusAnswers) -> str:
 
 
 def _suffices(found: StatusAnswers) -> bool:
+    return has_leader_and_majority([a.status for a in found.answers.values()])
+
+
+def has_leader_and_majority(statuses: Sequence[NodeStatus]) -> bool:
     """Return whether the leader and a majority of its voters have answered: then its view of the others is current."""
-    statuses = [a.status for a in found.answers.values()]
     top = max((s.term for s in statuses), default=0)
     leader = next((s for s in statuses if s.role == "leader" and s.term == top), None)
     if leader is None:

@@ -1,0 +1,41 @@
+"""The members of a client's cluster, according to the newest status that the client has seen."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from raftnode.wire.common import NodeStatus
+
+
+class Membership(NamedTuple):
+    """The addresses of one configuration. It is replaced as a whole, so threads need no lock."""
+
+    cluster_id: str = ""
+    term: int = 0
+    configuration_index: int = 0
+    addresses: tuple[str, ...] = ()
+    first_addresses: tuple[str, ...] = ()
+    """The addresses of the first configuration that the client saw."""
+
+    @property
+    def added(self) -> list[str]:
+        """The addresses that are new since the first configuration."""
+        return [address for address in self.addresses if address not in self.first_addresses]
+
+    def updated(self, status: NodeStatus) -> Membership:
+        """Return the membership after a node has given this status. A node that is behind changes nothing."""
+        addresses = tuple(member.address for member in status.members if member.address)
+        if not addresses:
+            return self
+        index = status.configuration_index
+        if status.cluster_id != self.cluster_id:
+            return Membership(status.cluster_id, status.term, index, addresses, addresses)
+        # A later leader may have discarded a configuration that was not committed.
+        if index >= self.configuration_index or (status.role == "leader" and status.term > self.term):
+            return Membership(self.cluster_id, status.term, index, addresses, self.first_addresses)
+        return self
+
+
+def gets_entries(status: NodeStatus) -> bool:
+    """Return whether a node can receive new entries, as far as its own status shows. A removed node has no leader."""
+    return status.role == "leader" or (status.leader_address != "" and status.storage_state != "full")
