@@ -176,6 +176,9 @@ class ClientProtocol:
                     answer = with_own_version(answer)
                 elif type(answer) is Failed and self.welcome.level == 1:
                     answer = of_older_leader(answer, self.welcome.node_name)
+                elif type(answer) is StatusResult:
+                    # During a long poll, only these answers name new members.
+                    self._guard.learn(answer.status)
                 request = self._in_flight.pop(answer.id, None)
                 if request is not None and (type(answer).__name__ == answer_name(request) or type(answer) is Failed):
                     if answer.id == self._status_id:
