@@ -18,7 +18,6 @@ from raftnode.wire.common import GetStatus, NodeStatus, Request, StatusResult, W
 
 if TYPE_CHECKING:
     from raftctl.bundle.recording import Recording
-    from raftnode.client.long_poll import LongPoll
     from raftnode.client.trust import Trust
 
 LOOK_S: Final = 0.2
@@ -166,11 +165,11 @@ class Cluster:
         """The address of the node that answered the last `call_any()`, or the one of `start_at()`."""
         return self._dispatcher.node
 
-    def call_any(self, request: Request[T], address: str = "", *, poll: LongPoll | None = None) -> T:
+    def call_any(self, request: Request[T], address: str = "") -> T:
         """Send a request that any node can answer to a node that is up, or to the one at `address`."""
         if address:
             return _run(self._dispatcher.call_node(address, request, self.deadline), address)
-        return _run(self._dispatcher.call_any(request, self.deadline, poll))
+        return _run(self._dispatcher.call_any(request, self.deadline))
 
     def call(self, request: Request[T]) -> T:
         """Send a request to the leader, or to any node if every node can answer it."""

@@ -12,6 +12,7 @@ from typing import Self
 from raftnode.client.arguments import check_integer, check_seconds
 from raftnode.client.async_network import LoopSignal
 from raftnode.client.copying import Copy
+from raftnode.client.errors import NotDone
 from raftnode.client.iterators import AsyncSteps, ChangeQueue
 from raftnode.client.mirror import CopiedMapping
 from raftnode.client.reading import Gap, PartReader
@@ -66,6 +67,11 @@ class AsyncWatcher(AsyncSteps[Change | Gap]):
         """All changes up to this revision were returned: `watch(after=...)` continues there. None: not begun yet."""
         return self._events.revision
 
+    @property
+    def failure(self) -> NotDone | None:
+        """Why the watch may lack changes, as of its last step; None: it follows the store."""
+        return self._events.failure
+
     async def __aenter__(self) -> Self:
         """Begin now instead of at the first step of the iteration."""
         await self._events.begin()
@@ -119,7 +125,7 @@ class AsyncMirror(CopiedMapping):
     Keys include the prefix, and may be given as str; values are bytes. All keys are read at the beginning of the block.
     The mapping only changes while the caller awaits something.
 
-    While no node answers, the copy stays as it is, and `failure` says why.
+    If no node answers, or only nodes that are behind, the copy stays as it is, and `failure` says why.
     """
 
     def __init__(self, new_copy: Callable[[], Copy]) -> None:
@@ -162,6 +168,7 @@ class AsyncMirror(CopiedMapping):
     async def aclose(self) -> None:
         """Stop following the store. The copy can still be read."""
         self._source.stop()
-        if self._task is not None:
+        # `on_change` runs in that task, and may close the mirror.
+        if self._task is not None and self._task is not asyncio.current_task():
             self._task.cancel()
             await asyncio.wait({self._task})

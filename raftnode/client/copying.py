@@ -3,22 +3,27 @@
 from __future__ import annotations
 
 from _thread import RLock
+from collections import deque
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Final
 
+from raftnode.client.activity import LOGGER
 from raftnode.client.errors import ClientClosed, ClientError, NotAllowed, NotDone
-from raftnode.client.reading import ChangeReader, PartReader
+from raftnode.client.reading import PartReader
 from raftnode.wire import kv
 
 if TYPE_CHECKING:
     from raftnode.client.sharing import Signal
     from raftnode.client.transport import Deadline
+    from raftnode.client.watching import WatchReader
 
 REST_S: Final = (0.05, 2.0)
 """How long to rest before all keys are read again: the first time, and at most."""
 
 LOOK_S: Final = 1.0
 """How often to look for a revision that is not written yet."""
+
+OnChange = Callable[[kv.Change], object]
 
 
 class Copy:
@@ -36,10 +41,12 @@ class Copy:
         self,
         parts: Callable[[], PartReader],
         read: Callable[[kv.Changes, float | None], Awaitable[kv.ChangesResult]],
-        changes: ChangeReader,
+        changes: WatchReader,
         sleep: Callable[[float], Awaitable[None]],
         signal: type[Signal],
+        on_change: OnChange | None = None,
     ) -> None:
+        """`follow()` calls `on_change` for each change after the first read, and awaits its result if it can."""
         self.items: dict[bytes, bytes] = {}
         self.revision = -1
         """-1: nothing was read yet."""
@@ -52,15 +59,18 @@ class Copy:
         self._signal = signal
         self._waiting: list[Signal] = []
         self._failure: ClientError | None = None
+        self.on_change = on_change
+        self._unreported: deque[kv.Change] = deque()
+        """The changes that were applied, by any caller, and not given to `on_change` yet."""
 
     @property
     def failure(self) -> ClientError | None:
         """Why the copy does not follow the changes now; None: it does."""
         if self._changes.is_stopped:
             return self.denial or ClientClosed("this mirror was closed")
-        if self._failure is None and self._changes.is_cut_off:
-            return NotDone("no node that answers knows a leader")
-        return None if isinstance(self._failure, NotDone) and self._changes.is_waiting else self._failure
+        if self._failure is None or (isinstance(self._failure, NotDone) and self._changes.is_waiting):
+            return self._changes.lag
+        return self._failure
 
     @property
     def denial(self) -> ClientError | None:
@@ -78,6 +88,8 @@ class Copy:
         with self.lock:
             # A signal handler may have loaded it while this call was interrupted.
             if revision > self.revision:
+                if self.on_change is not None and self.revision >= 0:
+                    self._unreported.extend(_differences(self.items, items, revision))
                 self.items, self.revision = items, revision
             self._failure = None
         return True
@@ -132,6 +144,19 @@ class Copy:
             finally:
                 while self._waiting:
                     self._waiting.pop().release()
+            await self._report()
+
+    async def _report(self) -> None:
+        """Call `on_change` for the changes that were applied. Its exceptions are logged, so that the copy goes on."""
+        while self.on_change is not None and self._unreported and not self.is_stopped:
+            change = self._unreported.popleft()
+            try:
+                if isinstance(result := self.on_change(change), Awaitable):
+                    await result
+            except Exception:
+                import logging
+
+                logging.getLogger(LOGGER).exception("on_change of a mirror failed for the key %r", change.key)
 
     def _take(self, result: kv.ChangesResult) -> bool:
         """Apply changes that continue this copy. Return False if the node no longer knows some of them."""
@@ -142,6 +167,8 @@ class Copy:
                 # Another caller may have applied the first of them.
                 if change.revision > self.revision:
                     _apply(self.items, change)
+                    if self.on_change is not None:
+                        self._unreported.append(change)
             self.revision = max(self.revision, result.through)
         return True
 
@@ -178,6 +205,23 @@ class Copy:
     def stop(self) -> None:
         """End `follow()`, from any thread."""
         self._changes.stop()
+
+
+def check_on_change(on_change: object, *, blocks: bool) -> None:
+    """Raise TypeError unless a mirror can call this. `blocks`: the mirror has no event loop."""
+    # Loaded only here, because it is slow to load.
+    from inspect import iscoroutinefunction
+
+    if not callable(on_change):
+        raise TypeError(f"on_change must be a function, not {type(on_change).__name__}")
+    if blocks and iscoroutinefunction(on_change):
+        raise TypeError("on_change cannot be a coroutine function here: use AsyncClient")
+
+
+def _differences(old: dict[bytes, bytes], new: dict[bytes, bytes], revision: int) -> list[kv.Change]:
+    """Return the changes that turn `old` into `new`, in the order of their keys."""
+    keys = sorted(key for key in old.keys() | new.keys() if old.get(key) != new.get(key))
+    return [kv.Change(revision, key, new.get(key)) for key in keys]
 
 
 def _apply(items: dict[bytes, bytes], change: kv.Change) -> None:

@@ -12,10 +12,11 @@ from typing import Any, NamedTuple, Self, TypeVar
 
 from raftnode.client.arguments import check_seconds
 from raftnode.client.blocking import ThreadSignal, run
-from raftnode.client.errors import ClientClosed
-from raftnode.client.reading import ChangeReader, Gap, ListPart, PartReader
+from raftnode.client.errors import ClientClosed, NotDone
+from raftnode.client.reading import Gap, ListPart, PartReader
 from raftnode.client.sharing import Joint
 from raftnode.client.transport import Deadline, forks
+from raftnode.client.watching import WatchReader
 from raftnode.wire.kv import Change, KeyValue
 
 T = TypeVar("T")
@@ -118,7 +119,7 @@ class _Page(NamedTuple):
 class ChangeQueue:
     """The changes and gaps of a watch, one by one, over any network."""
 
-    def __init__(self, changes: ChangeReader, after: int | None, until: Deadline | None) -> None:
+    def __init__(self, changes: WatchReader, after: int | None, until: Deadline | None) -> None:
         """The changes begin after revision `after`; None: at the first step. The watch ends at `until`."""
         self.changes = changes
         self._until = until
@@ -130,6 +131,11 @@ class ChangeQueue:
     def revision(self) -> int | None:
         """All changes up to this revision were returned; None: the watch has not begun."""
         return self._given if self._page.events else self._page.revision
+
+    @property
+    def failure(self) -> NotDone | None:
+        """Why the watch may lack changes; None: it follows the store."""
+        return self.changes.lag or self.changes.failure
 
     async def begin(self) -> None:
         """Begin now, if the watch has not begun."""
@@ -196,8 +202,8 @@ class Watcher(Steps[Change | Gap]):
         with client.watch("jobs/") as changes:
             for change in changes: ...
 
-    If its node fails or falls silent, it continues at another node and misses nothing. Threads that share a watch each
-    get a part of the changes.
+    If its node fails, falls silent or falls behind, it continues at another node and misses nothing. Threads that share
+    a watch each get a part of the changes.
     """
 
     def __init__(self, events: ChangeQueue) -> None:
@@ -209,6 +215,11 @@ class Watcher(Steps[Change | Gap]):
     def revision(self) -> int | None:
         """All changes up to this revision were returned: `watch(after=...)` continues there. None: not begun yet."""
         return self._events.revision
+
+    @property
+    def failure(self) -> NotDone | None:
+        """Why the watch may lack changes, as of its last step; None: it follows the store."""
+        return self._events.failure
 
     def __enter__(self) -> Self:
         """Begin now instead of at the first step of the iteration."""

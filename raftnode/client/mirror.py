@@ -91,7 +91,8 @@ class Mirror(CopiedMapping):
     Keys include the prefix, and may be given as str; values are bytes. All keys are read at the first use, or at the
     beginning of a `with` block. Keys can change between two lookups; `snapshot()` returns all keys at one revision.
 
-    While no node answers, the copy stays as it is, and `failure` says why. A forked process has its own copy.
+    If no node answers, or only nodes that are behind, the copy stays as it is, and `failure` says why. A forked process
+    has its own copy from its first use on.
     """
 
     def __init__(self, new_copy: Callable[[], Copy]) -> None:
@@ -100,13 +101,17 @@ class Mirror(CopiedMapping):
         self._blocks: list[None] = []
         """One item for each `with` that uses this mirror now."""
         # A wrong argument raises an error now, not at the first use.
-        self._begin()
+        followed = self._begin()
+        if followed.has_callback:
+            # The program may never read this mirror.
+            followed.copy()
 
     def _begin(self) -> _Followed:
         """Make a new copy for this process, and return it."""
         followed = self._copies[this_process()] = _Followed(self._new_copy())
-        # The thread must end if the program drops the mirror without closing it.
-        weakref.finalize(self, followed.stop).atexit = False
+        if not followed.has_callback:
+            # The thread must end if the program drops the mirror without closing it.
+            weakref.finalize(self, followed.stop).atexit = False
         return followed
 
     def _copy(self) -> Copy:
@@ -142,6 +147,7 @@ class _Followed:
     """A copy, and the thread that applies changes to it after all keys were read."""
 
     def __init__(self, copy: Copy) -> None:
+        self.has_callback = copy.on_change is not None
         self._copy = copy
         self._loading: Joint[bool] = Joint(ThreadSignal)
         self._has_begun = False

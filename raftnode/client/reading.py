@@ -113,16 +113,6 @@ class ChangeReader:
         """Whether `stop()` was called."""
         return self._poll.is_stopped
 
-    @property
-    def is_cut_off(self) -> bool:
-        """Whether no node that answers knows a leader. Such nodes receive no changes."""
-        return self._poll.is_cut_off
-
-    @property
-    def is_waiting(self) -> bool:
-        """Whether a node would answer now if there were a change."""
-        return self._poll.is_waiting and not self._poll.is_cut_off
-
     def stop(self) -> None:
         """End the waiting call and all later calls with ClientClosed. Any thread or signal handler may call this."""
         self._poll.stop()
@@ -143,18 +133,24 @@ class ChangeReader:
         If `after` is None, the result has only the current revision. Returns None if there is no answer by the
         deadline, and raises NotDone if no node answers for `timeout` seconds.
         """
+        return await self._wait(after, deadline, self._poll, LONG_POLL_S)
+
+    async def _wait(
+        self, after: int | None, deadline: Deadline | None, poll: LongPoll, wait_s: float
+    ) -> kv.ChangesResult | None:
+        """Do what `next()` does, with a `poll` that waits at its node for at most `wait_s` seconds."""
         limit = Deadline(self._timeout if deadline is None else deadline.remaining() + LATE_S)
         try:
             if after is None:
                 revision = await self.now(limit)
                 return kv.ChangesResult([], revision)
-            wait_s = LONG_POLL_S if deadline is None else min(LONG_POLL_S, deadline.remaining())
+            wait_s = wait_s if deadline is None else min(wait_s, deadline.remaining())
             request = Watch(0, kv.encode(kv.Changes(self.prefix, after)), round(wait_s * 1000))
-            limit = self._poll.deadline(limit.remaining())
-            self._poll.until = None if deadline is None else limit
-            answer = await self._dispatcher.call_any(request, limit, self._poll)
+            limit = poll.deadline(limit.remaining())
+            poll.until = None if deadline is None else limit
+            answer = await self._dispatcher.call_any(request, limit, poll)
         except NotDone as error:
-            if self.is_stopped:
+            if poll.is_stopped:
                 raise ClientClosed from None
             self.failure = error
             self._silent_s += limit.elapsed

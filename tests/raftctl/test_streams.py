@@ -14,6 +14,7 @@ import pytest
 from raftctl.cluster import Cluster
 from raftctl.commands.events.stream import EventStream
 from raftctl.commands.events.when import Range, parse_range
+from raftnode.client.cluster import Dispatcher
 from raftnode.client.transport import Deadline
 from raftnode.config.errors import NoLeaderError, RefusedError, Unreachable, UsageError
 from raftnode.storage.event_files import EventFiles, StoredEvent
@@ -318,16 +319,16 @@ def test_a_stream_outlives_the_clusters_absence(
     """It goes on with a note; if it has to end, it says from where to resume."""
     away = [Unreachable("no node answers", "refused", "look"), NoLeaderError("no leader", "none", "look")]
     answers = iter([away[1], None, *away, RefusedError("refused", "for the test", "look")])
-    call_any = Cluster.call_any
+    call_any = Dispatcher.call_any
 
-    def call(self: Cluster, *arguments: Any, **options: Any) -> Any:
+    def call(self: Dispatcher, *arguments: Any, **options: Any) -> Any:
         if error := next(answers):
             raise error
         return call_any(self, *arguments, **options)
 
     cli("kv put", "a b", "1")
     monkeypatch.setattr("raftctl.commands.patience.PAUSE_S", 0.0)
-    monkeypatch.setattr(Cluster, "call_any", call)
+    monkeypatch.setattr(Dispatcher, "call_any", call)
     got = cli(line)
     assert (got.code, len(got.out.splitlines())) == (6, 1)
     assert got.err.splitlines() == [

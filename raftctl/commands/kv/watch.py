@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, TypeVar
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.cluster import Cluster
+from raftctl.cluster import Cluster, command_error
 from raftctl.commands.kv.store import read, resolve_prefix
 from raftctl.commands.kv.values import HEX, ValueCells, change_record, decode_key, kv_result
 from raftctl.commands.patience import Patience
@@ -16,12 +16,12 @@ from raftctl.commands.programs import tell_systemd
 from raftctl.output.output import note
 from raftctl.output.text import escape_key
 from raftctl.view.take import ROUND_S, take_view
-from raftnode.client.long_poll import LongPoll
-from raftnode.client.reading import LONG_POLL_S, SILENCE_S, Gap
+from raftnode.client.lag import LagMonitor
+from raftnode.client.reading import SILENCE_S, Gap
 from raftnode.client.transport import Deadline
+from raftnode.client.watching import WatchReader
 from raftnode.config.errors import UsageError
 from raftnode.wire import kv
-from raftnode.wire.client import Watch
 from raftnode.wire.common import Read
 
 if TYPE_CHECKING:
@@ -50,8 +50,8 @@ def watch(
     """Show changes of keys as they happen, or run COMMAND for each, until interrupted.
 
     In a pipe, each line is a JSON object. If changes are missing because the nodes no longer know them, a record with
-    the schema raftctl.gap/1 says so; then read the keys again. While no node answers, the command says so and keeps
-    trying. It ends when its pipe is closed.
+    the schema raftctl.gap/1 says so; then read the keys again. If its node falls behind, the watch moves to another.
+    While no node answers that is up to date, the command says so and keeps trying. It ends when its pipe is closed.
 
     COMMAND runs for one change at a time, in their order; for all keys, give '' as PREFIX. Processes that it leaves
     behind are ended. It has the new value on standard input, which it need not read, and these variables:
@@ -148,6 +148,8 @@ class _Changes:
         self._cluster = cluster
         self._prefix = prefix
         self._latest = latest
+        self._monitor = LagMonitor(cluster.dispatcher())
+        self._reader = WatchReader(cluster.dispatcher(), self._monitor, prefix, ctx.timeout, SILENCE_S)
 
     def newest(self) -> int:
         """Return the store's revision."""
@@ -155,21 +157,26 @@ class _Changes:
 
     def read(self, after: int) -> kv.ChangesResult:
         """Return the next changes, if there are any."""
-        return self._chosen(self._ask(kv.Changes(self._prefix, after), kv.ChangesResult))
+        return self._chosen(self._page(after))
 
     def wait(self, after: int) -> kv.ChangesResult:
-        """Wait for changes; after a while, return none."""
-        self._cluster.deadline = Deadline(self._timeout)
-        request = Watch(0, kv.encode(kv.Changes(self._prefix, after)), round(LONG_POLL_S * 1000))
-        answer = self._cluster.call_any(request, poll=LongPoll(SILENCE_S))
-        return self._chosen(kv_result(answer.result, kv.ChangesResult))
+        """Wait for changes; after a while, return none. It is an error if only stale nodes answer."""
+        page = self._cluster.run(self._reader.next(after))
+        assert page is not None, "there is no deadline"
+        if not page.changes and not page.lost_before and self._monitor.failure is not None:
+            raise command_error(self._monitor.failure)
+        return self._chosen(page)
+
+    def _page(self, after: int) -> kv.ChangesResult:
+        page = self._ask(kv.Changes(self._prefix, after), kv.ChangesResult)
+        return self._cluster.run(self._reader.close_gap(after, page)) if page.lost_before else page
 
     def _chosen(self, page: kv.ChangesResult) -> kv.ChangesResult:
         if not self._latest or not (page.changes or page.lost_before):
             return page
         last, is_gap, newest = page.changes[-1:], bool(page.lost_before), self.newest()
         while page.through < newest:
-            page = self._ask(kv.Changes(self._prefix, page.through), kv.ChangesResult)
+            page = self._page(page.through)
             last, is_gap = page.changes[-1:] or last, is_gap or bool(page.lost_before)
         return kv.ChangesResult([], page.through, page.through) if is_gap else kv.ChangesResult(last, page.through)
 
