@@ -27,11 +27,12 @@ The modules, from the bottom up:
     fanout          many nodes at once
     sharing         limits concurrent calls, and lets one caller do work for all
     blocking        the blocking network; async_network and link are that of asyncio
-    nodes           the nodes that a client knows
+    nodes           the nodes that a client knows; membership has the newest list of members
     session         numbers the writes of a session
     cluster         finds the leader and repeats requests, over any network
     arguments       checks the callers' arguments
     reading         reads keys part by part, and their changes
+    watching        reads the changes for watch() and mirror(); lag notices that their node has fallen behind
     history         the result of history()
     holding         when the holder of a lock renews it, and when it must have stopped
     locking         renews held keys

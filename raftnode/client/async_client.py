@@ -19,6 +19,7 @@ from raftnode.client.operations import Operations
 from raftnode.client.reading import SILENCE_S
 from raftnode.client.store import Store
 from raftnode.client.transport import TIMEOUT_S
+from raftnode.wire.kv import Change
 
 
 class AsyncClient(Operations):
@@ -45,11 +46,11 @@ class AsyncClient(Operations):
         self._network = AsyncioNetwork(guard)
         self._is_closing = False
         super().__init__(Store(addresses, self._network, timeout))
-        self._again = partial(AsyncClient, addresses, credentials=credentials, token=token, timeout=timeout)
+        self._again = partial(AsyncClient, credentials=credentials, token=token, timeout=timeout)
 
     def __reduce__(self) -> tuple[Callable[[], AsyncClient], tuple[()]]:
         """Pickle the client's arguments, so that another process makes a client with its own connections."""
-        return partial(self._again, cluster_id=self._network.guard.cluster_id), ()
+        return partial(self._again, self._store.dispatcher.endpoints, cluster_id=self._network.guard.cluster_id), ()
 
     async def __aenter__(self) -> AsyncClient:
         """Open the client again if it was closed."""
@@ -147,13 +148,19 @@ class AsyncClient(Operations):
         The watch begins after revision `after`, or by default when the iteration begins. It ends after `timeout`
         seconds, or by default never. A Gap takes the place of changes that the nodes no longer have.
 
-        If a node is silent for `silence` seconds, the watch continues at another node. Raises NotDone if no node
-        answers within the client's timeout.
+        If a node is silent for `silence` seconds or falls behind, the watch continues at another node. Raises NotDone
+        if no node answers within the client's timeout, or only nodes that are behind; the next step tries again. While
+        the nodes know no leader, the watch waits, logs a warning and sets its `failure`.
         """
         return AsyncWatcher(self._store.events(prefix, after=after, timeout=timeout, silence=silence))
 
     def mirror(
-        self, prefix: Text = b"", *, timeout: Duration | None = None, silence: Duration = SILENCE_S
+        self,
+        prefix: Text = b"",
+        *,
+        timeout: Duration | None = None,
+        silence: Duration = SILENCE_S,
+        on_change: Callable[[Change], object] | None = None,
     ) -> AsyncMirror:
         """Return a local copy of the keys that begin with `prefix`: a mapping that follows all changes.
 
@@ -161,5 +168,11 @@ class AsyncClient(Operations):
                 print(flags["flags/new-checkout"], flags.revision)
 
         At first, all keys are read; `timeout` is for each thousand of them. `silence` is the same as in `watch()`.
+
+        `on_change` gets each later `Change`, in order, when the mirror has it. After a gap, it gets one for each key
+        that differs. Its exceptions are logged. It runs in the mirror's task and may be a coroutine function. The
+        mirror waits for it.
         """
-        return AsyncMirror(partial(self._store.copy, prefix, timeout=timeout, silence=silence, signal=LoopSignal))
+        return AsyncMirror(
+            partial(self._store.copy, prefix, timeout=timeout, silence=silence, signal=LoopSignal, on_change=on_change)
+        )

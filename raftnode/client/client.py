@@ -27,7 +27,7 @@ from raftnode.client.store import Store
 from raftnode.client.transactions import Condition, Operation
 from raftnode.client.transport import TIMEOUT_S
 from raftnode.wire.common import Request
-from raftnode.wire.kv import KeyValue, Transacted
+from raftnode.wire.kv import Change, KeyValue, Transacted
 from raftnode.wire.kv import PutResult as Written
 
 T = TypeVar("T")
@@ -73,12 +73,12 @@ class Client:
         guard = ClusterGuard(check_text("cluster_id", cluster_id or ""), trust=trust)
         self._network = BlockingNetwork(guard)
         self._store = Store(addresses, self._network, timeout, blocks=True)
-        self._again = partial(Client, addresses, credentials=credentials, token=token, timeout=timeout)
+        self._again = partial(Client, credentials=credentials, token=token, timeout=timeout)
         self._operations = Operations(self._store)
 
     def __reduce__(self) -> tuple[Callable[[], Client], tuple[()]]:
         """Pickle the client's arguments, so that another process makes a client with its own connections."""
-        return partial(self._again, cluster_id=self._network.guard.cluster_id), ()
+        return partial(self._again, self._store.dispatcher.endpoints, cluster_id=self._network.guard.cluster_id), ()
 
     def __enter__(self) -> Client:
         """Open the client again if it was closed."""
@@ -224,20 +224,36 @@ class Client:
         The watch begins after revision `after`, or by default when the iteration begins. It ends after `timeout`
         seconds, or by default never. A Gap takes the place of changes that the nodes no longer have.
 
-        If a node is silent for `silence` seconds, the watch continues at another node. Raises NotDone if no node
-        answers within the client's timeout.
+        If a node is silent for `silence` seconds or falls behind, the watch continues at another node. Raises NotDone
+        if no node answers within the client's timeout, or only nodes that are behind; the next step tries again. While
+        the nodes know no leader, the watch waits, logs a warning and sets its `failure`.
         """
         return Watcher(self._store.events(prefix, after=after, timeout=timeout, silence=silence))
 
-    def mirror(self, prefix: Text = b"", *, timeout: Duration | None = None, silence: Duration = SILENCE_S) -> Mirror:
+    def mirror(
+        self,
+        prefix: Text = b"",
+        *,
+        timeout: Duration | None = None,
+        silence: Duration = SILENCE_S,
+        on_change: Callable[[Change], object] | None = None,
+    ) -> Mirror:
         """Return a local copy of the keys that begin with `prefix`: a mapping that follows all changes.
 
             with client.mirror("flags/") as flags:
                 print(flags["flags/new-checkout"], flags.revision)
 
         At first, all keys are read; `timeout` is for each thousand of them. `silence` is the same as in `watch()`.
+
+        `on_change` gets each later `Change`, in order, when the mirror has it. After a gap, it gets one for each key
+        that differs. Its exceptions are logged. It runs in the mirror's thread, and the mirror waits for it. With
+        `on_change`, the keys are read at once, and the mirror runs until it or the client is closed.
         """
-        return Mirror(partial(self._store.copy, prefix, timeout=timeout, silence=silence, signal=ThreadSignal))
+        return Mirror(
+            partial(
+                self._store.copy, prefix, timeout=timeout, silence=silence, signal=ThreadSignal, on_change=on_change
+            )
+        )
 
     def txn(
         self,

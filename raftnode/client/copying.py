@@ -207,17 +207,6 @@ class Copy:
         self._changes.stop()
 
 
-def check_on_change(on_change: object, *, blocks: bool) -> None:
-    """Raise TypeError unless a mirror can call this. `blocks`: the mirror has no event loop."""
-    # Loaded only here, because it is slow to load.
-    from inspect import iscoroutinefunction
-
-    if not callable(on_change):
-        raise TypeError(f"on_change must be a function, not {type(on_change).__name__}")
-    if blocks and iscoroutinefunction(on_change):
-        raise TypeError("on_change cannot be a coroutine function here: use AsyncClient")
-
-
 def _differences(old: dict[bytes, bytes], new: dict[bytes, bytes], revision: int) -> list[kv.Change]:
     """Return the changes that turn `old` into `new`, in the order of their keys."""
     keys = sorted(key for key in old.keys() | new.keys() if old.get(key) != new.get(key))

@@ -5,13 +5,16 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from raftnode.client.arguments import Duration, Text, as_bytes, check_integer, check_seconds
+from raftnode.client.activity import log_warning
+from raftnode.client.arguments import Duration, Text, as_bytes, check_callback, check_integer, check_seconds
 from raftnode.client.cluster import Dispatcher
-from raftnode.client.copying import Copy
+from raftnode.client.copying import Copy, OnChange
 from raftnode.client.errors import NotDone
 from raftnode.client.iterators import ChangeQueue
-from raftnode.client.reading import ChangeReader, PartReader, expect
+from raftnode.client.lag import LagMonitor
+from raftnode.client.reading import PartReader, expect
 from raftnode.client.transport import Deadline
+from raftnode.client.watching import WatchReader
 from raftnode.wire import kv
 from raftnode.wire.common import Consistency, Read, ReadResult, Request, Written
 
@@ -39,6 +42,7 @@ class Store:
         self.timeout = check_seconds("timeout", timeout)
         self.dispatcher = Dispatcher(endpoints, network, explain_s=0.0)
         self.activity = network.guard.activity
+        self._monitor = LagMonitor(self.dispatcher, log_warning)
 
     def deadline(self, timeout: Duration | None) -> Deadline:
         """Return the deadline of a call that begins now."""
@@ -114,20 +118,31 @@ class Store:
         until = None if timeout is None else self.deadline(timeout)
         return ChangeQueue(self._changes(prefix, silence), after, until)
 
-    def copy(self, prefix: Text, *, timeout: Duration | None, silence: Duration, signal: type[Signal]) -> Copy:
+    def copy(
+        self,
+        prefix: Text,
+        *,
+        timeout: Duration | None,
+        silence: Duration,
+        signal: type[Signal],
+        on_change: OnChange | None,
+    ) -> Copy:
         """Return an empty copy of the keys that begin with `prefix`. `timeout` is for each part that it reads."""
         self.deadline(timeout)
+        if on_change is not None:
+            check_callback("on_change", on_change, may_await=not self.blocks)
         return Copy(
             lambda: self.parts(prefix, start=b"", limit=None, keys_only=False, timeout=timeout),
             lambda query, timeout: self.read(query, kv.ChangesResult, timeout),
             self._changes(prefix, silence),
             self.dispatcher.network.sleep,
             signal,
+            on_change,
         )
 
-    def _changes(self, prefix: Text, silence: Duration) -> ChangeReader:
+    def _changes(self, prefix: Text, silence: Duration) -> WatchReader:
         silence = check_seconds("silence", silence)
-        return ChangeReader(self.dispatcher, as_bytes("prefix", prefix), self.timeout, silence)
+        return WatchReader(self.dispatcher, self._monitor, as_bytes("prefix", prefix), self.timeout, silence)
 
 
 async def _wait_for_turn(turns: Turns, deadline: Deadline) -> CallPermit:
