@@ -171,6 +171,11 @@ class CommandContext:
                 f"save it: raftctl context set {quote(name)} --cluster-id {quote(cluster_id)}",
             )
 
+    @property
+    def current_endpoints(self) -> Sequence[str]:
+        """The endpoints, and the members that were added while this command ran."""
+        return self.source.endpoints if self._cluster is None else self._cluster.dispatcher().endpoints
+
     def offer_new_endpoints(self) -> None:
         """Say which endpoints of the context are no longer members, because a context without members is useless."""
         if self._cluster is None or self._cluster.asked is None or self.output.structured:

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from typing import BinaryIO, Final
 
 from raftctl.cli.context import CommandContext
-from raftctl.commands.lock.environment import KEY, TOKEN, environment_for
+from raftctl.commands.lock.environment import KEY, TOKEN, environment_for, member_variables
 from raftctl.commands.programs import explained
 from raftctl.local.process_tree import LOOK_S, ProcessTree, check_program
 from raftctl.output.output import note
@@ -26,6 +26,7 @@ class Program:
     """A command line. Raises CommandError if its program cannot be run."""
 
     def __init__(self, ctx: CommandContext, words: Sequence[str], *, keep_going: bool, hex_: bool) -> None:
+        self._ctx = ctx
         self._words = words
         self._keep_going = keep_going
         self._hex = hex_
@@ -54,8 +55,9 @@ class Program:
                 raise ExitWith(code)
 
     def _run(self, variables: dict[str, str], value: bytes) -> int:
+        environment = self._environment | member_variables(self._ctx) | variables
         with explained(self._words[0], exists=True), _as_standard_input(value):
-            tree = ProcessTree(self._words, self._environment | variables, kill_at=math.inf)
+            tree = ProcessTree(self._words, environment, kill_at=math.inf)
         with tree:
             while (code := tree.wait(LOOK_S)) is None:
                 pass

@@ -36,10 +36,22 @@ def environment_for(ctx: CommandContext, key: bytes, token: int) -> dict[str, st
         # Somebody may run `context use` while the program runs.
         found["RAFTCTL_CONTEXT"] = current
     if ctx.common["endpoint"] or ctx.common["context"] or ctx.common["credentials"]:
-        paths = {"RAFTCTL_CREDENTIALS": ctx.source.credentials, "RAFTCTL_TOKEN_FILE": ctx.source.token_file}
-        # The program may change its directory.
-        found |= {name: os.path.abspath(path) for name, path in paths.items() if path}
-    return found
+        found |= _credential_variables(ctx)
+    return found | member_variables(ctx)
+
+
+def member_variables(ctx: CommandContext) -> dict[str, str]:
+    """Return the variables that name new members to a program, because all of this command's endpoints may be gone."""
+    endpoints = ctx.current_endpoints
+    if set(endpoints) <= set(ctx.source.endpoints):
+        return {}
+    return {"RAFTCTL_ENDPOINTS": ",".join(endpoints), **_credential_variables(ctx)}
+
+
+def _credential_variables(ctx: CommandContext) -> dict[str, str]:
+    paths = {"RAFTCTL_CREDENTIALS": ctx.source.credentials, "RAFTCTL_TOKEN_FILE": ctx.source.token_file}
+    # The program may change its directory.
+    return {name: os.path.abspath(path) for name, path in paths.items() if path}
 
 
 def outer_lock() -> tuple[bytes, int] | None:
