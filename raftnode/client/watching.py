@@ -58,13 +58,9 @@ class WatchReader(ChangeReader):
             return None
         if result.lost_before > after:
             result = await self.close_gap(after, result, deadline)
-        if (
-            result.lost_before > after
-            and self._has_begun
-            and not await self._has_leader(limit := self._limit(deadline))
-        ):
+        if result.lost_before > after and self._has_begun and not await self._has_leader(deadline):
             # After a reboot, a node that still has the changes may start later.
-            await self._dispatcher.network.sleep(min(REBOOT_PAUSE_S, limit.remaining()))
+            await self._dispatcher.network.sleep(min(REBOOT_PAUSE_S, self._limit(deadline).remaining()))
             result = kv.ChangesResult([], after)
         self._has_begun = True
         if not result.changes and not result.lost_before and (behind_s := self._monitor.behind_s):
@@ -108,9 +104,9 @@ class WatchReader(ChangeReader):
         found = await self._dispatcher.ask_others("", request, self._limit(deadline), enough)
         return min([gap, *results(found)], key=lambda result: result.lost_before)
 
-    async def _has_leader(self, deadline: Deadline) -> bool:
+    async def _has_leader(self, deadline: Deadline | None) -> bool:
         address = self._dispatcher.node
-        status = await self._dispatcher.status_of(address, deadline) if address else None
+        status = await self._dispatcher.status_of(address, self._limit(deadline)) if address else None
         return status is not None and status.leader_address != ""
 
     def _limit(self, deadline: Deadline | None) -> Deadline:
