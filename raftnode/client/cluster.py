@@ -56,7 +56,7 @@ ATTEMPT_S: Final = 2 * STATUS_PROBE_S
 """How long to wait for one node if the request can be repeated elsewhere. A leader itself may wait for half of this."""
 
 OTHER_S: Final = 0.2
-"""How long to wait for another node, if a node that did not answer the request gives its status."""
+"""How long to wait for another node, if one node has given its status already."""
 
 EXPLAIN_S: Final = 0.5
 """How long after its deadline a command may still ask the nodes for the cause of an error."""
@@ -125,10 +125,15 @@ class Dispatcher:
         return answer.status
 
     async def ask_others(
-        self, address: str, request: Request[T], deadline: Deadline, enough: Callable[[Answers[T]], bool]
+        self,
+        address: str,
+        request: Request[T],
+        deadline: Deadline,
+        enough: Callable[[Answers[T]], bool],
+        wait_s: float = OTHER_S,
     ) -> Answers[T]:
         """Send a request to the known nodes except the one at `address`. See `KnownNodes.ask_others`."""
-        return await self._nodes.ask_others(address, request, deadline, enough)
+        return await self._nodes.ask_others(address, request, deadline, enough, wait_s)
 
     async def call(self, request: Request[T], deadline: Deadline) -> T:
         """Send a request to a node that can answer it, and return the answer.

@@ -49,9 +49,6 @@ SILENT_S: Final = 2 * PROOF_S
 An fsync rarely takes as long. If the node led, the others have elected another leader by then.
 """
 
-OTHERS_S: Final = 0.3
-"""How long `ask_others()` waits, in addition to the round trips of a new connection."""
-
 CONNECT_ROUND_TRIPS: Final = 5
 """How many round trips it takes at most to connect with TLS and get an answer."""
 
@@ -94,15 +91,16 @@ class KnownNodes:
         return list(dict.fromkeys([*self.endpoints, *self._network.guard.membership.addresses]))
 
     async def ask_others(
-        self, address: str, request: Request[T], deadline: Deadline, enough: Callable[[Answers[T]], bool]
+        self, address: str, request: Request[T], deadline: Deadline, enough: Callable[[Answers[T]], bool], wait_s: float
     ) -> Answers[T]:
         """Send a request to the known nodes except the one at `address`, and return the answers that come soon.
 
-        The caller has a node that works, so unreachable addresses must rarely delay it: they are skipped for a while.
+        This waits for `wait_s` seconds and the round trips of a new connection. The caller has a node that works, so
+        unreachable addresses must rarely delay it: they are skipped for a while.
         """
         skipped = {other: until for other, until in self._skipped.items() if not until.passed}
         others = [other for other in self._known if other != address and other not in skipped]
-        patience = Deadline(OTHERS_S + CONNECT_ROUND_TRIPS * self.round_trip_s)
+        patience = Deadline(wait_s + CONNECT_ROUND_TRIPS * self.round_trip_s)
         limit = patience if patience.remaining() < deadline.remaining() else deadline
         found = await self._network.ask_all(Round(others, limit, enough=enough), request)
         self._note_reached(found.answers)

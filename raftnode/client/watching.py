@@ -17,6 +17,9 @@ if TYPE_CHECKING:
     from raftnode.client.cluster import Dispatcher
     from raftnode.client.fanout import Answers
 
+GAP_S: Final = 1.0
+"""How long to wait for the other nodes before a gap is reported. Their answers may be large."""
+
 REBOOT_PAUSE_S: Final = 0.25
 """How often to ask for changes that the running nodes have lost, while the other nodes may still start."""
 
@@ -101,7 +104,7 @@ class WatchReader(ChangeReader):
             return any(not result.lost_before for result in results(found))
 
         request = Read(0, kv.encode(kv.Changes(self.prefix, after)), Consistency.LOCAL)
-        found = await self._dispatcher.ask_others("", request, self._limit(deadline), enough)
+        found = await self._dispatcher.ask_others("", request, self._limit(deadline), enough, GAP_S)
         return min([gap, *results(found)], key=lambda result: result.lost_before)
 
     async def _has_leader(self, deadline: Deadline | None) -> bool:
