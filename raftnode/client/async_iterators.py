@@ -9,7 +9,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Self
 
-from raftnode.client.arguments import check_integer, check_seconds
+from raftnode.client.arguments import Duration, check_integer, check_seconds
 from raftnode.client.async_network import LoopSignal
 from raftnode.client.copying import Copy
 from raftnode.client.errors import NotDone
@@ -87,7 +87,7 @@ class AsyncWatcher(AsyncSteps[Change | Gap]):
             await self._find(None)
         return event
 
-    async def next(self, timeout: float | None = None) -> Change | Gap | None:
+    async def next(self, timeout: Duration | None = None) -> Change | Gap | None:
         """Return the next change or gap, or None if there is none within `timeout` seconds. The watch goes on."""
         if (event := self._events.take()) is None:
             await self._find(None if timeout is None else check_seconds("timeout", timeout))
@@ -157,7 +157,7 @@ class AsyncMirror(CopiedMapping):
         if self._blocks <= 0:
             await self.aclose()
 
-    async def wait(self, revision: int | None = None, timeout: float = TIMEOUT_S) -> bool:
+    async def wait(self, revision: int | None = None, timeout: Duration = TIMEOUT_S) -> bool:
         """Wait until the copy has all changes up to `revision`, for example that of a `put()`; by default, up to now.
 
         Return False if it does not have them after `timeout` seconds.

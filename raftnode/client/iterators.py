@@ -10,7 +10,7 @@ from functools import partial
 from itertools import zip_longest
 from typing import Any, NamedTuple, Self, TypeVar
 
-from raftnode.client.arguments import check_seconds
+from raftnode.client.arguments import Duration, check_seconds
 from raftnode.client.blocking import ThreadSignal, run
 from raftnode.client.errors import ClientClosed, NotDone
 from raftnode.client.reading import Gap, ListPart, PartReader
@@ -236,7 +236,7 @@ class Watcher(Steps[Change | Gap]):
             self._find(None)
         return event
 
-    def next(self, timeout: float | None = None) -> Change | Gap | None:
+    def next(self, timeout: Duration | None = None) -> Change | Gap | None:
         """Return the next change or gap, or None if there is none within `timeout` seconds. The watch goes on.
 
         `timeout` must be longer than a round trip to a node.

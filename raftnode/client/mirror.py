@@ -8,7 +8,7 @@ from _thread import start_new_thread
 from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, ValuesView
 from typing import Self
 
-from raftnode.client.arguments import Text, as_bytes, check_integer, check_seconds
+from raftnode.client.arguments import Duration, Text, as_bytes, check_integer, check_seconds
 from raftnode.client.blocking import ThreadSignal, run
 from raftnode.client.copying import Copy
 from raftnode.client.errors import ClientClosed, ClientError
@@ -129,7 +129,7 @@ class Mirror(CopiedMapping):
         if not self._blocks:
             self.close()
 
-    def wait(self, revision: int | None = None, timeout: float = TIMEOUT_S) -> bool:
+    def wait(self, revision: int | None = None, timeout: Duration = TIMEOUT_S) -> bool:
         """Wait until the copy has all changes up to `revision`, for example that of a `put()`; by default, up to now.
 
         Return False if it does not have them after `timeout` seconds.
