@@ -15,7 +15,7 @@ async def look_up(host: str, timeout: float) -> list[str]:
     try:
         async with asyncio.timeout(timeout):
             while (found := lookup.result()) is None:
-                await _readable(lookup.descriptor, None)
+                await _ready(lookup.descriptor, None, writable=False)
         # If an IPv6 address is valid only on one interface, the fourth item is the number of the interface.
         return [f"{target[0]}%{target[3]}" if any(target[3:]) else str(target[0]) for _, target in found]
     except TimeoutError:
@@ -29,7 +29,7 @@ async def dial(dialer: Dialer, timeout: float) -> socket.socket:
     try:
         async with asyncio.timeout(timeout):
             while (connected := dialer.advance()) is None:
-                await _readable(dialer.fileno(), dialer.wait_s)
+                await _ready(dialer.fileno(), dialer.wait_s, writable=dialer.wants_to_write)
             # Event loops need a `socket.socket`, not the `_socket.socket` of the dialer.
             own = socket.socket(fileno=connected.detach())
             own.setblocking(False)
@@ -38,14 +38,15 @@ async def dial(dialer: Dialer, timeout: float) -> socket.socket:
         raise OSError(f"no {dialer.missing} within {timeout:.3g} s") from None
 
 
-async def _readable(descriptor: int, timeout: float | None) -> None:
-    """Return when a descriptor is readable, or after `timeout` seconds."""
+async def _ready(descriptor: int, timeout: float | None, *, writable: bool) -> None:
+    """Return when a descriptor is readable or `writable`, or after `timeout` seconds."""
     loop = asyncio.get_running_loop()
     ready = asyncio.Event()
-    loop.add_reader(descriptor, ready.set)
+    add, remove = (loop.add_writer, loop.remove_writer) if writable else (loop.add_reader, loop.remove_reader)
+    add(descriptor, ready.set)
     try:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout):
                 await ready.wait()
     finally:
-        loop.remove_reader(descriptor)
+        remove(descriptor)

@@ -67,6 +67,8 @@ class Connection:
     @property
     def wants_to_write(self) -> bool:
         """Whether to call `advance()` also when the descriptor becomes writable."""
+        if self.socket is None and self._dialer is not None:
+            return self._dialer.wants_to_write
         return bool(self._pending)
 
     @property

@@ -11,15 +11,16 @@ import _socket as socket
 import errno
 import os
 import select
-import sys
 import time
 from _thread import RLock, start_new_thread
 from itertools import chain, zip_longest
-from typing import Any, Final, TypeAlias, cast
+from typing import Any, Final, TypeAlias
 
 HEAD_START_S: Final = 0.25
 """How long an address may take before the next address is dialed as well."""
 
+LOOK_S: Final = 0.01
+"""How often to check the earlier addresses while several are dialed: the caller waits only for the last one."""
 
 DIAL_S: Final = 1.0
 """How long connecting to a node, or one round of finding the leader, may take."""
@@ -29,7 +30,7 @@ WELCOME_S: Final = DIAL_S / 3
 
 
 class Dialer:
-    """Looks up a host and dials its addresses. Call `advance()` whenever it is readable or `wait_s` is over.
+    """Looks up a host and dials its addresses. Call `advance()` whenever `fileno()` is ready or `wait_s` is over.
 
     If no node answers at the connected address, `advance()` continues with the other addresses. Close it after use.
     """
@@ -37,18 +38,20 @@ class Dialer:
     def __init__(self, host: str, port: int) -> None:
         """Raises OSError if there is no descriptor left."""
         self._port = port
-        # One descriptor for the lookup and for every socket that is connecting.
-        self._poll = _new_epoll()
         self._lookup: Lookup | None = Lookup(host)
         self._targets: list[Target] = []
         self._dialing: dict[int, socket.socket] = {}
-        self._next_at = 0.0
+        self._next_at = self._looked_at = 0.0
         self._error = OSError(f"the name {host} has no address")
-        if self._lookup.descriptor >= 0:
-            self._poll.register(self._lookup.descriptor, select.EPOLLIN)
 
     def fileno(self) -> int:
-        return self._poll.fileno()
+        """Return the descriptor to wait for. Each call of `advance()` may change it."""
+        return next(reversed(self._dialing)) if self._lookup is None else self._lookup.descriptor
+
+    @property
+    def wants_to_write(self) -> bool:
+        """Whether the descriptor is ready when it becomes writable, instead of readable."""
+        return self._lookup is None
 
     @property
     def missing(self) -> str:
@@ -62,7 +65,9 @@ class Dialer:
 
     @property
     def wait_s(self) -> float | None:
-        """How long to wait for it to become readable; None: no limit."""
+        """How long to wait for the descriptor; None: no limit."""
+        if len(self._dialing) > 1:
+            return max(0.0, self._looked_at + LOOK_S - time.monotonic())
         return max(0.0, self._next_at - time.monotonic()) if self._targets else None
 
     def advance(self) -> socket.socket | None:
@@ -76,9 +81,12 @@ class Dialer:
                 return None
             self._targets = _alternate(found)
             self._end_lookup()
-        for descriptor, _ in self._poll.poll(0):
+        self._looked_at = time.monotonic()
+        poll = select.poll()
+        for descriptor in self._dialing:
+            poll.register(descriptor, select.POLLOUT)
+        for descriptor, _ in poll.poll(0) if self._dialing else ():
             connected = self._dialing.pop(descriptor)
-            self._poll.unregister(descriptor)
             code = connected.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
             if not code:
                 return connected
@@ -103,7 +111,6 @@ class Dialer:
             self._failed(dialed, code)
             return
         self._dialing[dialed.fileno()] = dialed
-        self._poll.register(dialed, select.EPOLLOUT)
 
     def _failed(self, dialed: socket.socket, code: int) -> None:
         dialed.close()
@@ -111,9 +118,6 @@ class Dialer:
 
     def _end_lookup(self) -> None:
         if self._lookup is not None:
-            if self._lookup.descriptor >= 0:
-                # Closing it does not remove it from the epoll while other copies of the descriptor are open.
-                self._poll.unregister(self._lookup.descriptor)
             self._lookup.close()
             self._lookup = None
 
@@ -122,15 +126,6 @@ class Dialer:
         self._end_lookup()
         while self._dialing:
             self._dialing.popitem()[1].close()
-        self._poll.close()
-
-
-def _new_epoll() -> select.epoll:
-    if hasattr(select, "epoll"):
-        return select.epoll()
-    # gevent removes epoll, because waiting for it would stop all greenlets. This module only polls it.
-    original = sys.modules["gevent.monkey"].get_original("select", "epoll")
-    return cast("select.epoll", original())
 
 
 def _alternate(targets: list[Target]) -> list[Target]:

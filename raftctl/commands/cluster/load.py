@@ -291,7 +291,8 @@ class Driver:
         if lane.connection is not None:
             descriptor = lane.connection.fileno()
             events = select.EPOLLIN | (select.EPOLLOUT if lane.connection.wants_to_write else 0)
-            if self._watched.get(descriptor) == (lane, events):
+            # While it connects, a new socket may have the number of the last one.
+            if lane.is_open and self._watched.get(descriptor) == (lane, events):
                 return
         before = self._descriptors.pop(lane, -1)
         if self._watched.pop(before, None) is not None:
