@@ -5,6 +5,7 @@ One port serves connections with and without TLS: the first byte shows which it 
 """
 
 import asyncio
+import math
 from typing import Final, Protocol
 
 from msgspec.structs import replace
@@ -40,6 +41,7 @@ from raftnode.wire.hello import (
     REJECT_TLS_PLAIN,
     REJECT_TLS_REQUIRED,
     Hello,
+    Progress,
     Rejected,
     Welcome,
     decode_hello,
@@ -61,6 +63,9 @@ LARGE_RESULT_BYTES: Final = 4096
 
 SHORT_BYTES: Final = 16 * 1024
 """Up to this size, what a client sends and gets is handled together with that of other clients: see `output.py`."""
+
+PROGRESS_SECONDS: Final = 0.1
+"""How often a client is told that more of its incomplete request has arrived, if it asked for that."""
 
 RETIRE_SECONDS: Final = 5.0
 """How long a connection that must close may still wait for its answers."""
@@ -107,6 +112,7 @@ class Accepted(FramedConnection):
     __slots__ = (
         "_asked_at", "_handshake_data", "_has_turn", "_intake", "_is_retired", "_loop", "_node_name", "_reading",
         "_report_at", "_room_wanted", "_stall_check", "_trust", "_unread", "_waits_for_room", "_write_full", "caller",
+        "_progress_at",
         "data_dir", "is_expected", "is_member", "peer", "run",
     )  # fmt: skip
 
@@ -143,6 +149,8 @@ class Accepted(FramedConnection):
         self._reading = True
         self._waits_for_room = False
         self._asked_at = loop.time()
+        self._progress_at = math.inf
+        """The earliest time for the next `Progress`; inf: the other side did not ask for it."""
         self._report_at: float | None = None
         """When to send the peer the next `Receiving`; None: its last frame is complete."""
         self._room_wanted = False
@@ -181,6 +189,10 @@ class Accepted(FramedConnection):
     def on_partial(self, size: int, *, begun: bool) -> None:
         if self.is_open and not self.is_member:
             self.handler.backlog.note_frame(self, size, begun=begun)
+        if size and (now := self._loop.time()) >= self._progress_at:
+            # Buffers and proxies hide from the client whether its request still moves.
+            self._progress_at = now + PROGRESS_SECONDS
+            self.send_now(Progress())
         if not size:
             self._report_at = None
         elif self.peer and self.version not in VERSIONS_WITHOUT_RECEIVING:
@@ -328,6 +340,8 @@ class Accepted(FramedConnection):
         self.peer = hello.node_id
         if self.peer:
             self.watch_closely()
+        elif hello.wants_progress:
+            self._progress_at = 0.0
         self.flush()
 
     def _take_peer(self, peer: int, bodies: list[bytes]) -> None:

@@ -35,6 +35,8 @@ class Hello(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=1):
     """The newest feature level that a node knows."""
     machine: MachineTuple | None = None
     """The machine of an embedded node; None: the key-value store."""
+    wants_progress: bool = False
+    """Whether a client accepts `Progress` frames."""
 
 
 class Welcome(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=2):
@@ -66,6 +68,13 @@ class Rejected(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=3):
     reason: str
     cause: str = ""
 
+
+class Progress(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=80):
+    """More of an incomplete request has arrived. A node sends this only if the client's Hello asks for it."""
+
+
+PROGRESS: Final = msgspec.msgpack.encode(Progress())
+"""The body of that frame, which never gets fields."""
 
 REJECT_VERSION: Final = "version"
 REJECT_CLUSTER: Final = "cluster"
