@@ -1,11 +1,21 @@
-"""The asyncio network: connections that all calls in one event loop share."""
+"""The asyncio network: connections that all calls in one event loop share.
+
+Requests on one connection wait behind each other, and a node stops reading from a connection that has too many open
+requests. So the connections to a node are divided into lanes:
+
+    MAIN            ordinary calls
+    URGENT          renewals and requests for the status, if the main lane would delay them
+    FIRST_WAITING   requests that wait at the node; each POLLS_MAX of them get one more lane
+"""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections import Counter
 from collections.abc import AsyncGenerator, Awaitable, Callable
-from typing import Final, TypeVar
+from itertools import count
+from typing import Final, TypeAlias, TypeVar
 
 from raftnode.client.dialer import DIAL_S
 from raftnode.client.errors import ClientClosed, ClientError, ConnectionFailed
@@ -20,11 +30,21 @@ from raftnode.wire.common import Failed, Request
 CALLS_MAX: Final = 1000
 """How many calls of one client can be under way at a time: enough to keep a cluster busy, and still answered soon."""
 
+POLLS_MAX: Final = 1000
+"""How many waiting requests share a connection. By default, a node reads no more after 4,096 open requests."""
+
+MAIN: Final = 0
+URGENT: Final = 1
+FIRST_WAITING: Final = 2
+
+Lane: TypeAlias = tuple[str, int]
+"""A node's address, and the number of a connection to it."""
+
 T = TypeVar("T")
 
 
 class AsyncioNetwork:
-    """Connections in asyncio event loops. In each loop, all calls to a node share one connection."""
+    """Connections in asyncio event loops. In each loop, the calls to a node share a few connections."""
 
     def __init__(self, guard: ClusterGuard) -> None:
         self.guard = guard
@@ -37,21 +57,53 @@ class AsyncioNetwork:
     ) -> Awaitable[T | Failed]:
         """Send a request to one node. Connecting may take `dial_s` seconds. Raises ConnectionFailed, ClientClosed."""
         scope = self.scope()
-        if (link := scope.links.get(address)) is not None:
+        if poll is not None or request.wait_s() != 0.0:
+            return self._wait_at(scope, address, request, deadline, dial_s, poll)
+        main = scope.links.get((address, MAIN))
+        if main is not None and not main.delays(request):
+            return main.call(request, deadline)
+        return self._call(scope, (address, MAIN if main is None else URGENT), request, deadline, dial_s)
+
+    def _call(
+        self,
+        scope: LoopScope,
+        lane: Lane,
+        request: Request[T],
+        deadline: Deadline,
+        dial_s: float,
+        poll: LongPoll | None = None,
+    ) -> Awaitable[T | Failed]:
+        if (link := scope.links.get(lane)) is not None:
             return link.call(request, deadline, poll)
 
         async def connect_and_call() -> T | Failed:
-            link = await scope.connect(address, self.guard, deadline.capped(dial_s))
+            link = await scope.connect(lane, self.guard, deadline.capped(dial_s))
             return await link.call(request, deadline, poll)
 
         return connect_and_call()
+
+    async def _wait_at(
+        self,
+        scope: LoopScope,
+        address: str,
+        request: Request[T],
+        deadline: Deadline,
+        dial_s: float,
+        poll: LongPoll | None,
+    ) -> T | Failed:
+        lane = scope.waiting_lane(address)
+        scope.waiting[lane] += 1
+        try:
+            return await self._call(scope, lane, request, deadline, dial_s, poll)
+        finally:
+            scope.waiting[lane] -= 1
 
     async def ask_all(
         self, round_: Round[T], request: Request[T] | Callable[[str], Request[T]], *, any_cluster: bool = False
     ) -> Answers[T]:
         """Ask the nodes of a round. The request may depend on the address. `any_cluster`: accept any cluster."""
         deadline = round_.deadline
-        links = self.scope().links
+        scope = self.scope()
         tasks: dict[asyncio.Task[T | Failed], str] = {}
 
         async def ask(address: str) -> T | Failed:
@@ -76,7 +128,7 @@ class AsyncioNetwork:
                         round_.on_answer(address, task.result())
                     except ConnectionFailed as error:
                         round_.on_failure(error)
-                round_.welcomed.update(address for address in round_.active if address in links)
+                round_.welcomed.update(address for address in round_.active if scope.is_connected(address))
         finally:
             for task in tasks:
                 task.cancel()
@@ -137,8 +189,10 @@ class LoopScope(Scope):
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         super().__init__(CALLS_MAX, LoopSignal)
         self.loop = loop
-        self.links: dict[str, Link] = {}
-        self._dials: dict[str, asyncio.Task[Link | ClientError]] = {}
+        self.links: dict[Lane, Link] = {}
+        self.waiting: Counter[Lane] = Counter()
+        """How many callers wait in each lane, including those whose connection is not open yet."""
+        self._dials: dict[Lane, asyncio.Task[Link | ClientError]] = {}
         # `asyncio.run()` ends all asynchronous generators before it closes its loop. This one closes the connections.
         self._end = self._until_the_end()
         with contextlib.suppress(StopIteration):
@@ -150,20 +204,33 @@ class LoopScope(Scope):
         finally:
             self.close()
 
-    async def connect(self, address: str, guard: ClusterGuard, deadline: Deadline) -> Link:
-        """Return the connection to a node, made once for all callers that need it. Raises ConnectionFailed.
+    def is_connected(self, address: str) -> bool:
+        """Return whether a node has sent its Welcome in a lane for requests that do not wait."""
+        return (address, MAIN) in self.links or (address, URGENT) in self.links
+
+    def waiting_lane(self, address: str) -> Lane:
+        """Return the first lane that has room for another waiting request."""
+        lanes = ((address, number) for number in count(FIRST_WAITING))
+        return next(lane for lane in lanes if self._open_requests(lane) < POLLS_MAX)
+
+    def _open_requests(self, lane: Lane) -> int:
+        link = self.links.get(lane)
+        return self.waiting[lane] + (0 if link is None else link.forgotten)
+
+    async def connect(self, lane: Lane, guard: ClusterGuard, deadline: Deadline) -> Link:
+        """Return the connection of a lane, made once for all callers that need it. Raises ConnectionFailed.
 
         Connecting goes on if a caller gives up, so that calls with a short timeout find an open connection later.
         """
-        dial = self._dials.get(address)
+        dial = self._dials.get(lane)
         if dial is None:
             patience = Deadline(min(max(DIAL_S, deadline.remaining()), TIMEOUT_S))
-            dial = self._dials[address] = asyncio.create_task(self._dial(address, guard, patience))
+            dial = self._dials[lane] = asyncio.create_task(self._dial(lane, guard, patience))
             # Not in `_dial()`: an eager task may end before it is stored here.
-            dial.add_done_callback(lambda _: self._dials.pop(address, None))
+            dial.add_done_callback(lambda _: self._dials.pop(lane, None))
         done, _ = await asyncio.wait({dial}, timeout=deadline.remaining())
         if not done:
-            raise ConnectionFailed(address, deadline.silence())
+            raise ConnectionFailed(lane[0], deadline.silence())
         if dial.cancelled():
             raise ClientClosed
         link = dial.result()
@@ -171,14 +238,14 @@ class LoopScope(Scope):
             raise link.copy()
         return link
 
-    async def _dial(self, address: str, guard: ClusterGuard, deadline: Deadline) -> Link | ClientError:
+    async def _dial(self, lane: Lane, guard: ClusterGuard, deadline: Deadline) -> Link | ClientError:
         """Connect. The error is returned, because asyncio complains if an exception is raised and no caller is left."""
         try:
-            link = await connect(address, guard, deadline)
+            link = await connect(lane[0], guard, deadline)
         except ClientError as error:
             return error
-        link.on_close = lambda: self.links.pop(address, None)
-        self.links[address] = link
+        link.on_close = lambda: self.links.pop(lane, None)
+        self.links[lane] = link
         return link
 
     def close(self) -> None:

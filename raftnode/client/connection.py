@@ -10,15 +10,16 @@ import time
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
+from raftnode.client.detector import FailureDetector
 from raftnode.client.dialer import WELCOME_S, Dialer
 from raftnode.client.errors import ConnectionFailed
 from raftnode.client.guard import ClusterGuard
 from raftnode.client.protocol import ClientProtocol
-from raftnode.client.transport import RECEIVE_BYTES, Deadline, host_and_port, os_reason
+from raftnode.client.transport import RECEIVE_BYTES, Deadline, host_and_port, os_reason, send_promptly
 from raftnode.wire.common import Failed, Request
 
 if TYPE_CHECKING:
-    from raftnode.client.long_poll import LongPoll, Pulse
+    from raftnode.client.long_poll import LongPoll
     from raftnode.wire.client import Answer
 
 
@@ -42,7 +43,9 @@ class Connection:
         self.address = address
         self.socket: socket.socket | None = None
         self._protocol = ClientProtocol(guard, address)
-        self._pending = b""
+        self._detector = FailureDetector(self._protocol)
+        self._pending: bytes | memoryview = b""
+        """The bytes that the socket has not taken yet."""
         self._dialer: Dialer | None = None
         """None after the node's Welcome, or when no other address is left."""
         self._patience = Deadline(0)
@@ -94,7 +97,7 @@ class Connection:
         except OSError as error:
             raise self._failure(error) from error
         if self.socket is not None:
-            self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            send_promptly(self.socket)
             self._patience = Deadline(WELCOME_S)
             if not self._dialer.has_more:
                 self._end_dialing()
@@ -110,24 +113,26 @@ class Connection:
 
     def silence(self, deadline: Deadline) -> ConnectionFailed:
         """Return the error for a node that sent nothing before the deadline."""
-        if self.socket is not None and not self.is_welcomed:
+        if self.socket is None:
+            missing = "answer" if self._dialer is None else self._dialer.missing
+            return self._protocol.failure(deadline.silence(missing), unreached=True)
+        if not self.is_welcomed:
             return self._protocol.failure(deadline.silence_after_connect())
-        missing = "answer" if self._dialer is None or self.socket else self._dialer.missing
-        return self._protocol.failure(deadline.silence(missing), unreached=self.socket is None)
+        return self._detector.failure(deadline)
 
     def open(self, deadline: Deadline, pipe: int | None = None) -> None:
         """Connect, and wait for the node's Welcome. Raises as `call` does."""
         try:
             self.start()
             while not self.is_welcomed:
-                self._wait(deadline, pipe)
-                self.advance()
+                self.receive(0, deadline, pipe)
         except BaseException:
             self.close()
             raise
 
     def send(self, request: Request[Any]) -> int:
         """Queue a request and return its id; `advance()` sends it. Raises as `ClientProtocol.send` does."""
+        self._detector.on_request()
         return self._protocol.send(request)
 
     def advance(self) -> list[Answer]:
@@ -167,6 +172,7 @@ class Connection:
         except OSError as error:
             raise self._failure(error) from error
         answers = self._protocol.receive_data(data)
+        self._detector.on_received(answers)
         self.flush()
         return answers
 
@@ -176,15 +182,19 @@ class Connection:
             return
         try:
             self._flush(self.socket)
-        except (BlockingIOError, InterruptedError):
-            return
         except OSError as error:
             raise self._failure(error) from error
 
     def _flush(self, sock: socket.socket) -> None:
-        self._pending += self._protocol.data_to_send()
-        while self._pending:
-            self._pending = self._pending[sock.send(self._pending) :]
+        while data := self._pending or self._protocol.data_to_send():
+            try:
+                count = sock.send(data)
+            except (BlockingIOError, InterruptedError):
+                self._pending = data
+                return
+            if self._pending:
+                self._detector.on_progress()
+            self._pending = memoryview(data)[count:] if count < len(data) else b""
 
     def call(
         self, request: Request[T], deadline: Deadline, pipe: int | None = None, poll: LongPoll | None = None
@@ -209,42 +219,40 @@ class Connection:
         self, number: int, deadline: Deadline, pipe: int | None = None, poll: LongPoll | None = None
     ) -> Answer:
         """Return the answer to the request with this id; others are dropped. Raises as `call` does."""
-        pulse = None
         if poll is not None:
-            # Loaded only here, because most commands do not need it.
-            from raftnode.client.long_poll import Pulse
-
-            pulse = Pulse(self._protocol)
-            pulse.begin(poll)
+            self._detector.add_poll(poll)
         try:
             while True:
-                if pulse is not None:
-                    pulse.beat()
-                    self.flush()
-                self._wait(deadline, pipe, pulse)
-                for answer in self.advance():
+                for answer in self.receive(number, deadline, pipe):
                     if answer.id == number:
                         return answer
-                    if pulse is not None:
-                        pulse.takes(answer)
         except BaseException:
             self.close()
             raise
+        finally:
+            self._detector.polls.clear()
 
-    def _wait(self, deadline: Deadline, pipe: int | None, pulse: Pulse | None = None) -> None:
-        """Wait until it is time to call `advance()`. Raises ConnectionFailed at the deadline, BrokenPipeError."""
+    def receive(self, number: int, deadline: Deadline, pipe: int | None = None) -> list[Answer]:
+        """Wait until `advance()` has work, and return its result. `deadline` is that of the request with this id.
+
+        Raises ConnectionFailed, also at the deadline, and BrokenPipeError.
+        """
+        detector = self._detector
+        wait_s = deadline.remaining() if self.wait_s is None else min(self.wait_s, deadline.remaining())
+        if detector.polls:
+            detector.probe()
+            self.flush()
+            wait_s = min(wait_s, detector.probe_in_s)
         poll = select.poll()
         poll.register(self, select.POLLIN | (select.POLLOUT if self.wants_to_write else 0))
         if pipe is not None:
             poll.register(pipe, 0)
-        wait_s = deadline.remaining() if self.wait_s is None else min(self.wait_s, deadline.remaining())
-        if pulse is not None:
-            wait_s = min(wait_s, pulse.wait_s)
         ready = poll.poll(min(wait_s * 1000, POLL_MS_MAX))
         if any(found == pipe for found, _ in ready):
             raise BrokenPipeError(errno.EPIPE, "the reader of the output has closed it")
-        if not ready and deadline.passed:
+        if not ready and deadline.passed and not detector.extend(number, deadline):
             raise self.silence(deadline)
+        return self.advance()
 
     def is_idle(self) -> bool:
         """Return whether the connection can be used for another request: it is open, and no request is unanswered."""

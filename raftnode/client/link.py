@@ -1,36 +1,36 @@
-"""One connection in an asyncio event loop, shared by all calls to its node."""
+"""One connection in an asyncio event loop, which many calls share."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import math
 import os
 import socket
-import time
-from collections.abc import Callable
+from collections import deque
+from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Final, TypeVar, cast
+from typing import Any, Final, TypeVar, cast
 
 from raftnode.client.async_dialer import dial
+from raftnode.client.detector import FailureDetector
 from raftnode.client.dialer import WELCOME_S, Dialer
 from raftnode.client.errors import ClientClosed, ConnectionFailed
 from raftnode.client.guard import ClusterGuard
-from raftnode.client.long_poll import LongPoll, Pulse
+from raftnode.client.long_poll import LongPoll
 from raftnode.client.protocol import ClientProtocol
 from raftnode.client.timeouts import Timeouts
-from raftnode.client.transport import Deadline, host_and_port, os_reason
-from raftnode.wire.client import Answer
-from raftnode.wire.common import Failed, Request
+from raftnode.client.transport import Deadline, host_and_port, os_reason, send_promptly
+from raftnode.wire.client import Answer, KeepAlive
+from raftnode.wire.common import Failed, GetStatus, Request
 
-SILENCE_S: Final = 1.0
-"""If a call times out, the connection is closed too if the node has owed an answer and sent nothing for this long.
-
-After a shorter silence it stays open: a call with a short timeout must not end other calls.
-"""
+PIECE_BYTES: Final = 64 * 1024
+"""How much the transport gets at once. It asks for each further piece, which shows that a large request moves."""
 
 UNSENT_MAX: Final = 100
 """How many requests are written together at most."""
+
+WOKEN_MAX: Final = 100
+"""How many callers get their answers in one turn of the event loop. A turn with thousands would delay renewals."""
 
 T = TypeVar("T")
 
@@ -54,6 +54,7 @@ async def connect(address: str, guard: ClusterGuard, deadline: Deadline) -> Link
 
 async def _greet(connected: socket.socket, address: str, guard: ClusterGuard, deadline: Deadline) -> Link:
     """Return the connection over this socket after the node's Welcome. Raises ConnectionFailed, OSError."""
+    send_promptly(connected)
     link = Link(address, guard, connected)
     welcomed = False
     try:
@@ -84,18 +85,31 @@ class Link(asyncio.Protocol):
         self._socket = connected
         self._transport: asyncio.Transport | None = None
         self._waiting: dict[int, asyncio.Future[Answer]] = {}
-        self._timeouts = Timeouts(self._loop, lambda _: TimeoutError())
+        self._arrived: deque[tuple[asyncio.Future[Answer], Answer]] = deque()
+        """Answers that their callers get in later turns of the event loop."""
+        self._timeouts = Timeouts(self._loop, lambda _: TimeoutError(), self._extend)
         self._unsent = 0
         """How many requests were queued in this turn of the event loop."""
-        self._heard_at = time.monotonic()
-        self._owed_since = math.inf
-        """Since when the node has owed an answer and sent nothing; inf: it owes none."""
-        self._pulse = Pulse(self._protocol)
-        self._next_beat: asyncio.TimerHandle | None = None
+        self._pending: bytes | memoryview = b""
+        """The bytes that the transport has not taken yet."""
+        self._is_paused = False
+        self._detector = FailureDetector(self._protocol)
+        self._next_probe: asyncio.TimerHandle | None = None
 
     @property
     def is_welcomed(self) -> bool:
         return self._protocol.welcome is not None
+
+    @property
+    def forgotten(self) -> int:
+        """How many requests are still open at the node although their callers have given up."""
+        return self._protocol.forgotten
+
+    def delays(self, request: Request[Any]) -> bool:
+        """Return whether an urgent request needs another connection, because it might wait too long on this one."""
+        if type(request) is KeepAlive:
+            return bool(self._protocol.in_flight or self._protocol.forgotten)
+        return type(request) is GetStatus and self._detector.is_transferring
 
     async def call(self, request: Request[T], deadline: Deadline, poll: LongPoll | None = None) -> T | Failed:
         """Send a request and return its answer. Raises ConnectionFailed, ClientClosed, Refused."""
@@ -109,21 +123,17 @@ class Link(asyncio.Protocol):
         answer: asyncio.Future[Answer] = self._loop.create_future()
         self._waiting[number] = answer
         self._flush_soon()
-        began = time.monotonic()
-        if poll is not None:
-            if self._pulse.begin(poll):
-                self._beat()
-        elif began < self._owed_since:
-            self._owed_since = began
+        self._detector.on_request()
+        if poll is not None and self._detector.add_poll(poll):
+            self._probe()
         self._timeouts.add(answer, deadline)
         try:
             if poll is not None:
                 poll.begin(partial(_stop_soon, self._loop, answer))
             return cast("T | Failed", await answer)
         except TimeoutError as error:
-            failure = self._protocol.failure(deadline.silence())
-            silent_since = min(self._owed_since, max(began, self._heard_at))
-            if poll is None and time.monotonic() - silent_since >= SILENCE_S:
+            failure = self._detector.failure(deadline)
+            if self._detector.is_dead(request.wait_s() or 0.0):
                 # The node may be gone. A new connection will show it.
                 self._fail(failure)
             raise failure from error
@@ -131,9 +141,14 @@ class Link(asyncio.Protocol):
             self._timeouts.discard(answer)
             if poll is not None:
                 poll.end()
-                self._pulse.polls.discard(poll)
+                self._detector.polls.discard(poll)
             self._waiting.pop(number, None)
             self._protocol.forget(number)
+
+    def _extend(self, late: Mapping[asyncio.Future[Any], Deadline]) -> None:
+        for number, answer in self._waiting.items():
+            if answer in late:
+                self._detector.extend(number, late[answer])
 
     def close(self) -> None:
         """Close the connection. Calls under way fail."""
@@ -155,13 +170,12 @@ class Link(asyncio.Protocol):
         self._flush()
 
     def data_received(self, data: bytes) -> None:
-        self._heard_at = time.monotonic()
-        self._owed_since = math.inf
         try:
             answers = self._protocol.receive_data(data)
         except ConnectionFailed as error:
             self._fail(error)
             return
+        self._detector.on_received(answers)
         if not self.welcomed.done():
             # The TLS handshake may have more to send, even without a request.
             self._flush()
@@ -170,13 +184,35 @@ class Link(asyncio.Protocol):
         elif self._protocol.has_requests:
             # The answer showed that the node knows the requests that were held back.
             self._write()
+        if len(answers) > WOKEN_MAX:
+            if not self._arrived:
+                self._loop.call_soon(self._wake_more)
+            for answer in answers[WOKEN_MAX:]:
+                # Neither a timeout nor the end of the connection may replace an answer that has arrived.
+                if (waiting := self._waiting.pop(answer.id, None)) is not None:
+                    self._timeouts.discard(waiting)
+                    self._arrived.append((waiting, answer))
+            del answers[WOKEN_MAX:]
         for answer in answers:
             waiting = self._waiting.get(answer.id)
-            if waiting is not None:
-                if not waiting.done():
-                    waiting.set_result(answer)
-            else:
-                self._pulse.takes(answer)
+            if waiting is not None and not waiting.done():
+                waiting.set_result(answer)
+
+    def _wake_more(self) -> None:
+        for _ in range(min(WOKEN_MAX, len(self._arrived))):
+            waiting, answer = self._arrived.popleft()
+            if not waiting.done():
+                waiting.set_result(answer)
+        if self._arrived:
+            self._loop.call_soon(self._wake_more)
+
+    def pause_writing(self) -> None:
+        self._is_paused = True
+
+    def resume_writing(self) -> None:
+        self._is_paused = False
+        self._detector.on_progress()
+        self._write()
 
     def connection_lost(self, exc: Exception | None) -> None:
         reason = os_reason(exc)[0] if isinstance(exc, OSError) else "the node closed the connection"
@@ -184,20 +220,20 @@ class Link(asyncio.Protocol):
 
     # While requests wait at the node.
 
-    def _beat(self) -> None:
+    def _probe(self) -> None:
         """Check that the node is alive, for as long as requests wait there."""
-        if self._next_beat is not None:
-            self._next_beat.cancel()
-            self._next_beat = None
-        if not self._pulse.polls:
+        if self._next_probe is not None:
+            self._next_probe.cancel()
+            self._next_probe = None
+        if not self._detector.polls:
             return
         try:
-            self._pulse.beat()
+            self._detector.probe()
         except ConnectionFailed as error:
             self._fail(error)
             return
         self._flush()
-        self._next_beat = self._loop.call_later(self._pulse.wait_s, self._beat)
+        self._next_probe = self._loop.call_later(self._detector.probe_in_s, self._probe)
 
     # Writing and closing.
 
@@ -217,7 +253,15 @@ class Link(asyncio.Protocol):
         self._write()
 
     def _write(self) -> None:
-        if self._transport is not None and (data := self._protocol.data_to_send()):
+        while self._transport is not None and not self._is_paused and not self._transport.is_closing():
+            data = self._pending or self._protocol.data_to_send()
+            if not data:
+                return
+            if len(data) > PIECE_BYTES:
+                view = memoryview(data)
+                data, self._pending = view[:PIECE_BYTES], view[PIECE_BYTES:]
+            else:
+                self._pending = b""
             self._transport.write(data)
 
     def _fail(self, error: ConnectionFailed) -> None:
@@ -226,10 +270,10 @@ class Link(asyncio.Protocol):
             return
         self.has_ended = True
         self.on_close()
-        if self._next_beat is not None:
-            self._next_beat.cancel()
+        if self._next_probe is not None:
+            self._next_probe.cancel()
         if self._transport is not None:
-            if farewell := self._protocol.end():
+            if not self._pending and (farewell := self._protocol.end()):
                 self._transport.write(farewell)
             self._transport.abort()
             self._transport = None

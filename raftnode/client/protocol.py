@@ -42,10 +42,13 @@ from raftnode.wire.common import (
     unknown_request,
 )
 from raftnode.wire.frame import FrameDecoder, FrameError, beginning_of, encode_frame
-from raftnode.wire.hello import Welcome
+from raftnode.wire.hello import PROGRESS, Welcome
 
 if TYPE_CHECKING:
     from raftnode.wire.client import Answer
+
+LARGE_BYTES: Final = 8 * 1024
+"""An incomplete answer counts as a transfer from this size on. A status may arrive in pieces too, but is smaller."""
 
 
 class ClientProtocol:
@@ -54,10 +57,12 @@ class ClientProtocol:
     def __init__(self, guard: ClusterGuard, address: str) -> None:
         self.address = address
         self.welcome: Welcome | None = None
+        self.is_transferring = False
+        """Whether the last data was part of a large answer, or the node's report that it is receiving a request."""
         self._guard = guard
         self._decoder = FrameDecoder()
         self._tls = guard.stream(address)
-        self._outgoing = [encode_frame(guard.hello())]
+        self._outgoing = [self._hello()]
         self._held: list[bytes] = []
         self._knows_all = False
         """Whether the node answers every request, even one that it does not know."""
@@ -69,10 +74,18 @@ class ClientProtocol:
         self._forgotten: set[int] = set()
         self._last_id = 0
 
+    def _hello(self) -> bytes:
+        return encode_frame(replace(self._guard.hello(), wants_progress=True))
+
     @property
     def in_flight(self) -> int:
         """The number of requests without an answer, except forgotten ones."""
         return len(self._in_flight)
+
+    @property
+    def forgotten(self) -> int:
+        """The number of forgotten requests that the node has not answered yet."""
+        return len(self._forgotten)
 
     def send(self, request: Request[Any]) -> int:
         """Queue a request and return its id. A request with id 0 gets the next free id.
@@ -130,7 +143,7 @@ class ClientProtocol:
         assert self.welcome is None, "requests may have arrived"
         self._decoder = FrameDecoder()
         self._tls = self._guard.stream(self.address)
-        self._outgoing = [encode_frame(self._guard.hello())]
+        self._outgoing = [self._hello()]
 
     def forget(self, number: int) -> None:
         """Drop the answer to a request when it comes: its caller has given up."""
@@ -163,13 +176,18 @@ class ClientProtocol:
             data = self._tls.receive(data)
         answers: list[Answer] = []
         try:
-            for body in self._decoder.feed(data):
+            bodies = self._decoder.feed(data)
+            self.is_transferring = self._decoder.pending_bytes >= LARGE_BYTES
+            for body in bodies:
                 if self.welcome is None:
                     self.welcome = self._guard.admit(self.address, body)
                     self._outgoing += self._held
                     self._held.clear()
                     self._knows_all = self.welcome.version != ""
                     self._settle_doubts()
+                    continue
+                if body == PROGRESS:
+                    self.is_transferring = True
                     continue
                 answer = decode_common_answer(body) or self._take_other(body)
                 if type(answer) is Failed and answer.version:

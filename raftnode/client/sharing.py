@@ -228,6 +228,8 @@ class Scope:
         self.turns = Turns(calls_max, signal)
         self.searches: Joint[Answers[StatusResult]] = Joint(signal)
         """Searches for the leader."""
+        self.poll_searches: Joint[Answers[StatusResult]] = Joint(signal)
+        """Searches for a node for long polls. Thousands of watches lose their node at the same moment."""
         self.openings: Joint[WriteSession] = Joint(signal)
         self.session: WriteSession | None = None
         """The session of the writes; None: there was no write yet, or the cluster forgot it."""

@@ -3,7 +3,7 @@
 import asyncio
 import math
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from raftnode.client.transport import Deadline
@@ -15,10 +15,17 @@ TICK_S: Final = 0.001
 class Timeouts:
     """Fails futures at their deadlines, with one timer for all. A timer for each costs a fifth of a call's time.
 
-    `error` makes the exception for a deadline that has passed.
+    `error` makes the exception for a deadline that has passed. Before that, `extend` may extend the deadlines of
+    the late futures.
     """
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, error: Callable[[Deadline], Exception]) -> None:
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        error: Callable[[Deadline], Exception],
+        extend: Callable[[Mapping[asyncio.Future[Any], Deadline]], None] = lambda _: None,
+    ) -> None:
+        self._extend = extend
         self._loop = loop
         self._error = error
         self._deadlines: dict[asyncio.Future[Any], Deadline] = {}
@@ -44,8 +51,12 @@ class Timeouts:
 
     def _expire(self, until: float) -> None:
         # Not until now: if the loop was blocked, it must first read the answers that arrived in that time.
-        for future in [future for future, deadline in self._deadlines.items() if deadline.at <= until]:
-            deadline = self._deadlines.pop(future)
+        late = {future: deadline for future, deadline in self._deadlines.items() if deadline.at <= until}
+        self._extend(late)
+        for future, deadline in late.items():
+            if deadline.at > until:
+                continue
+            del self._deadlines[future]
             if not future.done():
                 future.set_exception(self._error(deadline))
         first = min((deadline.at for deadline in self._deadlines.values()), default=math.inf)

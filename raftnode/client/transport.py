@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import _socket as socket
+import contextlib
 import errno
 import os
 import time
@@ -20,6 +22,9 @@ TRY_S_MIN: Final = 0.5
 
 RECEIVE_BYTES: Final = 1024 * 1024
 """How much to read at once. Most large answers fit, which saves copies."""
+
+UNSENT_BYTES_MAX: Final = 128 * 1024
+"""How many unsent bytes the system may hold for a socket. It would take megabytes, which hides their progress."""
 
 
 class Deadline:
@@ -59,16 +64,57 @@ class Deadline:
 
     def for_one_try(self, seconds: float) -> Deadline:
         """Return a deadline in `seconds`, or earlier to leave half of the remaining time for another try."""
+        return Deadline(self._share(seconds))
+
+    def patience(self, seconds: float) -> Patience:
+        """Return the same as `for_one_try`, but count only the time in which the node is silent."""
+        return Patience(self._share(seconds), self)
+
+    def _share(self, seconds: float) -> float:
         left = self.remaining()
-        if left >= 2 * seconds:
-            # Nearly every call has this much time.
-            return Deadline(seconds)
-        return Deadline(min(seconds, left, max(left / 2, TRY_S_MIN)))
+        # Nearly every call has time for two tries.
+        return seconds if left >= 2 * seconds else min(seconds, left, max(left / 2, TRY_S_MIN))
+
+    def extend(self, alive_at: float) -> bool:
+        """Take the time of the node's last sign of life, and return whether time is left. Only a `Patience` moves."""
+        return False
 
     def pause(self, seconds: float = PAUSE_S) -> bool:
         """Sleep, but not past the deadline. Returns whether time is left."""
         time.sleep(min(seconds, self.remaining()))
         return not self.passed
+
+
+class Patience(Deadline):
+    """The deadline of one try: it passes after `silence_s` without a sign of life, or at `limit`."""
+
+    __slots__ = ("_limit", "_silence_s")
+
+    def __init__(self, silence_s: float, limit: Deadline) -> None:
+        self._silence_s = self.seconds = silence_s
+        self._limit = limit
+        self.at = time.monotonic() + silence_s
+        if limit.at < self.at:
+            self._move(limit.at)
+
+    def extend(self, alive_at: float) -> bool:
+        if self._limit.passed:
+            return False
+        self._move(max(self.at, min(alive_at + self._silence_s, self._limit.at)))
+        return not self.passed
+
+    def _move(self, at: float) -> None:
+        self.seconds += at - self.at
+        self.at = at
+
+
+def send_promptly(connected: socket.socket) -> None:
+    """Make a socket send small requests at once, and take large ones only as fast as it can send them."""
+    connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    if (option := getattr(socket, "TCP_NOTSENT_LOWAT", None)) is not None:
+        # Some kernels lack the option. The node's reports still show the progress.
+        with contextlib.suppress(OSError):
+            connected.setsockopt(socket.IPPROTO_TCP, option, UNSENT_BYTES_MAX)
 
 
 def host_and_port(address: str) -> tuple[str, int]:

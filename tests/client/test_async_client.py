@@ -105,7 +105,7 @@ def test_a_cancelled_operation_leaves_the_connection_usable() -> None:
                 with pytest.raises(asyncio.CancelledError):
                     await watching
                 assert (await client.put("k", "w")).previous_revision == 1
-            assert nodes.nodes[1].connections == 1
+                assert nodes.nodes[1].open_connections == nodes.nodes[1].connections == 2, "for calls, and for watches"
 
     run(story())
 

@@ -165,7 +165,7 @@ def test_a_watch_is_stopped_from_an_event_loop(nodes: FakeCluster) -> None:
             watch.stop()
             assert await asyncio.wait_for(reading, 2.0) == []
             assert await client.get("k") is None
-        assert nodes.nodes[1].connections == 1
+            assert nodes.nodes[1].open_connections == nodes.nodes[1].connections == 2, "for calls, and for watches"
 
     asyncio.run(story())
 
