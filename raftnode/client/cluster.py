@@ -13,6 +13,7 @@ the request fails at once with that refusal, even if other nodes are down. It is
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -36,7 +37,7 @@ from raftnode.client.membership import gets_entries
 from raftnode.client.nodes import KnownNodes, StatusAnswers, leader_as_told, leader_itself
 from raftnode.client.protocol import is_for_leader
 from raftnode.client.session import WriteSession
-from raftnode.client.transport import PAUSE_S, Deadline
+from raftnode.client.transport import PAUSE_S, Deadline, Patience
 from raftnode.wire.common import (
     STATUS_PROBE_S,
     UNKNOWN,
@@ -53,7 +54,7 @@ from raftnode.wire.common import (
 from raftnode.wire.hello import REJECT_TLS_NAME
 
 ATTEMPT_S: Final = 2 * STATUS_PROBE_S
-"""How long to wait for one node if the request can be repeated elsewhere. A leader itself may wait for half of this."""
+"""How long a node may be silent if the request can be repeated elsewhere. A leader may wait for half of this."""
 
 OTHER_S: Final = 0.2
 """How long to wait for another node, if one node has given its status already."""
@@ -156,11 +157,12 @@ class Dispatcher:
         said = ""
         is_first = True
         moved = False
+        silence_s = ATTEMPT_S
         try:
             while True:
                 address = self._leader or await self._find_leader(deadline, said, quick=is_first)
                 is_first = False
-                limit = deadline.for_one_try(ATTEMPT_S) if is_repeatable else deadline
+                limit = deadline.patience(silence_s) if is_repeatable else deadline
                 try:
                     answer = await self.network.call(address, request, limit, DIAL_S)
                 except ConnectionDenied as error:
@@ -174,6 +176,9 @@ class Dispatcher:
                     if error.sent and is_write and not (doubt and deadline.passed):
                         # If the last try had no time left, the error of the try before says more.
                         doubt = str(error)
+                    if error.sent and is_write and limit.passed:
+                        # The write may still be on its way to the followers, and each repetition adds to their load.
+                        silence_s *= 2
                     await self._pause(deadline, said, str(error))
                     continue
                 if not isinstance(answer, Failed):
@@ -266,7 +271,7 @@ class Dispatcher:
                 address = leader_as_told(found)
             is_first = False
             try:
-                answer = await self.network.call(address, GetStatus(0), deadline.for_one_try(ATTEMPT_S), DIAL_S)
+                answer = await self.network.call(address, GetStatus(0), deadline.patience(ATTEMPT_S), DIAL_S)
             except ConnectionDenied as error:
                 self._check_denial(error, again=moved)
                 moved = True
@@ -381,11 +386,11 @@ class Dispatcher:
         if wait_s is None:
             limit = deadline
         elif wait_s == 0.0:
-            limit = deadline.for_one_try(ATTEMPT_S)
+            limit = deadline.patience(ATTEMPT_S)
         elif poll is None:
-            limit = deadline.capped(wait_s + ATTEMPT_S)
+            limit = Patience(wait_s + ATTEMPT_S, deadline)
         else:
-            limit = poll.until or Deadline(wait_s + ATTEMPT_S)
+            limit = Patience(wait_s + ATTEMPT_S, poll.until or Deadline(math.inf))
         return await self.network.call(address, request, limit, DIAL_S, poll)
 
     async def _find_any(self, deadline: Deadline, poll: LongPoll | None, tried: Mapping[str, int]) -> str:
