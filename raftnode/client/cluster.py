@@ -17,6 +17,7 @@ import math
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from raftnode.client.dialer import DIAL_S
@@ -410,7 +411,11 @@ class Dispatcher:
         is_first = True
         while True:
             moment = Deadline(OTHER_S)
-            found = self._note_leader(await self._nodes.look_for(deadline, enough, quick=is_first))
+            look = partial(self._nodes.look_for, deadline, enough, quick=is_first)
+            found = await (look() if poll is None else self.network.scope().poll_searches.do(look, deadline))
+            if found is None:
+                raise await self._nodes.no_leader(deadline, "", "no node answers")
+            self._note_leader(found)
             is_first = False
             able = fit(found)
             if poll is not None:
