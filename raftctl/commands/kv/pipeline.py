@@ -4,7 +4,6 @@ The client's `Dispatcher` finds the leader and repeats a request. Here, its netw
 result yet whenever the dispatcher sends one of them.
 """
 
-import select
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, TypeVar, cast
 
@@ -78,11 +77,7 @@ class Pipeline(BlockingNetwork):
         connection.flush()
         worst: Written | Failed = Written(0, 0, b"")
         while sent:
-            poll = select.poll()
-            poll.register(connection, select.POLLIN | (select.POLLOUT if connection.wants_to_write else 0))
-            if not poll.poll(deadline.remaining() * 1000) and deadline.passed:
-                raise connection.silence(deadline)
-            for answer in connection.advance():
+            for answer in connection.receive(max(sent), deadline):
                 sequence = sent.pop(answer.id)
                 if isinstance(answer, Written):
                     self._results[sequence] = answer.result
