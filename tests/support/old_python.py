@@ -22,6 +22,32 @@ NAMES = [(module, name) for module, names in MISSING.items() for name in names.s
 REMOVE = f"for module, name in {NAMES}:\n    vars(__import__(module)).pop(name, None)\n"
 """A program that removes them."""
 
+LINUX_ONLY = {
+    "os": """CLONE_* EFD_* GRND_* MFD_* O_DIRECT O_LARGEFILE O_NOATIME O_RSYNC POSIX_FADV_* RWF_* SCHED_BATCH SCHED_IDLE
+        SPLICE_* eventfd* fdatasync getres?id *xattr pipe2 posix_fadvise posix_fallocate sched_?etaffinity setns
+        setres?id splice timerfd_* unshare waitid""",
+    "signal": "SIGPWR SIGRT* SIGSTKFLT sigtimedwait sigwaitinfo",
+    "socket": """AF_NETLINK AF_PACKET MSG_MORE MSG_NOSIGNAL SOCK_CLOEXEC SOCK_NONBLOCK SO_BINDTODEVICE SO_DOMAIN
+        SO_PASSCRED SO_PEERCRED SO_PROTOCOL TCP_CONGESTION TCP_CORK TCP_INFO TCP_KEEPIDLE TCP_QUICKACK""",
+    "select": "epoll EPOLL*",
+    "time": "pthread_getcpuclockid",
+}
+"""Patterns for further names that the Python of macOS lacks."""
+
+_PATTERNS = {module: f"{names} {LINUX_ONLY.get(module, '')}".split() for module, names in MISSING.items()}
+
+WITHOUT_LINUX = f"""
+import fnmatch, sys
+for module, patterns in {_PATTERNS}.items():
+    native = {{"os": "posix", "signal": "_signal", "socket": "_socket"}}.get(module, module)
+    for names in (vars(__import__(native)), vars(sys.modules.get(module, sys.modules[native]))):
+        for pattern in patterns:
+            for name in fnmatch.filter(names, pattern):
+                del names[name]
+sys.platform = "darwin"
+"""
+"""A program that removes the names of both lists, also from the C modules, and calls the platform macOS."""
+
 
 def output_of(program: str) -> str:
     """Run a program without these names, and return what it prints. It must succeed."""

@@ -45,7 +45,7 @@ def run_program(nodes: FakeCluster, program: str) -> list[str]:
         text=True,
         timeout=60,
     )
-    assert done.stderr == ""
+    assert done.stderr == "", done.stderr
     return done.stdout.splitlines()
 
 

@@ -1,0 +1,77 @@
+"""Real nodes: large requests on a slow link, and thousands of watches beside a lock."""
+
+import asyncio
+import socket
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from raftnode.client import AsyncClient, Client
+from raftnode.wire.client import Read
+from raftnode.wire.frame import FrameDecoder, encode_frame
+from raftnode.wire.hello import PROGRESS, PROTOCOL_VERSION, Hello
+from tests.support.processes import ProcessCluster
+from tests.support.proxy import proxied_cluster
+
+
+@pytest.fixture
+def node(tmp_path: Path) -> Iterator[ProcessCluster]:
+    cluster = ProcessCluster(tmp_path, 1)
+    try:
+        cluster.start()
+        cluster.wait_leader()
+        yield cluster
+    finally:
+        cluster.kill()
+
+
+@pytest.mark.parametrize("wants_progress", [True, False])
+def test_a_node_reports_progress_only_to_a_client_that_asks(node: ProcessCluster, wants_progress: bool) -> None:
+    host, _, port = node.addresses["n1"].rpartition(":")
+    request = encode_frame(Read(1, bytes(1000)))
+    decoder = FrameDecoder()
+    bodies: list[bytes] = []
+    with closing(socket.create_connection((host, int(port)), timeout=10)) as connection:
+        connection.sendall(encode_frame(Hello(PROTOCOL_VERSION, wants_progress=wants_progress)) + request[:500])
+        bodies += decoder.feed(connection.recv(65536))
+        connection.sendall(request[500:])
+        while len(bodies) < 2:
+            bodies += decoder.feed(connection.recv(65536))
+    assert (bodies[1] == PROGRESS) is wants_progress
+
+
+def test_a_large_request_that_sits_in_buffers_is_sent_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The sockets take the value at once, and the node receives it for two seconds."""
+    monkeypatch.setattr("raftnode.client.cluster.ATTEMPT_S", 1.0)
+    monkeypatch.setattr("raftnode.client.transport.UNSENT_BYTES_MAX", 8 * 1024 * 1024)
+    value = bytes(1280 * 1024)
+
+    async def put(endpoints: list[str]) -> int:
+        async with AsyncClient(endpoints, timeout=20) as client:
+            return (await client.put("k", value)).revision
+
+    with proxied_cluster(tmp_path, 1) as (cluster, network), Client(cluster.endpoints, timeout=20) as client:
+        network.faults.delay[0, 1] = 0.1
+        revisions = [client.put("k", value).revision, asyncio.run(put(cluster.endpoints))]
+        assert revisions[1] == revisions[0] + 2, "only the second session lies between them"
+        assert cluster.statuses()["n1"].last_log_index == revisions[1]
+
+
+def test_more_watches_than_a_connection_holds_delay_no_call_and_get_their_change(node: ProcessCluster) -> None:
+    """A watch waits for 10 s at the node, which is longer than the timeout of the calls."""
+
+    async def story() -> None:
+        async with AsyncClient(node.endpoints) as client, client.lock("lock", ttl=6) as lock:
+            after = (await client.put("other", "v")).revision
+            watches = [client.watch("k", after=after) for _ in range(4300)]
+            steps = [asyncio.create_task(watch.next()) for watch in watches]
+            for _ in range(25):
+                assert await client.get("k") is None
+                await asyncio.sleep(0.1)
+            written = await client.put("k", "v")
+            assert {change and change[0] for change in await asyncio.gather(*steps)} == {written.revision}
+            lock.check()
+
+    asyncio.run(story())
