@@ -20,7 +20,8 @@ The modules, from the bottom up:
     guard           keeps a client to one cluster
     trust           TLS: the client's credentials, and the nodes that it accepts
     protocol        one connection without I/O: bytes in, answers out; also with nodes of other versions
-    long_poll       requests that wait at their node, and how to notice a dead node
+    detector        decides when a silent node has failed
+    long_poll       requests that wait at their node
     transport       deadlines, addresses and forks
     dialer          looks up a host in the background, and connects to its first address that accepts
     connection      one node, over a socket, and open connections that wait for their next request

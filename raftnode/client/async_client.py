@@ -28,7 +28,7 @@ class AsyncClient(Operations):
         async with AsyncClient("10.0.0.1:7001,10.0.0.2:7001") as client:
             await client.put("greeting", "hello")
 
-    Any number of operations may be under way at the same time; they share one connection to each node.
+    Any number of operations may be under way at the same time; they share a few connections to each node.
     """
 
     def __init__(
