@@ -18,7 +18,7 @@ from raftnode.machine.kv.waiting import Waiting
 from raftnode.wire.kv import ANSWER_BYTES_MAX, LIST_ITEMS_MAX, Change, Changes, ChangesResult, KeyValue, encode
 
 CHANGES_MAX: Final = 32_768
-CHANGES_BYTES_MAX: Final = 16 * 1024 * 1024
+CHANGES_BYTES_MAX: Final = 32 * 1024 * 1024
 CHANGE_OVERHEAD_BYTES: Final = 128
 """The approximate overhead of a kept change, without its key and value."""
 
