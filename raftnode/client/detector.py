@@ -33,6 +33,10 @@ DEAD_S: Final = 1.0
 """If a node owes an answer and is silent for this long, its connection is not used again after a timeout."""
 
 
+class SlowTransfer(ConnectionFailed):
+    """The caller's time ended while data was moving. The node has not failed."""
+
+
 class FailureDetector:
     """The signs of life on one connection."""
 
@@ -92,7 +96,8 @@ class FailureDetector:
     def failure(self, deadline: Deadline) -> ConnectionFailed:
         """Return the error for a request whose deadline has passed."""
         if self.is_transferring and time.monotonic() - self._moved_at < deadline.elapsed / 2:
-            return self._protocol.failure(f"the transfer was still under way after {deadline.elapsed:.1f} s")
+            reason = f"data was still moving after {deadline.elapsed:.1f} s; this link needs a longer timeout"
+            return SlowTransfer(self._protocol.address, reason, sent=True)
         return self._protocol.failure(deadline.silence())
 
     def is_dead(self, wait_s: float) -> bool:

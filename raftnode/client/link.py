@@ -253,16 +253,22 @@ class Link(asyncio.Protocol):
         self._write()
 
     def _write(self) -> None:
-        while self._transport is not None and not self._is_paused and not self._transport.is_closing():
-            data = self._pending or self._protocol.data_to_send()
-            if not data:
-                return
-            if len(data) > PIECE_BYTES:
-                view = memoryview(data)
-                data, self._pending = view[:PIECE_BYTES], view[PIECE_BYTES:]
-            else:
-                self._pending = b""
-            self._transport.write(data)
+        transport = self._transport
+        if transport is None or self._is_paused:
+            return
+        data = self._pending or self._protocol.data_to_send()
+        if len(data) <= PIECE_BYTES and not self._pending:
+            if data:
+                transport.write(data)
+            return
+        self._pending = memoryview(data)
+        while self._pending and not self._is_paused and not transport.is_closing():
+            piece, self._pending = self._pending[:PIECE_BYTES], self._pending[PIECE_BYTES:]
+            transport.write(piece)
+        if not self._pending:
+            # Drop the view, which keeps the data in memory, and go on with the requests that waited behind it.
+            self._pending = b""
+            self._write()
 
     def _fail(self, error: ConnectionFailed) -> None:
         """End the connection, and every wait on it. Only the first call does anything."""

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from raftnode.client import ConnectionFailed
-from raftnode.client.detector import PROBES, FailureDetector
+from raftnode.client.detector import PROBES, FailureDetector, SlowTransfer
 from raftnode.client.guard import ClusterGuard
 from raftnode.client.long_poll import LongPoll
 from raftnode.client.protocol import ClientProtocol
@@ -75,7 +75,7 @@ def test_the_callers_timeout_ends_a_transfer(talk: Conversation) -> None:
         talk.receive(piece, after=1.2)
         assert talk.waits(number)
     assert not talk.waits(number, after=0.3)
-    assert talk.detector.failure(talk.deadlines[number]).reason == "the transfer was still under way after 5.1 s"
+    assert isinstance(talk.detector.failure(talk.deadlines[number]), SlowTransfer)
 
 
 def test_only_answers_to_earlier_requests_extend_a_wait(talk: Conversation) -> None:
