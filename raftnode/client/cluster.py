@@ -20,6 +20,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final, TypeVar
 
+from raftnode.client.detector import SlowTransfer
 from raftnode.client.dialer import DIAL_S
 from raftnode.client.errors import (
     ClientClosed,
@@ -180,7 +181,7 @@ class Dispatcher:
                     if error.sent and is_write and limit.passed:
                         # The write may still be on its way to the followers, and each repetition adds to their load.
                         silence_s *= 2
-                    await self._pause(deadline, said, str(error))
+                    await self._pause(deadline, str(error) if isinstance(error, SlowTransfer) else said, str(error))
                     continue
                 if not isinstance(answer, Failed):
                     self._activity.answered(address)
@@ -332,7 +333,7 @@ class Dispatcher:
                 if error.sent and poll is not None and poll.until is None:
                     deadline = poll.deadline(deadline.seconds)
                 if error.sent or not preferred:
-                    await self._pause(deadline, "", str(error))
+                    await self._pause(deadline, str(error) if isinstance(error, SlowTransfer) else "", str(error))
                 continue
             # Another call may have chosen a better node while this one waited.
             if not self._node:

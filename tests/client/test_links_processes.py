@@ -8,10 +8,12 @@ from pathlib import Path
 
 import pytest
 
+from raftctl.main import run
 from raftnode.client import AsyncClient, Client
 from raftnode.wire.client import Read
 from raftnode.wire.frame import FrameDecoder, encode_frame
 from raftnode.wire.hello import PROGRESS, PROTOCOL_VERSION, Hello
+from raftnode.wire.kv import Change
 from tests.support.processes import ProcessCluster
 from tests.support.proxy import proxied_cluster
 
@@ -59,6 +61,17 @@ def test_a_large_request_that_sits_in_buffers_is_sent_once(tmp_path: Path, monke
         assert cluster.statuses()["n1"].last_log_index == revisions[1]
 
 
+def test_raftctl_says_that_its_timeout_is_too_short_for_a_transfer(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("RAFTCTL_CONFIG", str(tmp_path / "config.toml"))
+    with proxied_cluster(tmp_path, 1) as (cluster, network), Client(cluster.endpoints, timeout=20) as client:
+        client.put("k", bytes(7 * 1024 * 1024))
+        network.faults.delay[1, 0] = 0.05
+        assert run(["kv", "get", "k", "--timeout", "2s", "--endpoint", cluster.endpoints[0]]) == 5
+    assert "this link needs a longer timeout" in capsys.readouterr().err
+
+
 def test_more_watches_than_a_connection_holds_delay_no_call_and_get_their_change(node: ProcessCluster) -> None:
     """A watch waits for 10 s at the node, which is longer than the timeout of the calls."""
 
@@ -71,7 +84,7 @@ def test_more_watches_than_a_connection_holds_delay_no_call_and_get_their_change
                 assert await client.get("k") is None
                 await asyncio.sleep(0.1)
             written = await client.put("k", "v")
-            assert {change and change[0] for change in await asyncio.gather(*steps)} == {written.revision}
+            assert await asyncio.gather(*steps) == [Change(written.revision, b"k", b"v")] * len(watches)
             lock.check()
 
     asyncio.run(story())
