@@ -14,19 +14,14 @@ from raftnode.wire.client import Read
 from raftnode.wire.frame import FrameDecoder, encode_frame
 from raftnode.wire.hello import PROGRESS, PROTOCOL_VERSION, Hello
 from raftnode.wire.kv import Change
-from tests.support.processes import ProcessCluster
+from tests.support.processes import ProcessCluster, running_cluster
 from tests.support.proxy import proxied_cluster
 
 
 @pytest.fixture
 def node(tmp_path: Path) -> Iterator[ProcessCluster]:
-    cluster = ProcessCluster(tmp_path, 1)
-    try:
-        cluster.start()
-        cluster.wait_leader()
+    with running_cluster(tmp_path, 1) as cluster:
         yield cluster
-    finally:
-        cluster.kill()
 
 
 @pytest.mark.parametrize("wants_progress", [True, False])
