@@ -1,12 +1,17 @@
 """What the commands that run a program have in common."""
 
 import contextlib
+import errno
 import os
 from collections.abc import Iterator
+from typing import Final
 
 from raftnode.config.errors import CannotRunError, NoProgramError
 from raftnode.config.system import notify
 from raftnode.config.text import quote
+
+TEMPORARY_ERRNOS: Final = (errno.EAGAIN, errno.ENOMEM, errno.ENFILE, errno.ETXTBSY)
+"""If a program does not start for one of these reasons, it may start a moment later."""
 
 
 @contextlib.contextmanager
@@ -16,6 +21,9 @@ def explained(program: str, *, exists: bool = False) -> Iterator[None]:
         yield
     except OSError as error:
         why, name = error.strerror or str(error), quote(program)
+        if error.errno in TEMPORARY_ERRNOS:
+            advice = "check the limits of processes and memory, and that nothing is writing the program"
+            raise CannotRunError(f"cannot run {name} now", why, advice) from error
         if not isinstance(error, FileNotFoundError):
             raise CannotRunError(f"cannot run {name}", why, "check its permissions, and its first line") from error
         if exists:

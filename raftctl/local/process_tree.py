@@ -10,6 +10,7 @@ guard is killed, the system kills the command, and raftctl, the next subreaper, 
 
 import ctypes
 import errno
+import math
 import mmap
 import os
 import signal
@@ -29,6 +30,9 @@ LOOK_S: Final = 0.25
 
 _TRIES_MAX: Final = 5
 """How often to look for processes that are left, if none of them can be signaled."""
+
+_DENIED_S: Final = 10.0
+"""How often the guard tries again to kill processes that it may not signal."""
 
 _WATCHED: Final = PASSED_ON | {signal.SIGCHLD}
 
@@ -50,6 +54,7 @@ class _Shared(ctypes.Structure):
         ("errno", ctypes.c_int),
         ("exit_code", ctypes.c_int),
         ("was_killed", ctypes.c_bool),
+        ("is_denied", ctypes.c_bool),
     )
 
 
@@ -65,7 +70,7 @@ class _Signal(ctypes.Structure):
 
 
 class ProcessTree:
-    """A running command and all its descendants. At the end of the `with` block, those that are left are killed.
+    """A running command and all its descendants. Without `end()`, the end of the `with` block kills them.
 
     Use it in the main thread. Until the end of the block, signals arrive only in `wait()`. Times are from `now()`.
     """
@@ -78,6 +83,7 @@ class ProcessTree:
         self._shared.kill_at, self._shared.exit_code = kill_at, -1
         self._guard = 0
         self._guard_code: int | None = None
+        self._is_ended = False
         # A shell may have started other processes before it became this one with `exec`.
         self._others = frozenset(_descendants(())) if self._reap() else frozenset()
         # The parent may have ignored SIGCHLD, and the system then keeps no exit codes.
@@ -97,7 +103,8 @@ class ProcessTree:
         if not self._guard:
             code = 2
             try:
-                code = 0 if _guard(parent, self._shared, lambda: _start(words, environment, self._mask)) else 1
+                _guard(parent, self._shared, lambda: _start(words, environment, self._mask))
+                code = 0
             except OSError as error:
                 self._shared.errno = error.errno
             finally:
@@ -111,7 +118,8 @@ class ProcessTree:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self.end(kill_at=now())
+        if not self._is_ended:
+            self.end(kill_at=now())
         # A late signal must not end this process instead of the command.
         while (got := _take_signal(PASSED_ON, 0)) is not None:
             self.passed_on.add(got.number)
@@ -129,6 +137,11 @@ class ProcessTree:
         """Whether the command still ran when its time was over."""
         return bool(self._shared.was_killed)
 
+    @property
+    def is_denied(self) -> bool:
+        """Whether `end()` has left processes because this user may not signal them."""
+        return bool(self._shared.is_denied)
+
     def extend(self, kill_at: float) -> None:
         """Set a new time at which the command is killed."""
         self._shared.kill_at = kill_at
@@ -143,15 +156,21 @@ class ProcessTree:
             got = _take_signal(_WATCHED, max(0.0, min(seconds, LOOK_S)))
             if got is not None and got.number in PASSED_ON:
                 self.passed_on.add(got.number)
-                if self.exit_code is None and not _also_reached(self._shared.pid, got):
-                    _send([self._shared.pid], got.number)
+                if not _also_reached(self._shared.pid, got):
+                    self.pass_on(got.number)
             self._reap()
         return self.exit_code
 
-    def end(self, kill_at: float) -> bool:
+    def pass_on(self, number: int) -> None:
+        """Send a signal to the command, if it is running."""
+        self.passed_on.add(number)
+        if self.exit_code is None:
+            _send([self._shared.pid], number)
+
+    def end(self, kill_at: float, patience: float = math.inf) -> bool:
         """End all processes of the command: with SIGTERM now, and with SIGKILL at `kill_at`.
 
-        Return False if some are left, because this user may not signal them.
+        Return False if some are left: this user may not signal them, or they survive SIGKILL for `patience` seconds.
         """
         self._shared.kill_at = kill_at
         self._reap()
@@ -160,11 +179,32 @@ class ProcessTree:
             _send(left, signal.SIGTERM)
             # A stopped process handles the signal only after it continues.
             _send(left, signal.SIGCONT)
-        while self._guard_code is None:
+        limit = max(kill_at, now()) + patience
+        while self._guard_code is None and not self.is_denied and now() < limit:
             self._wait_for_guard()
-        if self._guard_code in (0, 1):
-            return not self._guard_code
-        return _kill_all(self._reap, self._others) or not _descendants(self._others)
+        self._is_ended = True
+        return self.is_over()
+
+    def is_over(self) -> bool:
+        """Return whether all processes have ended. Call it after `end()`."""
+        self._reap()
+        if not self._guard_code:
+            return self._guard_code == 0
+        # The guard was killed, so its processes now belong to this one.
+        self._shared.is_denied = not _kill_all(self._reap, self._others) and bool(_descendants(self._others))
+        return not self.is_denied
+
+    def survivors(self) -> list[int]:
+        """Return the ids of the processes that are left, as far as /proc shows them."""
+        return [pid for pid in _descendants(self._others) if pid != self._guard]
+
+    def wait_for_survivors(self) -> int | None:
+        """Wait up to LOOK_S for the processes that `end()` has left. Return the signal that arrived, if any."""
+        got = _take_signal(_WATCHED, LOOK_S)
+        if got is None or got.number not in PASSED_ON:
+            return None
+        self.passed_on.add(got.number)
+        return got.number
 
     def _wait_for_guard(self) -> None:
         """Wake the guard, even if it was stopped, and wait up to LOOK_S for its SIGCHLD."""
@@ -206,10 +246,10 @@ def _also_reached(pid: int, got: _Signal) -> bool:
         return True
 
 
-def _guard(parent: int, shared: _Shared, start: Callable[[], int]) -> bool:
-    """Start the command, and return True when all its processes have ended; False: some cannot be killed.
+def _guard(parent: int, shared: _Shared, start: Callable[[], int]) -> None:
+    """Start the command, and return when all its processes have ended. Raises OSError.
 
-    Raises OSError.
+    If some cannot be killed, it waits for them as long as its parent lives.
     """
     signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
     _prctl(_PR_SET_CHILD_SUBREAPER, 1)
@@ -231,13 +271,16 @@ def _guard(parent: int, shared: _Shared, start: Callable[[], int]) -> bool:
 
     while os.getppid() == parent and (wait_s := shared.kill_at - now()) > 0:
         if not reap():
-            return True
+            return
         _take_signal({signal.SIGCHLD, signal.SIGCONT}, min(wait_s, LOOK_S))
     if shared.exit_code < 0:
         shared.was_killed = True
         # Kill the command first, because finding the others takes time.
         _send([pid], signal.SIGKILL)
-    return _kill_all(reap, ())
+    while not _kill_all(reap, ()) and os.getppid() == parent:
+        shared.is_denied = True
+        _send([parent], signal.SIGCHLD)
+        _take_signal({signal.SIGCHLD, signal.SIGCONT}, _DENIED_S)
 
 
 def _kill_all(reap: Callable[[], bool], without: Iterable[int]) -> bool:

@@ -249,16 +249,18 @@ def test_the_command_of_a_stopped_raftctl_is_killed_in_time(cluster: FakeCluster
         terminal.wait_for("Stopped")
         terminal.wait_for(lambda _: not os.path.exists(f"/proc/{daemon}"))
         terminal.type("fg; echo code $?\n")
-        assert "this process stood still for too long" in terminal.wait_for("code 123")
+        assert "this process stood still" in terminal.wait_for("code 123")
 
 
 def test_a_command_can_read_the_terminal_after_a_short_stop(cluster: FakeCluster) -> None:
-    words = [*RAFTCTL, "lock", KEY.decode(), "--", "sh", "-c", "echo RE''ADY; read word; echo got $word; exit 7"]
+    words = [*RAFTCTL, "lock", KEY.decode(), "--", "sh", "-c", "echo $$; read word; echo got $word; exit 7"]
     with Terminal(program=["bash", "--norc", "-i"], environment={"HISTFILE": ""}) as terminal:
         terminal.type(shlex.join(words) + "\n")
-        terminal.wait_for("READY")
+        (pid,) = re.findall(r"(?m)^\d+$", terminal.wait_for(lambda text: re.search(r"(?m)^\d+$", text)))
         terminal.type("\x1a")
         terminal.wait_for("Stopped")
+        # Until the command has stopped too, it may still read what is typed.
+        terminal.wait_for(lambda _: ") T " in Path(f"/proc/{pid}/stat").read_text())
         terminal.type("fg; echo code $?\nthis\n")
         assert "got this" in terminal.wait_for("code 7")
 

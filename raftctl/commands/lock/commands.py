@@ -77,7 +77,8 @@ def lock(
     and dies by SIGINT, so that Ctrl-C also stops a calling script. As a service of systemd with Type=notify, a host
     that waits counts as started.
 
-    The first answer of the cluster must come within --timeout. After that, an outage only counts as waiting.
+    The first answer of the cluster must come within --timeout. After that, an outage or a full disk only counts as
+    waiting. If --wait ends during an outage, the exit code is 124 or 125, and the error names the outage.
 
     The exit code is that of COMMAND, or 128 + n if signal n ended it, except:
 
@@ -119,6 +120,16 @@ def elect(
     When COMMAND has ended, or the lock was lost, this host becomes a candidate again after a second. SIGTERM, SIGINT
     and SIGQUIT end COMMAND and the candidacy. SIGHUP ends the candidacy if it ends COMMAND.
 
+    A candidate waits through outages and full disks of any length, also if it starts before the cluster. It prints once
+    why it waits, and once when that is over. For systemd with Type=notify, it counts as started. Only --wait limits
+    each wait, with the exit codes of `raftctl lock`.
+
+    Errors that waiting cannot cure, such as wrong credentials, end it only before the cluster has accepted its first
+    request. Likewise, a COMMAND that cannot be run ends it only if COMMAND has never started.
+
+    If processes of COMMAND cannot be stopped, raftctl prints their ids. Until they have ended, it keeps the lock and
+    does not run COMMAND again.
+
     Example: raftctl elect svc/billing -- sh -c 'echo elected; exec sleep 1h'
     """
     _run(ctx, key, words, ttl, grace, wait, hold, slots, value, busy_exit, again=True)
@@ -138,7 +149,9 @@ def _run(
     *,
     again: bool,
 ) -> None:
-    from raftctl.commands.lock.running import Runner, Terms
+    from raftctl.commands.lock.running import Runner
+    from raftctl.commands.lock.signals import Signals
+    from raftctl.commands.lock.terms import Terms
 
     if ttl > TTL_S_MAX:
         raise UsageError(
@@ -162,9 +175,10 @@ def _run(
         hold=hold or 0.0,
         slots=slots,
         busy_exit=busy_exit,
+        is_election=again,
     )
-    with ctx.cluster() as cluster:
-        runner = Runner(ctx, cluster, terms, words)
+    with ctx.cluster() as cluster, Signals() as signals:
+        runner = Runner(ctx, cluster, terms, words, signals)
         if again:
             runner.run_when_elected()
         runner.run()

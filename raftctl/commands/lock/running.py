@@ -1,228 +1,199 @@
 """Runs a program while this host holds a lock."""
 
-import os
+import errno
 import signal
-import sys
 from _thread import start_new_thread
 from collections.abc import Sequence
-from typing import Final, NamedTuple, NoReturn
+from typing import Final, NoReturn
 
 from raftctl.cli.context import CommandContext
-from raftctl.cluster import Cluster, command_error
-from raftctl.commands.lock.advice import about_key, outage, permanence
-from raftctl.commands.lock.environment import environment_for, outer_lock
-from raftctl.commands.programs import explained, tell_systemd
-from raftctl.local.process_tree import PASSED_ON, ProcessTree, can_see_processes, check_program
-from raftctl.output.text import escape_bytes, escape_key
+from raftctl.cluster import Cluster
+from raftctl.commands.lock.acquiring import CommandLock
+from raftctl.commands.lock.advice import about_key
+from raftctl.commands.lock.environment import environment_for
+from raftctl.commands.lock.obstacles import Obstacles
+from raftctl.commands.lock.signals import Signals
+from raftctl.commands.lock.terms import Terms
+from raftctl.commands.programs import TEMPORARY_ERRNOS, explained, tell_systemd
+from raftctl.local.process_tree import ProcessTree, can_see_processes, check_program
+from raftctl.output.output import note
+from raftctl.output.text import escape_key
 from raftnode.client.blocking import run
-from raftnode.client.contender import Contender
-from raftnode.client.errors import Refused
-from raftnode.client.holding import ELECTION_S, now
-from raftnode.client.locking import HeldKey, Keeper, write_as_holder
-from raftnode.client.transport import Deadline
+from raftnode.client.holding import now
+from raftnode.client.locking import HeldKey, Keeper
 from raftnode.config.errors import (
     EXIT_INTERRUPTED,
-    CommandError,
+    CannotRunError,
     ExitWith,
     LockLostError,
-    LockTakenError,
-    RefusedError,
+    NoProgramError,
     UsageError,
+    system_error,
 )
-from raftnode.wire import kv
-
-NOTE_S: Final = 2.0
-"""How long to wait for a lock before a terminal shows who has it."""
 
 REST_S: Final = 1.0
 """How long an election leaves the lock to the other candidates after the program has ended."""
 
-TTL_S_MIN: Final = 3 * ELECTION_S
-"""The shortest TTL that a cluster accepts by default."""
+KILL_S: Final = 2.0
+"""How long processes may survive SIGKILL before that is reported."""
 
 ENDING: Final = frozenset({signal.SIGTERM, signal.SIGINT, signal.SIGQUIT})
 """The signals after which this host is no longer a candidate."""
 
 
-class Terms(NamedTuple):
-    """How to hold a lock. Times are in seconds."""
-
-    key: bytes
-    value: bytes
-    ttl: float
-    grace: float
-    wait: float
-    hold: float
-    slots: int
-    busy_exit: int | None
-
-
 class Runner:
     """Runs a program under a lock."""
 
-    def __init__(self, ctx: CommandContext, cluster: Cluster, terms: Terms, words: Sequence[str]) -> None:
+    def __init__(
+        self, ctx: CommandContext, cluster: Cluster, terms: Terms, words: Sequence[str], signals: Signals
+    ) -> None:
         self._ctx = ctx
         self._cluster = cluster
         self._terms = terms
         self._words = words
-        self._signals: set[int] = set()
+        self._signals = signals
+        self._passed_on: set[int] = set()
         """The signals that this process got while the program ran."""
-        self._contender = Contender(
-            cluster.dispatcher(), terms.key, terms.value, ttl=terms.ttl, grace=terms.grace, slots=terms.slots
-        )
-        self._keeper = Keeper(cluster.dispatcher(explains=False))
-        if os.getpid() == 1:
-            # The first process of a container gets only the signals that it handles.
-            for number in PASSED_ON:
-                if signal.getsignal(number) == signal.SIG_DFL:
-                    signal.signal(number, lambda got, _: os._exit(128 + got))
+        self._lock = CommandLock(ctx, cluster, terms, signals)
+        self._renewals = cluster.dispatcher(explains=False)
+        self._start_failures = Obstacles(ctx, terms)
+        self._has_started = False
 
     def run(self) -> NoReturn:
-        """Run the program once, and end with its exit code. Raises CommandError."""
+        """Run the program once, and end with its exit code. Raises CommandError, Stopped."""
         self._end_with(self._run_once())
 
     def run_when_elected(self) -> NoReturn:
-        """Run the program whenever this host gets the lock, until a signal ends both. Raises CommandError."""
-        is_full = False
+        """Run the program whenever this host gets the lock, until a signal ends both. Raises as `run()` does."""
         while True:
             try:
                 code = self._run_once()
-                is_full = False
-                if self._signals & ENDING or (signal.SIGHUP in self._signals and code == 128 + signal.SIGHUP):
+                if self._is_ending() or (signal.SIGHUP in self._passed_on and code == 128 + signal.SIGHUP):
                     self._end_with(code)
             except LockLostError as error:
-                if self._signals & ENDING:
+                if self._is_ending():
                     raise
-                self._ctx.note(*error.lines())
-            except RefusedError as error:
-                if error.code != "E_NO_SPACE":
+                self._report_loss(error)
+            except (CannotRunError, NoProgramError) as error:
+                # A program that has run before may be missing during its upgrade.
+                if not self._has_started and system_error(error) not in TEMPORARY_ERRNOS:
                     raise
-                if not is_full:
-                    self._ctx.note(*error.lines(), "this host stays a candidate")
-                is_full = True
-            self._cluster.pause(REST_S)
+                self._start_failures.report(error)
+            with self._signals.interruptible():
+                self._cluster.pause(REST_S)
+
+    def _is_ending(self) -> bool:
+        return not ENDING.isdisjoint([*self._passed_on, *self._signals.pending])
 
     def _end_with(self, code: int) -> NoReturn:
         """End the command with the program's exit code, or as interrupted if SIGINT has ended the program."""
-        if code == EXIT_INTERRUPTED and signal.SIGINT in self._signals:
+        if code == EXIT_INTERRUPTED and signal.SIGINT in self._passed_on:
             raise KeyboardInterrupt
         raise ExitWith(code)
 
+    def _report_loss(self, error: LockLostError) -> None:
+        if self._ctx.output.structured:
+            from raftctl.output.formats import json_text
+
+            note(json_text(error.record()))
+        else:
+            self._ctx.note(*error.lines())
+
     def _run_once(self) -> int:
-        """Return the program's exit code. Raises CommandError."""
+        """Return the program's exit code. Raises CommandError, Stopped."""
         program = self._words[0]
         with explained(program):
             check_program(program)
         if not can_see_processes():
             why = f"without it, the processes of {program} cannot be found and stopped"
             raise UsageError("/proc is not mounted", why, "mount it: mount -t proc proc /proc")
-        held = self._acquire()
+        held = self._lock.acquire()
         keep_until = now() + self._terms.hold
-        key = escape_key(held.key)
-        tell_systemd("READY=1", f"STATUS=has {key}, with token {held.token}")
-        try:
-            with explained(program, exists=True):
-                tree = ProcessTree(self._words, environment_for(self._ctx, held.key, held.token), held.time.until)
-        except CommandError:
-            self._release(held, 0.0)
-            raise
-        self._signals = tree.passed_on
-        with tree:
+        keeper = Keeper(self._renewals)
+        with self._start(held, keeper) as tree:
             code = self._watch(tree, held)
-            reason = self._reason(held) if code is None else ""
-            is_over = tree.end(min(now() + held.time.grace, held.time.until))
-            self._keeper.remove(held)
-            if not is_over:
-                who = "belong to another user, and could not be stopped"
-                self._ctx.note(f"processes of {program} {who}; {key} is not released, and expires")
-            elif code is None:
-                # A renewal may have been answered in the grace period.
-                if not held.time.is_lost(now()) and now() < held.time.stop_at:
-                    self._release(held, 0.0)
-            elif not self._release(held, keep_until - now()):
-                reason = "its key was deleted before the program had ended"
+            reason = keeper.why_lost(held) if code is None else ""
+            is_over = self._stop(tree, held, keeper)
+            keeper.remove(held)
+        if not reason and (held.time.is_deleted or (not is_over and held.time.is_lost(now()))):
+            reason = keeper.why_lost(held)
+        if is_over:
+            # After its time, the key may have expired, and that says nothing about the time of the program.
+            is_in_time = not held.time.is_lost(now())
+            if not self._lock.release(held, 0.0 if reason else keep_until - now()) and is_in_time:
+                reason = reason or "its key was deleted before the program had ended"
         if code is None or reason:
-            what = f"{key} was lost" + (f", and {program} was stopped" if code is None and is_over else "")
-            raise LockLostError(what, reason, f"see who has it: {about_key('lock', held.key)}")
+            stopped = f", and {program} was stopped" if code is None and is_over else ""
+            next_step = f"see who has it: {about_key('lock', held.key)}"
+            raise LockLostError(f"{escape_key(held.key)} was lost{stopped}", reason, next_step)
         return code
 
+    def _start(self, held: HeldKey, keeper: Keeper) -> ProcessTree:
+        """Start the program and the renewals. If that fails, or a signal came first, release the lock."""
+        program = self._words[0]
+        try:
+            with explained(program, exists=True):
+                environment = environment_for(self._ctx, held.key, held.token)
+                self._signals.check()
+                tree = ProcessTree(self._words, environment, held.time.until)
+                keeper.add(held)
+                try:
+                    start_new_thread(run, (keeper.run(),))
+                except RuntimeError as error:
+                    # The limit of processes also counts threads.
+                    with tree:
+                        raise OSError(errno.EAGAIN, str(error)) from error
+        except BaseException:
+            self._lock.release(held)
+            raise
+        self._passed_on, self._has_started = tree.passed_on, True
+        self._start_failures.clear(f"{program} has started")
+        return tree
+
     def _watch(self, tree: ProcessTree, held: HeldKey) -> int | None:
-        """Renew the lock until the program ends, and return its exit code; None: the lock ends first."""
-        if self._keeper.add(held):
-            start_new_thread(run, (self._keeper.run(),))
+        """Wait until the program ends, and return its exit code; None: the lock ends first."""
         while not held.time.is_lost(moment := now()) and moment < held.time.stop_at:
             tree.extend(held.time.until)
+            # These signals came during the start, or reached a thread that looks up a name.
+            while self._signals.pending:
+                tree.pass_on(self._signals.pending.pop(0))
             if tree.wait(held.time.stop_at - moment) is not None:
                 break
         return None if tree.was_killed else tree.exit_code
 
-    def _reason(self, held: HeldKey) -> str:
-        """Return why the lock is lost, or about to be."""
-        if now() < held.time.stop_at:
-            return "its key was deleted, or another client has it"
-        if self._keeper.failure is None:
-            return "this process stood still for too long, or the machine did"
-        return f"no node has renewed it: {self._keeper.failure}"
+    def _stop(self, tree: ProcessTree, held: HeldKey, keeper: Keeper) -> bool:
+        """End the program's processes. Return False if some are left; this command then ends.
 
-    def _acquire(self) -> HeldKey:
-        """Wait for the lock. Raises CommandError."""
-        terms, contender = self._terms, self._contender
-        key = escape_key(terms.key)
-
-        def holders() -> str:
-            return ", ".join(escape_bytes(item.value) for item in contender.taken.values())
-
-        def on_taken() -> None:
-            if [(item.key, item.create_revision) for item in contender.taken.values()] == [outer_lock()]:
-                why = "this command already runs under that lock, so it would wait for itself"
-                raise UsageError(f"cannot take {key} twice", why, "run the program directly")
-            tell_systemd("READY=1", f"STATUS=waits for {key}, held by {holders()}")
-
-        contender.on_taken = on_taken
-        first = min(terms.wait, NOTE_S)
-        try:
-            held = self._cluster.run(contender.acquire(first, self._ctx.timeout))
-        except UsageError as error:
-            if isinstance(error.__cause__, Refused) and terms.key and terms.ttl < TTL_S_MIN:
-                error.next_step = "give a longer --ttl"
-            raise
-        if held is None and terms.wait > first:
-            if sys.stderr.isatty():
-                self._ctx.note(f"waiting for {key}, held by {holders()}")
-            held = self._cluster.run(contender.acquire(terms.wait - first, self._ctx.timeout))
-        if held is not None:
-            return held
-        if contender.failure is not None:
-            raise command_error(contender.failure)
-        if terms.busy_exit is not None:
-            raise ExitWith(terms.busy_exit)
-        if terms.wait and (cause := outage(self._cluster, next(iter(contender.taken)))):
-            why = f"{cause.what}: {cause.why}; before that, it was held by {holders()}"
-            raise LockTakenError(f"{key} was not free in time", why, cause.next_step)
-        why, next_step = f"held by {holders()}", "to wait longer, give --wait"
-        if terms.slots == 1 and (lasting := permanence(self._cluster, terms.key)):
-            why, next_step = f"{why}; {lasting[0]}", lasting[1]
-        raise LockTakenError(f"{key} is taken", why, next_step)
-
-    def _release(self, held: HeldKey, hold_s: float) -> bool:
-        """Release the lock, or keep it for some more seconds without renewing it. Return False if it was lost."""
-        limit = Deadline(min(self._ctx.timeout, held.time.until - now()))
-
-        def write(operation: kv.Operation) -> bool:
-            return self._cluster.run(write_as_holder(self._cluster.dispatcher(), held, [operation], limit)).held
-
-        def keep(ttl_min: float) -> bool:
-            return write(kv.PutExpiring(held.key, self._terms.value, kv.whole_ms(max(hold_s, ttl_min))))
-
-        try:
-            if hold_s <= 0:
-                return write(kv.Delete(held.key))
-            try:
-                return keep(min(TTL_S_MIN, self._terms.ttl))
-            except UsageError:
-                # This cluster has a higher minimum, but it has accepted the lock's own TTL.
-                return keep(self._terms.ttl)
-        except CommandError as error:
-            step = "released" if hold_s <= 0 else "kept for the time of --hold"
-            self._ctx.note(f"{escape_key(held.key)} could not be {step}, and expires: {error.what}")
+        The lock is renewed while this waits, so that no other host starts the program beside these processes.
+        """
+        if tree.end(min(now() + held.time.grace, held.time.until), KILL_S):
             return True
+        key, left = escape_key(held.key), self._describe_survivors(tree)
+        if self._waits_for(tree):
+            tell_systemd(f"STATUS={left}")
+            self._ctx.note(
+                left,
+                f"  raftctl keeps {key} until they have ended, so that no second copy starts",
+                "  end them; or send SIGTERM to this raftctl, to let another host start beside them",
+            )
+        was_lost = False
+        while self._waits_for(tree):
+            if not was_lost and (was_lost := held.time.is_lost(now())):
+                self._ctx.note(f"{key} was lost while these processes run: {keeper.why_lost(held)}")
+            number = tree.wait_for_survivors()
+            if tree.is_over():
+                self._ctx.note(f"the processes of {self._words[0]} have ended")
+                return True
+            if number in ENDING:
+                break
+        self._ctx.note(f"{left}; {key} is not released, and expires")
+        return False
+
+    def _waits_for(self, tree: ProcessTree) -> bool:
+        """Return whether to wait for the survivors. Killed ones end eventually, but another user's may run forever."""
+        return not tree.is_denied or (self._terms.is_election and not self._is_ending())
+
+    def _describe_survivors(self, tree: ProcessTree) -> str:
+        why = "belong to another user, and could not be stopped" if tree.is_denied else "have survived SIGKILL"
+        pids = " ".join(map(str, tree.survivors()))
+        return f"processes of {self._words[0]} {why}" + (f" (PID {pids})" if pids else "")
