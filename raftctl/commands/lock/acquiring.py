@@ -12,13 +12,14 @@ from raftctl.commands.lock.signals import Signals
 from raftctl.commands.lock.terms import Terms
 from raftctl.commands.programs import tell_systemd
 from raftctl.output.text import escape_bytes, escape_key
-from raftnode.client.contender import Contender, slot_keys
+from raftnode.client.contender import Contender
 from raftnode.client.errors import Refused
 from raftnode.client.holding import ELECTION_S, now
 from raftnode.client.locking import LAST_S, REST_S, HeldKey, write_as_holder
 from raftnode.client.transport import Deadline
 from raftnode.config.errors import CommandError, ExitWith, LockTakenError, UsageError
 from raftnode.wire import kv
+from raftnode.wire.slots import slot_keys
 
 NOTE_S: Final = 2.0
 """How long to wait for a lock before a terminal shows who has it."""
@@ -97,8 +98,10 @@ class CommandLock:
         if self._unreleased is not None:
             self._write(self._unreleased, kv.Delete(self._unreleased.key), Deadline(timeout))
             self._unreleased = None
+        left, step = patience.remaining(), NOTE_S if is_first else CHECK_S
+        self._contender.stays = left > step
         try:
-            self._cluster.run(self._contend(min(patience.remaining(), NOTE_S if is_first else CHECK_S), timeout))
+            self._cluster.run(self._contend(min(left, step), timeout))
         except UsageError as error:
             if isinstance(error.__cause__, Refused) and self._terms.key and self._terms.ttl < TTL_S_MIN:
                 error.next_step = "give a longer --ttl"
@@ -128,7 +131,8 @@ class CommandLock:
             why = "this command already runs under that lock, so it would wait for itself"
             raise UsageError(f"cannot take {self._key} twice", why, "run the program directly")
         self._has_answered = True
-        self._report_holders()
+        if self._contender.failure is None:
+            self._report_holders()
 
     def _report_holders(self) -> None:
         self._report(f"waits for {self._key}, held by {self._holders()}")
