@@ -204,7 +204,7 @@ class ProcessTree:
         if got is None or got.number not in PASSED_ON:
             return None
         self.passed_on.add(got.number)
-        return got.number
+        return int(got.number)
 
     def _wait_for_guard(self) -> None:
         """Wake the guard, even if it was stopped, and wait up to LOOK_S for its SIGCHLD."""

@@ -16,6 +16,7 @@ import pytest
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from tests.raftctl.test_elect import DENIED, FULL, refuse_writes
+from tests.raftctl.test_lock import is_waiting
 from tests.raftctl.test_lock_processes import KEY, RAFTCTL, change, line, outcome, started, take
 from tests.raftctl.test_lock_processes import cluster as cluster
 from tests.support.fake_node import HANG_UP, FakeCluster, FakeNode
@@ -80,11 +81,12 @@ def test_a_candidate_outlasts_a_later_denial_and_reports_its_loss_as_json(cluste
 
 def test_a_waiting_lock_outlasts_a_full_disk(cluster: FakeCluster) -> None:
     take(cluster)
+    waiting = Event()
+    cluster.interfere = lambda _node, request: waiting.set() if is_waiting(request) else None
     with started("--", "echo", "ran") as process:
-        while not cluster.results:
-            assert process.poll() is None
+        assert waiting.wait(30)
         refuse_writes(cluster, FULL)
-        cluster.expire(KEY)
+        change(cluster, kv.Delete(KEY))
         result = outcome(process)
     assert (result.code, result.out, result.err) == (0, "ran\n", "")
 

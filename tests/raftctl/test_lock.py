@@ -40,6 +40,11 @@ def take(nodes: FakeCluster, value: bytes, key: bytes = KEY) -> int:
     return index
 
 
+def is_waiting(request: object) -> bool:
+    """Return whether this request comes from a command that has found its lock taken, and waits for it."""
+    return isinstance(request, wire.AwaitLock) and request.wait_ms > 0
+
+
 def test_lock_shows_who_has_it(cluster: FakeCluster, cli: Cli) -> None:
     """If the lock is free, the exit code is 3."""
     free = cli("lock cron/report")
@@ -71,7 +76,7 @@ def test_an_outage_is_not_taken_for_another_holder(cluster: FakeCluster, cli: Cl
     take(cluster, b"h2")
 
     def interfere(_node: int, request: object) -> wire.Failed | None:
-        if isinstance(request, wire.Watch) and cluster.machine.record(KEY) is not None:
+        if is_waiting(request) and cluster.machine.record(KEY) is not None:
             cluster.expire(KEY)
         is_broken = isinstance(request, wire.Write) and cluster.machine.record(KEY) is None
         return wire.Failed(0, wire.ErrorCode.INTERNAL, "broken") if is_broken else None

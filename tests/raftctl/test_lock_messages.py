@@ -1,14 +1,11 @@
 """The messages of raftctl lock are true when they are printed, and their commands work."""
 
-from typing import Any
-
 from hypothesis import given, settings
 
 from raftctl.commands.kv.values import decode_key
 from raftctl.commands.lock.advice import about_key
-from raftnode.wire import client as wire
 from tests.raftctl.conftest import Cli
-from tests.raftctl.test_lock import take
+from tests.raftctl.test_lock import is_waiting, take
 from tests.raftctl.test_present_causes import fall_silent
 from tests.raftctl.test_round_trips import KEYS, pasted
 from tests.support.fake_node import FakeCluster
@@ -23,10 +20,6 @@ def test_the_command_that_shows_the_holder_has_the_same_key(key: bytes) -> None:
 
 def test_an_outage_during_the_wait_is_named(cli: Cli) -> None:
     """Nobody knows who has the lock now. The outage still counts as waiting."""
-
-    def is_waiting(request: Any) -> bool:
-        return isinstance(request, wire.Watch)
-
     with FakeCluster(level=2) as cluster:
         take(cluster, b"h2", b"k")
         fall_silent(cluster, is_waiting)

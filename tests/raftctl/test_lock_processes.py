@@ -24,6 +24,7 @@ from raftnode.machine.protocol import CommandRefused
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from tests.raftctl.conftest import Outcome
+from tests.raftctl.test_lock import is_waiting
 from tests.support.fake_node import SILENCE, FakeCluster, Reply
 from tests.support.terminal import Terminal
 
@@ -126,7 +127,7 @@ def test_a_taken_lock_can_be_no_failure(cluster: FakeCluster) -> None:
 def test_the_next_host_gets_the_lock_at_once(cluster: FakeCluster) -> None:
     take(cluster)
     waiting = Event()
-    cluster.interfere = lambda _node, request: waiting.set() if isinstance(request, wire.Watch) else None
+    cluster.interfere = lambda _node, request: waiting.set() if is_waiting(request) else None
     with started("--", "echo", "ran") as process:
         assert waiting.wait(30)
         change(cluster, kv.Delete(KEY))
@@ -139,9 +140,9 @@ def test_a_standby_survives_an_outage(cluster: FakeCluster) -> None:
     waiting, asked = Event(), Event()
 
     def interfere(_node: int, request: Any) -> Reply | None:
-        if isinstance(request, wire.Watch):
+        if is_waiting(request):
             waiting.set()
-        if isinstance(request, wire.Write) and not cluster.leader:
+        if not cluster.leader:
             asked.set()
         return None
 
@@ -161,7 +162,7 @@ def test_a_standby_survives_an_outage(cluster: FakeCluster) -> None:
 def test_a_signal_ends_the_wait_at_once(cluster: FakeCluster, name: str) -> None:
     take(cluster)
     waiting = Event()
-    cluster.interfere = lambda _node, request: waiting.set() if isinstance(request, wire.Watch) else None
+    cluster.interfere = lambda _node, request: waiting.set() if is_waiting(request) else None
     with started("--", "echo", "ran") as process:
         assert waiting.wait(30)
         process.send_signal(getattr(signal, name))
@@ -352,7 +353,7 @@ def test_a_container_can_be_stopped_while_it_waits(cluster: FakeCluster) -> None
         pytest.skip("no namespace for processes can be made here")
     take(cluster)
     waiting = Event()
-    cluster.interfere = lambda _node, request: waiting.set() if isinstance(request, wire.Watch) else None
+    cluster.interfere = lambda _node, request: waiting.set() if is_waiting(request) else None
     with subprocess.Popen([*inside, *RAFTCTL, "lock", KEY.decode(), "--", "true"]) as outer:
         try:
             assert waiting.wait(30)
