@@ -32,6 +32,9 @@ UNSENT_MAX: Final = 100
 WOKEN_MAX: Final = 100
 """How many callers get their answers in one turn of the event loop. A turn with thousands would delay renewals."""
 
+POLLS_WOKEN_MAX: Final = 10
+"""The same for long polls. It is lower because one change may wake the polls of many connections."""
+
 T = TypeVar("T")
 
 
@@ -85,8 +88,8 @@ class Link(asyncio.Protocol):
         self._socket = connected
         self._transport: asyncio.Transport | None = None
         self._waiting: dict[int, asyncio.Future[Answer]] = {}
-        self._arrived: deque[tuple[asyncio.Future[Answer], Answer]] = deque()
-        """Answers that their callers get in later turns of the event loop."""
+        self._outcomes: deque[tuple[asyncio.Future[Answer], Answer | ConnectionFailed]] = deque()
+        """Answers and errors that their callers get in later turns of the event loop."""
         self._timeouts = Timeouts(self._loop, lambda _: TimeoutError(), self._extend)
         self._unsent = 0
         """How many requests were queued in this turn of the event loop."""
@@ -109,7 +112,9 @@ class Link(asyncio.Protocol):
         """Return whether an urgent request needs another connection, because it might wait too long on this one."""
         if type(request) is KeepAlive:
             return bool(self._protocol.in_flight or self._protocol.forgotten)
-        return type(request) is GetStatus and self._detector.is_transferring
+        if type(request) is not GetStatus:
+            return False
+        return self._detector.is_transferring or self._protocol.in_flight + len(self._outcomes) > WOKEN_MAX
 
     async def call(self, request: Request[T], deadline: Deadline, poll: LongPoll | None = None) -> T | Failed:
         """Send a request and return its answer. Raises ConnectionFailed, ClientClosed, Refused."""
@@ -122,7 +127,11 @@ class Link(asyncio.Protocol):
             raise
         answer: asyncio.Future[Answer] = self._loop.create_future()
         self._waiting[number] = answer
-        self._flush_soon()
+        if type(request) is KeepAlive:
+            # This turn of the event loop may last longer than a renewal waits.
+            self._write()
+        else:
+            self._flush_soon()
         self._detector.on_request()
         if poll is not None and self._detector.add_poll(poll):
             self._probe()
@@ -184,27 +193,15 @@ class Link(asyncio.Protocol):
         elif self._protocol.has_requests:
             # The answer showed that the node knows the requests that were held back.
             self._write()
-        if len(answers) > WOKEN_MAX:
-            if not self._arrived:
-                self._loop.call_soon(self._wake_more)
-            for answer in answers[WOKEN_MAX:]:
-                # Neither a timeout nor the end of the connection may replace an answer that has arrived.
-                if (waiting := self._waiting.pop(answer.id, None)) is not None:
-                    self._timeouts.discard(waiting)
-                    self._arrived.append((waiting, answer))
-            del answers[WOKEN_MAX:]
-        for answer in answers:
+        woken_max = self._woken_max()
+        for position, answer in enumerate(answers):
             waiting = self._waiting.get(answer.id)
-            if waiting is not None and not waiting.done():
+            if waiting is None or waiting.done():
+                continue
+            if position < woken_max:
                 waiting.set_result(answer)
-
-    def _wake_more(self) -> None:
-        for _ in range(min(WOKEN_MAX, len(self._arrived))):
-            waiting, answer = self._arrived.popleft()
-            if not waiting.done():
-                waiting.set_result(answer)
-        if self._arrived:
-            self._loop.call_soon(self._wake_more)
+            else:
+                self._wake_later(answer.id, answer)
 
     def pause_writing(self) -> None:
         self._is_paused = True
@@ -217,6 +214,31 @@ class Link(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         reason = os_reason(exc)[0] if isinstance(exc, OSError) else "the node closed the connection"
         self._fail(self._protocol.failure(reason))
+
+    # Waking many callers.
+
+    def _woken_max(self) -> int:
+        return POLLS_WOKEN_MAX if self._detector.polls else WOKEN_MAX
+
+    def _wake_later(self, number: int, outcome: Answer | ConnectionFailed) -> None:
+        # Neither a timeout nor the end of the connection may replace this outcome.
+        waiting = self._waiting.pop(number)
+        self._timeouts.discard(waiting)
+        if not self._outcomes:
+            self._loop.call_soon(self._wake_more)
+        self._outcomes.append((waiting, outcome))
+
+    def _wake_more(self) -> None:
+        for _ in range(min(self._woken_max(), len(self._outcomes))):
+            waiting, outcome = self._outcomes.popleft()
+            if waiting.done():
+                continue
+            if isinstance(outcome, ConnectionFailed):
+                waiting.set_exception(outcome.copy())
+            else:
+                waiting.set_result(outcome)
+        if self._outcomes:
+            self._loop.call_soon(self._wake_more)
 
     # While requests wait at the node.
 
@@ -287,6 +309,8 @@ class Link(asyncio.Protocol):
             self.welcomed.set_exception(error)
             # If dialing was given up, nothing else retrieves the exception.
             self.welcomed.exception()
+        for number in list(self._waiting)[self._woken_max() :]:
+            self._wake_later(number, error)
         for waiting in self._waiting.values():
             if not waiting.done():
                 waiting.set_exception(error)

@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 
-from raftnode.client import AsyncClient, Client
+from raftnode.client import AsyncClient, Client, ClientClosed
+from raftnode.client.link import WOKEN_MAX
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from tests.support.fake_node import SILENCE, FakeCluster, FakeNode, Reply, make_status
@@ -89,3 +90,22 @@ def test_watches_that_begin_together_share_the_search_for_a_node(nodes: FakeClus
 
     asyncio.run(story())
     assert nodes.count(wire.GetStatus) < 50
+
+
+def test_the_end_of_a_connection_wakes_its_callers_over_several_turns(nodes: FakeCluster) -> None:
+    nodes.interfere = lambda _node, request: SILENCE if isinstance(request, wire.ListSnapshots) else None
+
+    async def story() -> None:
+        async with AsyncClient(nodes.endpoints) as client, asyncio.timeout(10):
+            await client.get("k", consistency="local")
+            calls = [asyncio.create_task(client.call(wire.ListSnapshots(0))) for _ in range(3 * WOKEN_MAX)]
+            while nodes.count(wire.ListSnapshots) < len(calls):
+                await asyncio.sleep(0.001)
+        counts = [0]
+        while counts[-1] < len(calls):
+            await asyncio.sleep(0)
+            counts.append(sum(call.done() for call in calls))
+        assert any(0 < count < len(calls) for count in counts)
+        assert all(isinstance(call.exception(), ClientClosed) for call in calls)
+
+    asyncio.run(story())
