@@ -323,6 +323,9 @@ class Dispatcher:
         while True:
             preferred = self._node
             address = preferred or await self._find_any(deadline, poll, tried)
+            if poll is not None and not self._node:
+                # The answer may take long, and other long polls need not search until then.
+                self.start_at(address)
             tried[address] = tried.get(address, 0) + 1
             try:
                 answer = await self._attempt(address, request, deadline, poll)
@@ -415,6 +418,9 @@ class Dispatcher:
             look = partial(self._nodes.look_for, deadline, enough, quick=is_first)
             found = await (look() if poll is None else self.network.scope().poll_searches.do(look, deadline))
             if found is None:
+                # The time ended in the queue, but a long poll before this one may have found a node.
+                if self._node:
+                    return self._node
                 raise await self._nodes.no_leader(deadline, "", "no node answers")
             self._note_leader(found)
             is_first = False
