@@ -42,7 +42,7 @@ from raftnode.wire.common import (
     unknown_request,
 )
 from raftnode.wire.frame import FrameDecoder, FrameError, beginning_of, encode_frame
-from raftnode.wire.hello import PROGRESS, Welcome
+from raftnode.wire.hello import RECEIVING, Welcome
 
 if TYPE_CHECKING:
     from raftnode.wire.client import Answer
@@ -75,7 +75,7 @@ class ClientProtocol:
         self._last_id = 0
 
     def _hello(self) -> bytes:
-        return encode_frame(replace(self._guard.hello(), wants_progress=True))
+        return encode_frame(replace(self._guard.hello(), wants_receiving=True))
 
     @property
     def in_flight(self) -> int:
@@ -186,7 +186,7 @@ class ClientProtocol:
                     self._knows_all = self.welcome.version != ""
                     self._settle_doubts()
                     continue
-                if body == PROGRESS:
+                if body == RECEIVING:
                     self.is_transferring = True
                     continue
                 answer = decode_common_answer(body) or self._take_other(body)

@@ -5,7 +5,6 @@ One port serves connections with and without TLS: the first byte shows which it 
 """
 
 import asyncio
-import math
 from typing import Final, Protocol
 
 from msgspec.structs import replace
@@ -41,13 +40,13 @@ from raftnode.wire.hello import (
     REJECT_TLS_PLAIN,
     REJECT_TLS_REQUIRED,
     Hello,
-    Progress,
+    Receiving,
     Rejected,
     Welcome,
     decode_hello,
 )
 from raftnode.wire.identity import Caller
-from raftnode.wire.peer import VERSIONS_WITHOUT_RECEIVING, Receiving, decode_message
+from raftnode.wire.peer import decode_message
 from raftnode.wire.tls import GREETING_BYTES_MAX, HANDSHAKE_BYTE, TlsError, TlsStream
 
 STALL_SECONDS: Final = 30.0
@@ -64,8 +63,8 @@ LARGE_RESULT_BYTES: Final = 4096
 SHORT_BYTES: Final = 16 * 1024
 """Up to this size, what a client sends and gets is handled together with that of other clients: see `output.py`."""
 
-PROGRESS_SECONDS: Final = 0.1
-"""How often a client is told that more of its incomplete request has arrived, if it asked for that."""
+RECEIVING_SECONDS: Final = 0.1
+"""The longest interval between two `Receiving` frames. A shorter heartbeat interval replaces it."""
 
 RETIRE_SECONDS: Final = 5.0
 """How long a connection that must close may still wait for its answers."""
@@ -111,9 +110,8 @@ class Accepted(FramedConnection):
 
     __slots__ = (
         "_asked_at", "_handshake_data", "_has_turn", "_intake", "_is_retired", "_loop", "_node_name", "_reading",
-        "_report_at", "_room_wanted", "_stall_check", "_trust", "_unread", "_waits_for_room", "_write_full", "caller",
-        "_progress_at",
-        "data_dir", "is_expected", "is_member", "peer", "run",
+        "_report_at", "_room_wanted", "_stall_check", "_trust", "_unread", "_waits_for_room", "_wants_receiving",
+        "_write_full", "caller", "data_dir", "is_expected", "is_member", "peer", "run",
     )  # fmt: skip
 
     handler: AcceptedHandler
@@ -149,10 +147,9 @@ class Accepted(FramedConnection):
         self._reading = True
         self._waits_for_room = False
         self._asked_at = loop.time()
-        self._progress_at = math.inf
-        """The earliest time for the next `Progress`; inf: the other side did not ask for it."""
+        self._wants_receiving = False
         self._report_at: float | None = None
-        """When to send the peer the next `Receiving`; None: its last frame is complete."""
+        """When to send the next `Receiving`; None: its last frame is complete."""
         self._room_wanted = False
         self._stall_check: asyncio.TimerHandle | None = None
 
@@ -189,23 +186,22 @@ class Accepted(FramedConnection):
     def on_partial(self, size: int, *, begun: bool) -> None:
         if self.is_open and not self.is_member:
             self.handler.backlog.note_frame(self, size, begun=begun)
-        if size and (now := self._loop.time()) >= self._progress_at:
-            # Buffers and proxies hide from the client whether its request still moves.
-            self._progress_at = now + PROGRESS_SECONDS
-            self.send_now(Progress())
         if not size:
             self._report_at = None
-        elif self.peer and self.version not in VERSIONS_WITHOUT_RECEIVING:
+        elif self._wants_receiving:
             self._report_receiving()
 
     def _report_receiving(self) -> None:
-        """Send `Receiving` after each heartbeat interval in which every read ended inside a frame."""
+        """Send `Receiving` after each interval in which every read ended inside a frame.
+
+        Buffers and proxies hide from the sender whether its frame still moves.
+        """
         now = self._loop.time()
         if self._report_at is not None:
             if now < self._report_at:
                 return
             self.send_now(Receiving())
-        self._report_at = now + self.handler.heartbeat_interval
+        self._report_at = now + min(self.handler.heartbeat_interval, RECEIVING_SECONDS)
 
     def welcome_member(self) -> None:
         """Note that the peer is a member. This may happen in the middle of a frame."""
@@ -340,8 +336,7 @@ class Accepted(FramedConnection):
         self.peer = hello.node_id
         if self.peer:
             self.watch_closely()
-        elif hello.wants_progress:
-            self._progress_at = 0.0
+        self._wants_receiving = hello.wants_receiving
         self.flush()
 
     def _take_peer(self, peer: int, bodies: list[bytes]) -> None:

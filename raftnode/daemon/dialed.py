@@ -14,8 +14,8 @@ from raftnode.core.messages import (
 )
 from raftnode.daemon.connections import HELLO_TIMEOUT, ConnectionHandler, FramedConnection
 from raftnode.wire.frame import FrameError
-from raftnode.wire.hello import Hello, Rejected, Welcome, decode_hello_answer
-from raftnode.wire.peer import PeerMessage, PeerRequest, Receiving, decode_reply
+from raftnode.wire.hello import RECEIVING, Hello, Rejected, Welcome, decode_hello_answer
+from raftnode.wire.peer import PeerMessage, PeerRequest, decode_message
 from raftnode.wire.tls import Credentials, TlsError, TlsStream
 
 _LAST_DATA_SENT_MS: Final = 44
@@ -134,13 +134,13 @@ class Dialed(FramedConnection):
         if not bodies or not self.is_open:
             return
         messages: list[PeerMessage] = []
-        for reply in map(decode_reply, bodies):
-            if isinstance(reply, Receiving):
+        for body in bodies:
+            if body == RECEIVING:
                 self.handler.dialed_receiving(self)
-            elif type(reply) in _FROM_FOLLOWER or self._is_heartbeat(reply):
-                messages.append(reply)
+            elif type(message := decode_message(body)) in _FROM_FOLLOWER or self._is_heartbeat(message):
+                messages.append(message)
             else:
-                raise FrameError(f"{type(reply).__name__} on a connection for responses")
+                raise FrameError(f"{type(message).__name__} on a connection for responses")
         self.handler.peer_messages(self.peer, messages)
 
     def _is_heartbeat(self, message: PeerMessage) -> bool:

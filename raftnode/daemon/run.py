@@ -220,6 +220,7 @@ async def _serve(
             run=this_run,
             level=FEATURE_LEVEL,
             machine=identity.machine,
+            wants_receiving=True,
         )
 
     tls_files = TlsFiles(data_dir.path, identity.cluster_name, identity.node_name, config, host.tls_directory)

@@ -35,8 +35,8 @@ class Hello(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=1):
     """The newest feature level that a node knows."""
     machine: MachineTuple | None = None
     """The machine of an embedded node; None: the key-value store."""
-    wants_progress: bool = False
-    """Whether a client accepts `Progress` frames."""
+    wants_receiving: bool = False
+    """Whether the sender accepts `Receiving` frames."""
 
 
 class Welcome(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=2):
@@ -69,11 +69,11 @@ class Rejected(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=3):
     cause: str = ""
 
 
-class Progress(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=80):
-    """More of an incomplete request has arrived. A node sends this only if the client's Hello asks for it."""
+class Receiving(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=19):
+    """To the side that dialed, if its Hello asks for this: its requests are arriving slowly. It acknowledges nothing."""
 
 
-PROGRESS: Final = msgspec.msgpack.encode(Progress())
+RECEIVING: Final = msgspec.msgpack.encode(Receiving())
 """The body of that frame, which never gets fields."""
 
 REJECT_VERSION: Final = "version"

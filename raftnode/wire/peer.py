@@ -35,16 +35,7 @@ PeerMessage: TypeAlias = messages.Message
 
 SNAPSHOT_INDEX_MAX: Final = 2**62
 
-VERSIONS_WITHOUT_RECEIVING: Final = ("", "0.1.0", "0.2.0")
-"""Nodes of these versions close a connection on which `Receiving` arrives."""
-
-
-class Receiving(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=19):
-    """To the node that dialed: its requests are arriving slowly. This acknowledges nothing."""
-
-
 _decoder: msgspec.msgpack.Decoder[PeerMessage] = msgspec.msgpack.Decoder(PeerMessage)
-_reply_decoder: msgspec.msgpack.Decoder[PeerMessage | Receiving] = msgspec.msgpack.Decoder(PeerMessage | Receiving)
 _encoder = msgspec.msgpack.Encoder()
 
 
@@ -66,17 +57,7 @@ def decode_message(body: bytes) -> PeerMessage:
     only it can know, for example that entries follow each other. Raises SerializationError for bytes that are not a
     message: close the connection that they came from.
     """
-    return _checked(decode_as(_decoder, body, "a peer message"))
-
-
-def decode_reply(body: bytes) -> PeerMessage | Receiving:
-    """Return what a peer sent on a connection that this node dialed. Raises as `decode_message()` does."""
-    reply = decode_as(_reply_decoder, body, "a peer message")
-    return reply if isinstance(reply, Receiving) else _checked(reply)
-
-
-def _checked(message: PeerMessage) -> PeerMessage:
-    """Return `message`. Raises FrameError if its numbers do not fit together."""
+    message = decode_as(_decoder, body, "a peer message")
     match message:
         case AppendEntriesRequest():
             _check_position(message, message.prev_log_index, message.prev_log_term, message.term)

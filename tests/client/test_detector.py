@@ -12,7 +12,7 @@ from raftnode.client.protocol import ClientProtocol
 from raftnode.client.transport import Deadline
 from raftnode.wire.client import Read, ReadResult, StatusResult
 from raftnode.wire.frame import encode_frame
-from raftnode.wire.hello import PROTOCOL_VERSION, Progress, Welcome
+from raftnode.wire.hello import PROTOCOL_VERSION, Receiving, Welcome
 from tests.support.fake_node import make_status
 
 
@@ -64,7 +64,7 @@ def test_a_request_waits_while_a_transfer_moves_and_ends_after_its_silence(talk:
         if sign == "sending":
             talk.detector.on_progress()
         else:
-            talk.receive(piece if sign == "answer" else encode_frame(Progress()), after=0.0)
+            talk.receive(piece if sign == "answer" else encode_frame(Receiving()), after=0.0)
     assert talk.waits(number, after=1.9)
     assert not talk.waits(number, after=0.2)
 

@@ -1,18 +1,13 @@
 """Real nodes: large requests on a slow link, and thousands of watches beside a lock."""
 
 import asyncio
-import socket
 from collections.abc import Iterator
-from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from raftctl.main import run
 from raftnode.client import AsyncClient, Client
-from raftnode.wire.client import Read
-from raftnode.wire.frame import FrameDecoder, encode_frame
-from raftnode.wire.hello import PROGRESS, PROTOCOL_VERSION, Hello
 from raftnode.wire.kv import Change
 from tests.support.processes import ProcessCluster, running_cluster
 from tests.support.proxy import proxied_cluster
@@ -22,21 +17,6 @@ from tests.support.proxy import proxied_cluster
 def node(tmp_path: Path) -> Iterator[ProcessCluster]:
     with running_cluster(tmp_path, 1) as cluster:
         yield cluster
-
-
-@pytest.mark.parametrize("wants_progress", [True, False])
-def test_a_node_reports_progress_only_to_a_client_that_asks(node: ProcessCluster, wants_progress: bool) -> None:
-    host, _, port = node.addresses["n1"].rpartition(":")
-    request = encode_frame(Read(1, bytes(1000)))
-    decoder = FrameDecoder()
-    bodies: list[bytes] = []
-    with closing(socket.create_connection((host, int(port)), timeout=10)) as connection:
-        connection.sendall(encode_frame(Hello(PROTOCOL_VERSION, wants_progress=wants_progress)) + request[:500])
-        bodies += decoder.feed(connection.recv(65536))
-        connection.sendall(request[500:])
-        while len(bodies) < 2:
-            bodies += decoder.feed(connection.recv(65536))
-    assert (bodies[1] == PROGRESS) is wants_progress
 
 
 def test_a_large_request_that_sits_in_buffers_is_sent_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -42,7 +42,7 @@ def test_the_first_bytes_are_a_hello_and_requests_wait_for_the_welcome() -> None
     protocol = ClientProtocol(ClusterGuard("c1"), "n1:7001")
     protocol.send(GetStatus(0))
     (hello,) = FrameDecoder().feed(protocol.data_to_send())
-    assert decode_hello(hello) == Hello(PROTOCOL_VERSION, "c1", wants_progress=True)
+    assert decode_hello(hello) == Hello(PROTOCOL_VERSION, "c1", wants_receiving=True)
     assert protocol.data_to_send() == b""
     protocol.receive_data(WELCOME)
     assert protocol.welcome is not None

@@ -15,7 +15,6 @@ from pathlib import Path
 
 import pytest
 
-from raftnode import __version__
 from raftnode.config.settings import NodeSettings
 from raftnode.core.errors import InvariantError, StorageError
 from raftnode.core.messages import (
@@ -44,6 +43,7 @@ from raftnode.wire.client import (
 from raftnode.wire.frame import FRAME_BYTES_MAX, encode_frame
 from raftnode.wire.hello import (
     PROTOCOL_VERSION,
+    RECEIVING,
     REJECT_REMOVED,
     Hello,
     Rejected,
@@ -51,7 +51,7 @@ from raftnode.wire.hello import (
     decode_hello,
     decode_hello_answer,
 )
-from raftnode.wire.peer import Receiving, decode_message, decode_reply
+from raftnode.wire.peer import decode_message
 from tests.conftest import use_default_signals
 from tests.replica.fakes import CLIENT_HELLO, CLUSTER, Node, Wire, running, until
 
@@ -1180,13 +1180,13 @@ def test_those_who_come_at_once_are_accepted_at_once(run: Run) -> None:
     run(main())
 
 
-@pytest.mark.parametrize(("version", "is_told"), [(__version__, True), ("0.2.0", False), ("", False)])
-def test_a_peer_is_told_that_its_frame_arrives_slowly_if_it_knows_the_message(
-    run: Run, version: str, is_told: bool
-) -> None:
+@pytest.mark.parametrize("asks", [True, False])
+def test_a_peer_is_told_that_its_frame_arrives_slowly_if_it_asks_for_that(run: Run, asks: bool) -> None:
+    """Nodes and clients of 0.2.0 do not ask, and would close the connection."""
+
     async def main() -> None:
         async with running(settings=NodeSettings(heartbeat_interval=0.001)) as node:
-            wire = await Wire.open(node.address, Hello(PROTOCOL_VERSION, CLUSTER, 2, "i2", 1, version=version))
+            wire = await Wire.open(node.address, Hello(PROTOCOL_VERSION, CLUSTER, 2, "i2", 1, wants_receiving=asks))
             await wire.body()
             for byte in encode_frame(AppendEntriesRequest(1, 2, 0, 0, [], 0)):
                 wire.writer.write(bytes([byte]))
@@ -1195,7 +1195,7 @@ def test_a_peer_is_told_that_its_frame_arrives_slowly_if_it_knows_the_message(
             node.runtime.send_response(2, AppendEntriesResponse(1, True, 0))
             body = await wire.body()
             assert body is not None
-            assert (decode_reply(body) == Receiving()) == is_told
+            assert (body == RECEIVING) == asks
             await wire.close()
 
     run(main())

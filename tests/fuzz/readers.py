@@ -112,7 +112,6 @@ READERS = {
     "raftnode.wire.one_key:decode_expected": "entries",
     "raftnode.wire.peer:decode_member_context": "member contexts",
     "raftnode.wire.peer:decode_message": "peer messages",
-    "raftnode.wire.peer:decode_reply": "peer messages",
     "raftnode.wire.snapshot:decode_kv_part": "a snapshot's state",
     "raftnode.wire.snapshot:decode_part": "a snapshot's state",
     "raftnode.wire.files:decode_text": "node.toml",

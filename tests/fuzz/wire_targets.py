@@ -21,7 +21,7 @@ from raftnode.wire.frame import FRAME_BYTES_MAX, HEADER_BYTES, HELLO_BYTES_MAX, 
 from raftnode.wire.hello import decode_hello, decode_hello_answer
 from raftnode.wire.kv import decode_command, decode_query, decode_result
 from raftnode.wire.one_key import GetResult, decode_expected
-from raftnode.wire.peer import decode_member_context, decode_message, decode_reply, encode_member_context
+from raftnode.wire.peer import decode_member_context, decode_message, encode_member_context
 from tests.fuzz.corpus import corpus
 from tests.fuzz.live import LiveReplica
 from tests.fuzz.target import Target, decoding
@@ -45,7 +45,7 @@ def wire_targets(live: LiveReplica) -> list[Target]:
     assert statuses
     return [
         Target("frames", stream, _frames),
-        Target("peer messages", made.peers, decoding(decode_message, decode_reply)),
+        Target("peer messages", made.peers, decoding(decode_message)),
         Target("requests", made.requests, decoding(decode_request)),
         Target("answers", made.answers, decoding(decode_common_answer, decode_answer)),
         Target("hellos", made.hellos, decoding(decode_hello, decode_hello_answer)),
