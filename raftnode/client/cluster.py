@@ -4,9 +4,6 @@ Every kind of client uses these coroutines. They run over a `ClientNetwork` and 
 `BlockingNetwork` they never suspend (see `blocking.run`), over the asyncio network they do. Threads may share a
 `Dispatcher`, and so may event loops: the network's `scope()` has the state of each loop.
 
-A client must know the new members before the old ones are gone. So before a request, it asks the node for its status
-if it has not done so for REFRESH_S. During a long poll, the connection asks.
-
 If a node refuses this client, or the client refuses the node, another node can still take the request. If none does,
 the request fails at once with that refusal, even if other nodes are down. It is not repeated until the deadline.
 """
@@ -67,8 +64,8 @@ EXPLAIN_S: Final = 0.5
 INTERRUPTED_S: Final = 1.0
 """How long to ask for the result of an interrupted write, if the caller needs it."""
 
-REFRESH_S: Final = 1.0
-"""How long requests go to a node before it is asked for the members again."""
+CHECK_NODE_S: Final = 1.0
+"""How long local reads go to a node before it is checked again whether it gets entries."""
 
 T = TypeVar("T")
 
@@ -92,8 +89,8 @@ class Dispatcher:
         """The address of the last known leader; "": unknown."""
         self._node = ""
         """The address of the last node that answered a request for any node."""
-        self._refresh_leader_at = self._refresh_node_at = 0.0
-        """When to ask each of these two for its status, on the monotonic clock."""
+        self._check_node_at = 0.0
+        """When to ask that node for its status, on the monotonic clock."""
 
     @property
     def endpoints(self) -> list[str]:
@@ -109,7 +106,6 @@ class Dispatcher:
         leader = leader_itself(found)
         if leader and self._nodes.is_vouched(found):
             self._leader = leader
-            self._refresh_leader_at = time.monotonic() + REFRESH_S
         return found
 
     async def status_of(self, address: str, deadline: Deadline, poll: LongPoll | None = None) -> NodeStatus | None:
@@ -124,7 +120,6 @@ class Dispatcher:
         if isinstance(answer, Failed):
             return None
         self._nodes.round_trip_s = time.monotonic() - began
-        self.network.guard.learn(answer.status)
         return answer.status
 
     async def ask_others(
@@ -152,8 +147,6 @@ class Dispatcher:
 
         Raises NoNodeAnswers, NoLeader, OutcomeUnknown, Refused, WrongCluster.
         """
-        if self._leader and time.monotonic() >= self._refresh_leader_at:
-            await self._refresh_leader(deadline)
         is_repeatable, is_write = request.is_repeatable(), isinstance(request, Write)
         doubt = ""  # Why an earlier try of a write may have taken effect.
         said = ""
@@ -164,7 +157,12 @@ class Dispatcher:
             while True:
                 address = self._leader or await self._find_leader(deadline, said, quick=is_first)
                 is_first = False
-                limit = deadline.patience(silence_s) if is_repeatable else deadline
+                if not is_repeatable:
+                    limit = deadline
+                elif wait_s := request.wait_s():
+                    limit = Patience(wait_s + silence_s, deadline)
+                else:
+                    limit = deadline.patience(silence_s)
                 try:
                     answer = await self.network.call(address, request, limit, DIAL_S)
                 except ConnectionDenied as error:
@@ -216,13 +214,6 @@ class Dispatcher:
                 raise OutcomeUnknown(now + doubt) from error
             raise
 
-    async def _refresh_leader(self, deadline: Deadline) -> None:
-        """Learn the members from the leader. Forget it if it no longer leads: it may have been removed."""
-        address, self._refresh_leader_at = self._leader, time.monotonic() + REFRESH_S
-        status = await self.status_of(address, deadline)
-        if status is not None and status.role != "leader":
-            self._lose_leader(address)
-
     async def _find_leader(self, deadline: Deadline, said: str, *, quick: bool) -> str:
         """Return the leader's address. Raises as `call_leader` does.
 
@@ -249,7 +240,6 @@ class Dispatcher:
             while True:
                 found = await self._nodes.look_for(deadline, is_clear, quick=is_first)
                 if leader_itself(found) or leader_as_told(found):
-                    self._refresh_leader_at = time.monotonic() + REFRESH_S
                     return found
                 is_first = False
                 if not await self._sleep(deadline):
@@ -303,7 +293,7 @@ class Dispatcher:
 
     def start_at(self, address: str) -> None:
         """Try this address first for requests that any node can answer."""
-        self._node, self._refresh_node_at = address, time.monotonic() + REFRESH_S
+        self._node, self._check_node_at = address, time.monotonic() + CHECK_NODE_S
 
     @property
     def node(self) -> str:
@@ -317,8 +307,8 @@ class Dispatcher:
 
         Raises as `call_leader` does.
         """
-        if poll is None and self._node and time.monotonic() >= self._refresh_node_at:
-            await self._refresh_node(deadline)
+        if poll is None and self._node and time.monotonic() >= self._check_node_at:
+            await self._check_node(deadline)
         tried: dict[str, int] = {}
         while True:
             preferred = self._node
@@ -348,9 +338,9 @@ class Dispatcher:
             self._lose_node(address)
             await self._pause(deadline, answer.message, f"{address}: {answer.message}")
 
-    async def _refresh_node(self, deadline: Deadline) -> None:
-        """Learn the members from the node. If it gets no entries, it learns of no new members: prefer another."""
-        address, self._refresh_node_at = self._node, time.monotonic() + REFRESH_S
+    async def _check_node(self, deadline: Deadline) -> None:
+        """Prefer another node if this one gets no entries: its keys and its list of members become stale."""
+        address, self._check_node_at = self._node, time.monotonic() + CHECK_NODE_S
         status = await self.status_of(address, deadline)
         if status is None or gets_entries(status):
             return

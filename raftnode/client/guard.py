@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import math
 import os
+import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from raftnode import __version__
 from raftnode.client.activity import Activity, log_warning
@@ -25,6 +27,9 @@ if TYPE_CHECKING:
     from raftnode.client.trust import NodeStream, Trust
     from raftnode.wire.common import NodeStatus
 
+REFRESH_S: Final = 1.0
+"""How often a busy client asks for the members. It must know the new members before the old ones are gone."""
+
 
 class ClusterGuard:
     """Admits the nodes of one cluster: the cluster with the given id, or that of the first node that sends a Welcome.
@@ -43,6 +48,8 @@ class ClusterGuard:
         self.trust = trust
         self.activity = Activity()
         self.membership = Membership()
+        self._refresh_at = math.inf
+        """When to ask for the members again, on the monotonic clock; inf: no node has named them yet."""
         self.is_decided = cluster_id != ""
         """Whether the id is final: the user gave it, most of its voters answered, or a request was sent there."""
         self.mistaken_id = ""
@@ -68,8 +75,16 @@ class ClusterGuard:
         if self._any_cluster:
             return
         self.membership = self.membership.updated(status)
+        self._refresh_at = min(self._refresh_at, time.monotonic() + REFRESH_S)
         if self.trust is not None:
             self.trust.learn(status.members, status.configuration_index)
+
+    def claim_refresh(self) -> bool:
+        """Return whether the caller should ask for the members now. That is true once in REFRESH_S."""
+        if (now := time.monotonic()) < self._refresh_at:
+            return False
+        self._refresh_at = now + REFRESH_S
+        return True
 
     def for_any_cluster(self) -> ClusterGuard:
         """Return a guard that admits nodes of any cluster id, with the same credentials."""

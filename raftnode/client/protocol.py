@@ -97,6 +97,9 @@ class ClientProtocol:
             self._guard.check(self.address, self.welcome)
         number = request.id
         if not number:
+            if type(request) is not GetStatus and self._guard.claim_refresh():
+                # The request does not wait for this answer, which only goes to the guard.
+                self.forget(self.send(GetStatus(0)))
             number = self._last_id + 1
             request = msgspec.structs.replace(request, id=number)
         if number in self._in_flight or number in self._forgotten:
@@ -195,7 +198,6 @@ class ClientProtocol:
                 elif type(answer) is Failed and self.welcome.level == 1:
                     answer = of_older_leader(answer, self.welcome.node_name)
                 elif type(answer) is StatusResult:
-                    # During a long poll, only these answers name new members.
                     self._guard.learn(answer.status)
                 request = self._in_flight.pop(answer.id, None)
                 if request is not None and (type(answer).__name__ == answer_name(request) or type(answer) is Failed):

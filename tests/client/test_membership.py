@@ -25,7 +25,8 @@ from tests.support.fake_node import FakeCluster, Later, Reply, make_status
 @pytest.fixture
 def always_due(monkeypatch: pytest.MonkeyPatch) -> None:
     """Every request comes after a question for the members."""
-    monkeypatch.setattr("raftnode.client.cluster.REFRESH_S", 0.0)
+    monkeypatch.setattr("raftnode.client.guard.REFRESH_S", 0.0)
+    monkeypatch.setattr("raftnode.client.cluster.CHECK_NODE_S", 0.0)
 
 
 def configure(nodes: FakeCluster, *ids: int) -> None:
