@@ -37,8 +37,6 @@ class Contender(KeyContender):
         self, dispatcher: Dispatcher, key: bytes, value: bytes, *, ttl: float, grace: float, slots: int = 1
     ) -> None:
         super().__init__(dispatcher, key, value, ttl=ttl, grace=grace, slots=slots)
-        self.stays = False
-        """Whether `acquire()` will be called again if it returns None, so that the place in the queue is kept."""
         self._request = AwaitLock(0, key, slots, kv.whole_ms(ttl))
         self._place = NO_PLACE
         self._turn: LockTurn | None = None
@@ -68,7 +66,7 @@ class Contender(KeyContender):
     async def _poll(self, patience: Deadline, timeout: float) -> LockTurn:
         """Wait in the queue for a moment. The first request returns at once, so the caller soon knows the holder."""
         wait_s = 0.0 if self._place == NO_PLACE else min(QUEUE_POLL_S, patience.remaining())
-        stays = self.stays or patience.remaining() > wait_s
+        stays = patience.remaining() + self.further_wait > wait_s
         request = replace(self._request, place=self._place, wait_ms=kv.whole_ms(wait_s), stays=stays)
         limit = min(wait_s + timeout, patience.remaining() + LAST_S) if self._has_answered else timeout
         turn = await self._ask(request, Deadline(limit))

@@ -38,6 +38,8 @@ class KeyContender:
         """Why the last attempt had no answer, so that `taken` is out of date; None: it had one."""
         self.own: tuple[bytes, int] | None = None
         """A key that this client created but does not hold, with its token. The next attempt begins by renewing it."""
+        self.further_wait = 0.0
+        """How long later calls of `acquire()` will wait in addition. A lock then keeps its place in the queue."""
         self._dispatcher = dispatcher
         self._has_answered = False
         """Whether the cluster has answered before. Only then wait for it if it does not."""
@@ -66,8 +68,9 @@ class KeyContender:
     async def _contend(self, patience: Deadline, timeout: float) -> HeldKey | None:
         while await self._await_turn(patience, timeout):
             left = patience.remaining() if self._has_answered else 0.0
+            overtime = max(LAST_S, min(timeout, self.further_wait))
             try:
-                held = await self.attempt(Deadline(left + LAST_S if self.taken else max(left, timeout)))
+                held = await self.attempt(Deadline(left + overtime if self.taken else max(left, timeout)))
             except (NotDone, OutcomeUnknown, Refused) as error:
                 if isinstance(error, Refused) and error.code is not ErrorCode.NO_SPACE:
                     raise

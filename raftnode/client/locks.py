@@ -6,7 +6,7 @@ import math
 import os
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Final, Self
+from typing import TYPE_CHECKING, Self
 
 from raftnode.client.arguments import Duration, Text, as_bytes, check_callback, check_seconds, require_integer
 from raftnode.client.blocking import run
@@ -18,12 +18,10 @@ from raftnode.client.locking import HeldKey
 from raftnode.client.shared_keeper import SharedKeeper
 from raftnode.client.transport import this_process
 from raftnode.wire import kv
+from raftnode.wire.slots import SLOTS_MAX
 
 if TYPE_CHECKING:
     from raftnode.client.store import Store
-
-SLOTS_MAX: Final = 1000
-"""An attempt makes a write for each taken slot."""
 
 
 class Claim:

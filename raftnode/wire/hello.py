@@ -70,7 +70,7 @@ class Rejected(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=3):
 
 
 class Receiving(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=19):
-    """To the side that dialed, if its Hello asks for this: its requests are arriving slowly. It acknowledges nothing."""
+    """Tells the side that dialed that its requests are arriving slowly. It acknowledges nothing."""
 
 
 RECEIVING: Final = msgspec.msgpack.encode(Receiving())

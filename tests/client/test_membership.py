@@ -24,7 +24,7 @@ from tests.support.fake_node import FakeCluster, Later, Reply, make_status
 
 @pytest.fixture
 def always_due(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Every request comes after a question for the members."""
+    """Every request comes with a question for the members."""
     monkeypatch.setattr("raftnode.client.guard.REFRESH_S", 0.0)
     monkeypatch.setattr("raftnode.client.cluster.CHECK_NODE_S", 0.0)
 
@@ -158,3 +158,13 @@ def test_unreachable_members_are_not_waited_for_again(nodes: FakeCluster, always
         silent.accept()[0].close()
         with pytest.raises(BlockingIOError):
             silent.accept()
+
+
+def test_a_call_does_not_wait_for_the_list_of_members(nodes: FakeCluster, always_due: None) -> None:
+    """Otherwise each call of a client that is rarely used would take two round trips."""
+    with Client(nodes.endpoints, timeout=2.0) as client:
+        client.put("k", "v")
+        asked = nodes.count(wire.GetStatus)
+        nodes.interfere = lambda _node, request: Later(lambda: None) if isinstance(request, wire.GetStatus) else None
+        assert client.get("k") is not None
+        assert nodes.count(wire.GetStatus) > asked

@@ -99,7 +99,7 @@ class CommandLock:
             self._write(self._unreleased, kv.Delete(self._unreleased.key), Deadline(timeout))
             self._unreleased = None
         left, step = patience.remaining(), NOTE_S if is_first else CHECK_S
-        self._contender.stays = left > step
+        self._contender.further_wait = max(left - step, 0.0)
         try:
             self._cluster.run(self._contend(min(left, step), timeout))
         except UsageError as error:
@@ -127,7 +127,8 @@ class CommandLock:
         return self._has_answered and is_temporary(error)
 
     def _on_taken(self) -> None:
-        if [(item.key, item.create_revision) for item in self._contender.taken.values()] == [outer_lock()]:
+        taken = [(item.key, item.create_revision) for item in self._contender.taken.values()]
+        if self._terms.slots == 1 and taken == [outer_lock()]:
             why = "this command already runs under that lock, so it would wait for itself"
             raise UsageError(f"cannot take {self._key} twice", why, "run the program directly")
         self._has_answered = True
