@@ -293,7 +293,7 @@ class Client:
         many clients can have it at a time: they use the keys KEY/1, KEY/2 and so on.
 
         The first answer may take the client's timeout, and raises as any write does. Later, an outage counts as
-        waiting. The lock is not reentrant, and waiting clients get it in no particular order.
+        waiting. The lock is not reentrant, and waiting clients get it in the order of their arrival.
 
         `on_lost` is called once with a LockLost if the lock is lost or the client is closed. If no node renews the
         lock, the call comes up to 5 seconds before another client can have it. From then on, the lock counts as lost.
