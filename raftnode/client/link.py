@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import os
 import socket
-from collections import deque
+from collections import OrderedDict
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Final, TypeVar, cast
@@ -88,9 +88,9 @@ class Link(asyncio.Protocol):
         self._socket = connected
         self._transport: asyncio.Transport | None = None
         self._waiting: dict[int, asyncio.Future[Answer]] = {}
-        self._outcomes: deque[tuple[asyncio.Future[Answer], Answer | ConnectionFailed]] = deque()
-        """Answers and errors that their callers get in later turns of the event loop."""
-        self._timeouts = Timeouts(self._loop, lambda _: TimeoutError(), self._extend)
+        self._outcomes: OrderedDict[asyncio.Future[Answer], Answer | ConnectionFailed] = OrderedDict()
+        """Answers and errors that their callers get in later turns of the event loop, or at their deadlines."""
+        self._timeouts = Timeouts(self._loop, lambda _: TimeoutError(), self._on_late)
         self._unsent = 0
         """How many requests were queued in this turn of the event loop."""
         self._pending: bytes | memoryview = b""
@@ -154,7 +154,11 @@ class Link(asyncio.Protocol):
             self._waiting.pop(number, None)
             self._protocol.forget(number)
 
-    def _extend(self, late: Mapping[asyncio.Future[Any], Deadline]) -> None:
+    def _on_late(self, late: Mapping[asyncio.Future[Any], Deadline]) -> None:
+        """Give late calls the outcome that has arrived for them, or more time if the node has shown signs of life."""
+        for answer in late:
+            if (outcome := self._outcomes.get(answer)) is not None:
+                _wake(answer, outcome)
         for number, answer in self._waiting.items():
             if answer in late:
                 self._detector.extend(number, late[answer])
@@ -221,24 +225,17 @@ class Link(asyncio.Protocol):
         return POLLS_WOKEN_MAX if self._detector.polls else WOKEN_MAX
 
     def _wake_later(self, number: int, outcome: Answer | ConnectionFailed) -> None:
-        # Neither a timeout nor the end of the connection may replace this outcome.
-        waiting = self._waiting.pop(number)
-        self._timeouts.discard(waiting)
         if not self._outcomes:
             self._loop.call_soon(self._wake_more)
-        self._outcomes.append((waiting, outcome))
+        self._outcomes[self._waiting.pop(number)] = outcome
 
     def _wake_more(self) -> None:
         for _ in range(min(self._woken_max(), len(self._outcomes))):
-            waiting, outcome = self._outcomes.popleft()
-            if waiting.done():
-                continue
-            if isinstance(outcome, ConnectionFailed):
-                waiting.set_exception(outcome.copy())
-            else:
-                waiting.set_result(outcome)
+            _wake(*self._outcomes.popitem(last=False))
         if self._outcomes:
             self._loop.call_soon(self._wake_more)
+        elif self.has_ended:
+            self._timeouts.expire_all()
 
     # While requests wait at the node.
 
@@ -314,7 +311,17 @@ class Link(asyncio.Protocol):
         for waiting in self._waiting.values():
             if not waiting.done():
                 waiting.set_exception(error)
-        self._timeouts.expire_all()
+        if not self._outcomes:
+            self._timeouts.expire_all()
+
+
+def _wake(waiting: asyncio.Future[Answer], outcome: Answer | ConnectionFailed) -> None:
+    if waiting.done():
+        return
+    if isinstance(outcome, ConnectionFailed):
+        waiting.set_exception(outcome.copy())
+    else:
+        waiting.set_result(outcome)
 
 
 def _stop_soon(loop: asyncio.AbstractEventLoop, answer: asyncio.Future[Answer]) -> None:

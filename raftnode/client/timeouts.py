@@ -15,17 +15,17 @@ TICK_S: Final = 0.001
 class Timeouts:
     """Fails futures at their deadlines, with one timer for all. A timer for each costs a fifth of a call's time.
 
-    `error` makes the exception for a deadline that has passed. Before that, `extend` may extend the deadlines of
-    the late futures.
+    `error` makes the exception for a deadline that has passed. Before that, `on_late` may finish the late
+    futures, or extend their deadlines.
     """
 
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop,
         error: Callable[[Deadline], Exception],
-        extend: Callable[[Mapping[asyncio.Future[Any], Deadline]], None] = lambda _: None,
+        on_late: Callable[[Mapping[asyncio.Future[Any], Deadline]], None] = lambda _: None,
     ) -> None:
-        self._extend = extend
+        self._on_late = on_late
         self._loop = loop
         self._error = error
         self._deadlines: dict[asyncio.Future[Any], Deadline] = {}
@@ -52,7 +52,7 @@ class Timeouts:
     def _expire(self, until: float) -> None:
         # Not until now: if the loop was blocked, it must first read the answers that arrived in that time.
         late = {future: deadline for future, deadline in self._deadlines.items() if deadline.at <= until}
-        self._extend(late)
+        self._on_late(late)
         for future, deadline in late.items():
             if deadline.at > until:
                 continue
