@@ -407,10 +407,10 @@ class Dispatcher:
             moment = Deadline(OTHER_S)
             look = partial(self._nodes.look_for, deadline, enough, quick=is_first)
             found = await (look() if poll is None else self.network.scope().poll_searches.do(look, deadline))
+            if poll is not None and self._node and (found is None or not found.answers):
+                # The time ended in the queue, but a long poll before this one has found a node.
+                return self._node
             if found is None:
-                # The time ended in the queue, but a long poll before this one may have found a node.
-                if self._node:
-                    return self._node
                 raise await self._nodes.no_leader(deadline, "", "no node answers")
             self._note_leader(found)
             is_first = False
