@@ -68,7 +68,11 @@ class Site:
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
-    made = Site(tmp_path_factory.mktemp("site") / "demo")
+    path = tmp_path_factory.mktemp("site")
+    with pytest.MonkeyPatch.context() as patch:
+        # `cluster init` saves a context.
+        patch.setenv("RAFTCTL_CONFIG", str(path / "contexts.toml"))
+        made = Site(path / "demo")
     try:
         raftctl("cluster", "up", "-f", made.file, "--timeout", "60s")
         yield made
