@@ -221,7 +221,7 @@ def all_killed(cluster: Cluster, leader: int) -> None:
             (
                 "the disk of n2 was full: cannot write to /data/wal/segment-000000000001.wal: No space left on device; "
                 "n1 took over; "
-                "nobody could write for about 0.2s; "
+                "nobody could write for about 0.1s; "
                 "n2 had room again after 10.0s"
             ),
         ),
