@@ -32,7 +32,7 @@ EXPIRING = Opt(
 )
 OVERWRITE_EXPIRING = Opt(
     "--overwrite-expiring",
-    "Also write keys with a time to live in the cluster, which can break a lock (--expiring is about the file).",
+    "Overwrite keys that have a TTL; may break a lock.",
 )
 
 

@@ -25,7 +25,7 @@ EXPECTED = Opt("--expected-revision", "Only if the key is at this revision (0: i
 TTL = Opt(
     "--ttl", "Delete the key after this time, unless it is written again; 0: never.", "DURATION", convert=duration
 )
-LOCKED = Opt("--locked", "Only if this host still has the lock under which this command runs.")
+LOCKED = Opt("--locked", "Only if this command still holds its lock.")
 
 
 @command("kv put", connects=True)

@@ -27,6 +27,9 @@ NOTE_S: Final = 2.0
 CHECK_S: Final = 10.0
 """How often a waiting command checks for an outage, in order to report it."""
 
+ELECT_TIMEOUT_S_MAX: Final = 10.0
+"""A candidate tries again anyway, and systemd must not wait for a long --timeout."""
+
 TTL_S_MIN: Final = 3 * ELECTION_S
 """The shortest TTL that a cluster accepts by default."""
 
@@ -93,8 +96,7 @@ class CommandLock:
         if not is_first:
             timeout = min(timeout, max(left, LAST_S))
         if self._terms.is_election and left > CHECK_S:
-            # The next step tries again, and systemd must not wait for a long --timeout.
-            timeout = min(timeout, CHECK_S)
+            timeout = min(timeout, ELECT_TIMEOUT_S_MAX)
         if self._unreleased is not None:
             self._write(self._unreleased, kv.Delete(self._unreleased.key), Deadline(timeout))
             self._unreleased = None

@@ -196,7 +196,7 @@ def _show(ctx: CommandContext, key: bytes, slots: int) -> None:
             why = f"at revision {found[-1].revision}"
             next_step = f"run a command under it: {about_key('lock', key, f'--slots {slots}' * (slots > 1))} -- COMMAND"
             if slots == 1 and (highest := highest_slot(cluster, key, SLOTS_MAX)):
-                why += "; but its slots are separate locks, and at least one is held"
+                why += "; but at least one of its slots is held"
                 next_step = f"see who has them: {about_key('lock', key, f'--slots {max(highest, 2)}')}"
             raise NotFound(f"{escape_key(key)} is free", why, next_step)
         if slots == 1 and (lasting := permanence(cluster, key)):

@@ -173,7 +173,7 @@ class Runner:
             tell_systemd(f"STATUS={left}")
             self._ctx.note(
                 left,
-                f"  raftctl keeps {key} until they have ended, so that no second copy starts",
+                f"  {key} stays locked until they have ended, so that no second copy starts",
                 "  end them; or send SIGTERM to this raftctl, to let another host start beside them",
             )
         was_lost = False
