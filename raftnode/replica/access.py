@@ -22,7 +22,7 @@ from raftnode.wire.client import AnyRequest, ErrorCode, EventRecord, Failed
 from raftnode.wire.entries import author_of
 from raftnode.wire.identity import PREFIX_BYTES_MAX, ROLES, Caller, Identity, Right
 from raftnode.wire.kv import printable
-from raftnode.wire.slots import slot_keys
+from raftnode.wire.slots import slot_keys, slots_over_limit
 
 ALL_KEYS: Final = (b"",)
 
@@ -115,6 +115,8 @@ class Access(Part):
         if type(request) is wire.KeepAlive:
             return tuple(key for key, _ in request.keys)
         if type(request) is wire.AwaitLock:
+            if reason := slots_over_limit(request.key, request.slots):
+                raise CommandRefused(reason, too_large=True)
             return slot_keys(request.key, request.slots)
         if type(request) is wire.GetTtl:
             return (request.key,)

@@ -9,11 +9,30 @@ from typing import Final
 from raftnode.wire.one_key import KEY_BYTES_MAX
 
 SLOTS_MAX: Final = 1000
+SLOT_KEYS_BYTES_MAX: Final = 1024 * 1024
+"""The limit of a lock's key length times its slots, because the leader looks up the key of each slot."""
+
+
+def slot_key(key: bytes, number: int) -> bytes:
+    """Return the key of a slot. Number 0 stands for KEY itself."""
+    return b"%b/%d" % (key, number) if number else key
+
+
+def slot_numbers(slots: int) -> range:
+    """Return the numbers of a lock's slots."""
+    return range(1) if slots == 1 else range(1, slots + 1)
 
 
 def slot_keys(key: bytes, slots: int) -> list[bytes]:
     """Return the keys that a lock with so many slots uses."""
-    return [key] if slots == 1 else [b"%b/%d" % (key, number) for number in range(1, slots + 1)]
+    return [slot_key(key, number) for number in slot_numbers(slots)]
+
+
+def slots_over_limit(key: bytes, slots: int) -> str:
+    """Return why the keys of these slots are too long together; "": they are not."""
+    if slots == 1 or len(key) * slots <= SLOT_KEYS_BYTES_MAX:
+        return ""
+    return f"{slots} slots of a key of {len(key)} bytes exceed {SLOT_KEYS_BYTES_MAX} bytes: use a shorter key"
 
 
 def rivals(key: bytes, slot: bytes) -> list[bytes]:

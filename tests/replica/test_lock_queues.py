@@ -1,6 +1,7 @@
 """The leader offers a lock to its waiters in the order of their arrival, and never offers a slot too many."""
 
 import random
+import tracemalloc
 
 import pytest
 
@@ -240,3 +241,19 @@ def test_after_any_history_the_lock_is_offered_and_no_waiter_is_left(seed: int) 
     for node in cluster.nodes:
         assert not cluster.replica(node).requests.locks._queues
         assert not machine_of(cluster, node)._history.waiting.lengths
+
+
+@pytest.mark.parametrize("prefixes", [(), (b"k",)])
+def test_a_long_key_is_not_copied_for_each_slot(prefixes: tuple[bytes, ...]) -> None:
+    """A request of a megabyte would take a gigabyte."""
+    cluster = Cluster(1)
+    cluster.leader()
+    client = join(cluster, "app", "writer", prefixes=prefixes)
+    tracemalloc.start()
+    try:
+        answer = client.ask(1, wire.AwaitLock(client.next_id(), b"k" * 50_000, 1000, TTL_MS))
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak < 5_000_000
+    assert failed(answer).code is ErrorCode.TOO_LARGE

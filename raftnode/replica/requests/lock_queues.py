@@ -32,7 +32,7 @@ from raftnode.replica.requests.tickets import Ticket, Tickets
 from raftnode.replica.timers import Alarm
 from raftnode.wire import kv
 from raftnode.wire.client import AwaitLock, ErrorCode, LockTurn
-from raftnode.wire.slots import slot_keys
+from raftnode.wire.slots import slot_key, slot_numbers, slots_over_limit
 
 ABSENT_SECONDS: Final = 0.75
 """How long after an answer a waiter keeps its place, and the slot that the answer named."""
@@ -104,10 +104,13 @@ class LockQueues(Tickets[LockPoll]):
         if self._node.last_applied < self._node.term_start_index:
             self._replies.fail(client, request.id, ErrorCode.BUSY, "this leader has not applied the whole log yet")
             return False
+        if reason := slots_over_limit(request.key, request.slots):
+            self._replies.fail(client, request.id, ErrorCode.TOO_LARGE, reason)
+            return False
         try:
             # The write raises the feature level.
             with suppress(LevelNeeded):
-                longest = slot_keys(request.key, request.slots)[-1]
+                longest = slot_key(request.key, slot_numbers(request.slots)[-1])
                 self._machine.check(kv.encode(kv.PutExpiring(longest, b"", request.ttl_ms)))
         except CommandRefused as error:
             self._replies.answer(client, refusal(request.id, error))

@@ -64,7 +64,7 @@ _index_of: Final = attrgetter("index")
 
 
 class EntryWaiters:
-    """Waiters by log index. Indexes and deadlines both grow as waiters are added.
+    """Waiters by log index, in the order of their deadlines.
 
     Tickets would make each write take a microsecond longer, which is a sixth of its time.
     """
