@@ -48,6 +48,8 @@ class LagMonitor:
         self._polls: set[LongPoll] = set()
         self._check_at: float | None = None
         """When the next check is due; None: no watch has begun."""
+        self._address = ""
+        """The node at which the watches waited after the last check."""
         self._short_poll_ends_at = 0.0
         self._goal = 0
         """The index that the node must apply next."""
@@ -79,6 +81,11 @@ class LagMonitor:
     async def check(self, deadline: Deadline, poll: LongPoll) -> None:
         """Compare the node with the others, if that is due. `poll` can stop the check. Raises ClientClosed."""
         now, address = time.monotonic(), self._dispatcher.node
+        if address and address != self._address:
+            if self._address:
+                # Another call has left that node, but polls may still wait there.
+                self._stop_polls()
+            self._address = address
         if self._check_at is None:
             self._check_at = now + CHECK_S
         if now < self._check_at or not address:
@@ -113,6 +120,7 @@ class LagMonitor:
             self._current_at, self.failure = asked_at, None
             self._dispatcher.network.guard.activity.repeats(f"{address} {_trouble(own)}; watching at {best} now")
             self._dispatcher.start_at(best)
+            self._address = best
             self._stop_polls()
             return
         reason = NO_LEADER if self.is_cut_off else f"{address} {_trouble(own)}, and no better node answers"

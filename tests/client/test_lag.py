@@ -72,6 +72,23 @@ def test_a_watch_leaves_a_node_that_falls_behind(nodes: FakeCluster, fault: str)
     assert watches_at(nodes, 1)
 
 
+def test_all_watches_follow_a_local_read_that_leaves_their_node(
+    nodes: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The checks then see only the new node, so nothing else would end the long polls at the old one."""
+    monkeypatch.setattr("raftnode.client.lag.LAG_S", 60.0)
+    monkeypatch.setattr("raftnode.client.cluster.CHECK_NODE_S", 0.0)
+    with Client(nodes.nodes[1].address) as client:
+        client.get("k", consistency="local")
+        freeze(nodes)
+        mirrors = [client.mirror("", silence=60, on_change=lambda change: None) for _ in range(3)]
+        until(lambda: watches_at(nodes, 1) > 5)
+        freeze(nodes, storage_state="full")
+        client.get("k", consistency="local")
+        put(nodes, b"k", b"1")
+        until(lambda: all("k" in mirror for mirror in mirrors))
+
+
 def test_one_check_moves_all_watches_of_a_client(nodes: FakeCluster) -> None:
     """The others would wait at the stale node for ten seconds."""
 
