@@ -51,7 +51,8 @@ def watch(
 
     In a pipe, each line is a JSON object. If changes are missing because the nodes no longer know them, a record with
     the schema raftctl.gap/1 says so; then read the keys again. If its node falls behind, the watch moves to another.
-    While no node answers that is up to date, the command says so and keeps trying. It ends when its pipe is closed.
+    The first answer must come within --timeout. Later, while no current node answers, the command says so and keeps
+    trying. It ends when its pipe is closed.
 
     COMMAND runs for one change at a time, in their order; for all keys, give '' as PREFIX. Processes that it leaves
     behind are ended. It has the new value on standard input, which it need not read, and these variables:
