@@ -18,7 +18,7 @@ from raftnode.client import Client
 from raftnode.client.blocking import BlockingNetwork, run
 from raftnode.client.cluster import Dispatcher
 from raftnode.client.connection import Connection
-from raftnode.client.errors import ConnectionFailed, NoLeader, OutcomeUnknown, Refused
+from raftnode.client.errors import ConnectionFailed, NotDone, OutcomeUnknown, Refused
 from raftnode.client.guard import ClusterGuard, load_trust
 from raftnode.client.transport import Deadline
 from raftnode.wire import kv
@@ -117,7 +117,7 @@ class LoadClient(threading.Thread):
             if step.in_session:
                 raise
             outcome = "unknown"
-        except NoLeader:
+        except NotDone:
             if step.in_session:
                 raise
             outcome = "fail"
