@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from raftnode.client import Client, LockLost
+from raftnode.client import Client, LockLost, NotDone, OutcomeUnknown
 from raftnode.client.transport import Deadline
 from tests.faults.clusters import running_cluster
 from tests.faults.disk import small_disk
@@ -62,9 +62,12 @@ class Programs:
                 process.terminate()
 
     def serve(self, client: Client) -> None:
-        """Hold the lock for a while, again and again."""
+        """Hold the lock for a while, again and again. A `lock()` that begins during an outage gets no first answer."""
         while not self.is_over.is_set():
-            with contextlib.suppress(LockLost), client.lock("service", ttl=6, wait=3 * OUTAGE_SECONDS) as lock:
+            with (
+                contextlib.suppress(LockLost, NotDone, OutcomeUnknown),
+                client.lock("service", ttl=6, wait=3 * OUTAGE_SECONDS) as lock,
+            ):
                 for _ in range(100):
                     moment = time.monotonic()
                     lock.check()
@@ -75,6 +78,7 @@ class Programs:
     def assert_all_work(self, phase: str) -> None:
         """Write a key, and wait until every program shows that it follows the cluster."""
         self.keys.append(f"item/{phase}")
+        self.cluster.wait_leader()
         with Client(self.cluster.endpoints, timeout=30) as client:
             client.put(self.keys[-1], "x" * 100_000)
         beats, moments = (self.path / "beats").stat().st_size, len(self.moments)
@@ -84,7 +88,7 @@ class Programs:
         until(lambda: (self.path / "beats").stat().st_size > beats, f"{phase}: the elected command")
         until(lambda: len({token for _, token in self.moments[moments:]}) > 1, f"{phase}: the services")
         assert [process.poll() for process in self.processes] == [None] * 3
-        assert not any(service.done() for service in self.services)
+        assert not [service.exception() for service in self.services if service.done()]
 
 
 def test_programs_that_were_started_once_keep_working(tmp_path: Path) -> None:
