@@ -12,6 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from raftnode.client.errors import ClientError, Conflict, NotDone, OutcomeUnknown, Refused
+from raftnode.client.fencing import fenced
 from raftnode.client.holding import HoldTime, now
 from raftnode.client.locking import LAST_S, REST_S, HeldKey, renew
 from raftnode.client.reading import LONG_POLL_S, SILENCE_S, ChangeReader, expect
@@ -158,7 +159,7 @@ class KeyContender:
         own, self.own = self.own, None
         if own is not None:
             key, token = own
-            command = kv.Transact([kv.CreateRevisionIs(key, token)], [kv.Delete(key)])
+            command = fenced(kv.Transact([], [kv.Delete(key)]), key, token)
             # If no node answers, the key ends after its TTL.
             with suppress(ClientError):
                 await self._dispatcher.write(kv.encode(command), Deadline(LAST_S))

@@ -12,6 +12,7 @@ from itertools import count
 from typing import TYPE_CHECKING, Final
 
 from raftnode.client.errors import ClientClosed, ClientError
+from raftnode.client.fencing import fenced
 from raftnode.client.holding import HoldTime, now
 from raftnode.client.reading import SILENCE_S, ChangeReader, expect
 from raftnode.client.transport import PAUSE_S, Deadline
@@ -257,7 +258,7 @@ async def write_as_holder(
     dispatcher: Dispatcher, held: HeldKey, operations: Sequence[kv.Operation], deadline: Deadline
 ) -> kv.Transacted:
     """Write only if this key is still held: see `Transacted.held`. Raises as `Dispatcher.write` does."""
-    command = kv.Transact([kv.CreateRevisionIs(held.key, held.token)], [*operations])
+    command = fenced(kv.Transact([], [*operations]), held.key, held.token)
     return expect((await dispatcher.write(kv.encode(command), deadline)).result, kv.Transacted)
 
 
