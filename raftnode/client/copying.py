@@ -147,7 +147,7 @@ class Copy:
             await self._report()
 
     async def _report(self) -> None:
-        """Call `on_change` for the changes that were applied. Its exceptions are logged, so that the copy goes on."""
+        """Call `on_change` for the changes that were applied. Log its exceptions, so that the copy continues."""
         while self.on_change is not None and self._unreported and not self.is_stopped:
             change = self._unreported.popleft()
             try:

@@ -86,7 +86,7 @@ class Keeping:
 
     async def _restore(self, lost: HeldKey) -> None:
         """Create the key again. If another client has created it in the meantime, wait until it is gone."""
-        # A new leader starts each TTL again, so the key may have outlived an outage. Then it goes on without a gap.
+        # A new leader starts each TTL again, so the key may have outlived an outage. In that case, renew it.
         self._contender.own = lost.key, lost.token
         try:
             await self._contend(self._contender, lost)

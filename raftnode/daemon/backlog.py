@@ -97,7 +97,7 @@ class Backlog:
         self._make_room()
 
     def check(self) -> None:
-        """Close connections whose frame stands still or only trickles. The limits are stricter if others wait."""
+        """Close connections whose frame stalls or arrives too slowly. The limits are stricter if clients wait."""
         now = self._clock()
         for holder, frame in list(self._frames.items()):
             if holder in self._waiting:

@@ -8,7 +8,7 @@ The queues are only in the leader's memory, and only decide who tries next. The 
 the lock. So a lost queue, or a client that does not queue, costs fairness but never safety.
 
 A waiter asks again about once a second, and names its place. If it stays away for ABSENT_SECONDS, the next waiter gets
-its turn. If it returns later, even to another leader, it is again ahead of those that arrived after it.
+its turn. If the absent waiter returns later, even to another leader, it gets its place back.
 """
 
 from bisect import insort
@@ -100,7 +100,7 @@ class LockQueues(Tickets[LockPoll]):
         self._serve(waiter.queue)
 
     def _admits(self, client: Hashable, request: AwaitLock) -> bool:
-        """Return whether this request can wait. If not, answer it: nobody should wait for a write that is refused."""
+        """Return whether this request can wait. If not, answer it, because its write would be refused."""
         if self._node.last_applied < self._node.term_start_index:
             self._replies.fail(client, request.id, ErrorCode.BUSY, "this leader has not applied the whole log yet")
             return False
