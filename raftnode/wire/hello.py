@@ -37,6 +37,8 @@ class Hello(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=1):
     """The machine of an embedded node; None: the key-value store."""
     wants_receiving: bool = False
     """Whether the sender accepts `Receiving` frames."""
+    tls_dir: str = ""
+    """The directory from which a node reads its TLS files; empty: unknown."""
 
 
 class Welcome(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=2):
