@@ -111,7 +111,7 @@ class Accepted(FramedConnection):
     __slots__ = (
         "_asked_at", "_handshake_data", "_has_turn", "_intake", "_is_retired", "_loop", "_node_name", "_reading",
         "_report_at", "_room_wanted", "_stall_check", "_trust", "_unread", "_waits_for_room", "_wants_receiving",
-        "_write_full", "caller", "data_dir", "is_expected", "is_member", "peer", "run",
+        "_write_full", "caller", "data_dir", "is_expected", "is_member", "peer", "run", "tls_dir",
     )  # fmt: skip
 
     handler: AcceptedHandler
@@ -128,6 +128,8 @@ class Accepted(FramedConnection):
         """The caller's proven identity; None without TLS, and before the Hello."""
         self.data_dir = ""
         """The peer's data directory according to its Hello; empty: unknown."""
+        self.tls_dir = ""
+        """The same for the directory of its TLS files."""
         self.run = ""
         """The random id of the peer's process according to its Hello; empty: unknown."""
         self._is_opening = True
@@ -323,7 +325,8 @@ class Accepted(FramedConnection):
 
     def _take_hello(self, body: bytes) -> None:
         hello = decode_hello(body)
-        self.version, self.data_dir, self.run = hello.version, hello.data_dir, hello.run
+        self.version, self.run = hello.version, hello.run
+        self.data_dir, self.tls_dir = hello.data_dir, hello.tls_dir
         answer = self.handler.accepted_hello(self, hello)
         if isinstance(answer, Rejected):
             self.send(answer)

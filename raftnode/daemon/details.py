@@ -25,6 +25,7 @@ class SelfDescription:
         self,
         *,
         data_dir: str,
+        tls_dir: str,
         config: Path,
         controls: SettingsSource,
         log: LogWriter,
@@ -32,6 +33,7 @@ class SelfDescription:
         runtime: Runtime,
     ) -> None:
         self._data_dir = os.path.abspath(data_dir)
+        self._tls_dir = tls_dir
         self._config = config
         self._controls = controls
         self._log = log
@@ -76,6 +78,8 @@ class SelfDescription:
             peer_data_dirs=self._runtime.peer_directories(),
             recent_sync=self._replica.durability.recent_sync_times.total(),
             copies=self._runtime.copies.places(),
+            tls_dir=self._tls_dir,
+            peer_tls_dirs=self._runtime.peer_tls_directories(),
         )
 
     def _file(self) -> tuple[dict[str, str], list[str], str]:

@@ -61,6 +61,8 @@ class PeerLink:
         """The IP addresses of the last connections to the peer and from the peer."""
         self.data_dir = ""
         """The peer's data directory according to its last Hello; empty: unknown."""
+        self.tls_dir = ""
+        """The same for the directory of its TLS files."""
         self.is_at_home = False
         """Whether that Hello came from the IP address at which this node dials the peer."""
         self._pause = RECONNECT_FIRST

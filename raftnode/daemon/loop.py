@@ -231,6 +231,10 @@ class Runtime:
         """Return the known data directories of the other members, by their ids."""
         return {peer: link.data_dir for peer, link in self._links.items() if link.data_dir}
 
+    def peer_tls_directories(self) -> dict[int, str]:
+        """Return the known directories of the other members' TLS files, by their ids."""
+        return {peer: link.tls_dir for peer, link in self._links.items() if link.tls_dir}
+
     # The turn.
 
     def _schedule_turn(self) -> None:
@@ -345,7 +349,7 @@ class Runtime:
     def set_members(self, addresses: dict[int, str]) -> None:
         """Keep a connection to each of these nodes, and to no other."""
         self.members_changed.set()
-        directories = self.peer_directories()
+        former = dict(self._links)
         for peer in list(self._links):
             if addresses.get(peer) != self._links[peer].address:
                 self._links.pop(peer).stop()
@@ -362,8 +366,8 @@ class Runtime:
                     log=self.log,
                     rng=self._rng,
                 )
-                connection = self._callers.peers.get(peer)
-                link.data_dir = directories.get(peer, "") if connection is None else connection.data_dir
+                if (known := self._callers.peers.get(peer) or former.get(peer)) is not None:
+                    link.data_dir, link.tls_dir = known.data_dir, known.tls_dir
                 self._callers.welcome_member(peer)
 
     def close_peer(self, peer: int) -> None:
@@ -417,7 +421,8 @@ class Runtime:
             self._callers.welcome_member(peer)
             if connection.host == link.hosts[0] or not link.is_at_home:
                 # A copy elsewhere must not hide the directory of the node at the member's address.
-                link.data_dir, link.is_at_home = connection.data_dir, connection.host == link.hosts[0]
+                link.data_dir, link.tls_dir = connection.data_dir, connection.tls_dir
+                link.is_at_home = connection.host == link.hosts[0]
             link.hosts[1] = connection.host
             link.redial_now()
             if connection.tls is not None and link.is_plain:

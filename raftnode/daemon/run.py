@@ -35,6 +35,7 @@ from raftnode.daemon.notify import Supervisor
 from raftnode.daemon.places import prepare_open_files
 from raftnode.daemon.probes import Probes
 from raftnode.daemon.reload import Reloaded, serve_reloads
+from raftnode.daemon.security import OFF
 from raftnode.daemon.standstill import StandstillWatch
 from raftnode.daemon.start_check import lost_while_running, no_data, open_security, own_address
 from raftnode.daemon.tls_files import TlsFiles
@@ -57,6 +58,7 @@ from raftnode.storage.snapshots import SnapshotStore
 from raftnode.storage.wal import Wal
 from raftnode.storage.witnesses import is_without_data
 from raftnode.wire.address import parse_address
+from raftnode.wire.frame import HELLO_BYTES_MAX
 from raftnode.wire.hello import PROTOCOL_VERSION, Hello, MachineTuple
 
 LOOK_SECONDS: Final = 1.0
@@ -207,6 +209,10 @@ async def _serve(
     check_ports(listen, settings.http_listen)
 
     this_run = os.urandom(8).hex()
+    tls_files = TlsFiles(data_dir.path, identity.cluster_name, identity.node_name, config, host.tls_directory)
+    own_dir, tls_dir = (encodable(os.path.abspath(path)) for path in (data_dir.path, tls_files.directory))
+    # The other members would refuse a Hello that is too long.
+    has_room = len((own_dir + tls_dir).encode()) <= HELLO_BYTES_MAX // 2
 
     def hello(peer: int) -> Hello:
         return Hello(
@@ -216,14 +222,14 @@ async def _serve(
             identity.instance_id,
             peer,
             version=settings.version,
-            data_dir=encodable(os.path.abspath(data_dir.path)),
+            data_dir=own_dir,
             run=this_run,
             level=FEATURE_LEVEL,
             machine=identity.machine,
             wants_receiving=True,
+            tls_dir=tls_dir if has_room else "",
         )
 
-    tls_files = TlsFiles(data_dir.path, identity.cluster_name, identity.node_name, config, host.tls_directory)
     security = await open_security(tls_files, settings, listen)
     rng = random.Random()
     runtime = host.runtime_type(
@@ -241,6 +247,8 @@ async def _serve(
     await check_free(listen, settings.http_listen)
     wal, snapshots, boot = open_storage(data_dir, settings)
     opened.callback(wal.abandon)
+    if host.machine_id is not None:
+        tls_files.record_directory(in_use=security.mode != OFF)
     log.line(
         "info",
         "node.starting",
@@ -319,7 +327,13 @@ async def _serve(
 
     controls: SettingsSource = host.attach(runtime, replica, configure)
     describe: SelfDescription = SelfDescription(
-        data_dir=data_dir.path, config=config, controls=controls, log=log, replica=replica, runtime=runtime
+        data_dir=data_dir.path,
+        tls_dir=tls_dir,
+        config=config,
+        controls=controls,
+        log=log,
+        replica=replica,
+        runtime=runtime,
     )
     http: HttpServer = HttpServer(Probes(replica, describe), log)
     await http.open(settings.http_listen)

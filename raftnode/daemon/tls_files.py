@@ -1,7 +1,8 @@
-"""Reads a node's files for TLS in `DATA_DIR/tls`, and decides whether the node must use TLS."""
+"""Reads a node's files for TLS, and decides whether the node must use TLS."""
 
 import os
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -10,7 +11,9 @@ from raftnode.config.access_file import ACCESS_FILE, AccessList
 from raftnode.config.errors import EXIT_USAGE, CommandError, UsageError
 from raftnode.config.settings import SettingsError
 from raftnode.config.text import quote
+from raftnode.config.tls_path import recorded_tls_dir
 from raftnode.daemon.security import OFF, REQUIRED
+from raftnode.storage.filesystem import NoSpaceError, RealFilesystem, write_atomically
 from raftnode.storage.plain_past import PlainPast
 from raftnode.wire.address import is_loopback
 from raftnode.wire.identity import NODE
@@ -29,7 +32,7 @@ class UnusableFiles(CommandError):
 
 
 class TlsFiles:
-    """The `tls` directory of one node. Each call reads the files again."""
+    """The directory with the TLS files of one node. Each call reads the files again."""
 
     def __init__(
         self,
@@ -87,6 +90,21 @@ class TlsFiles:
         except (SettingsError, OSError) as error:
             reason = str(error)
         raise self._unusable(reason, "correct it, or copy access.toml from the authority's directory again")
+
+    def record_directory(self, *, in_use: bool) -> None:
+        """Write into the data directory where the files are, or remove that record. Raises StorageError."""
+        if in_use and recorded_tls_dir(self.data_dir) == self.directory:
+            return
+        fs, record = RealFilesystem(), str(self.data_dir / data_files.TLS_PATH)
+        # Remove it first: if the disk is full, no record is better than a wrong one. The next start tries again.
+        if fs.exists(record):
+            fs.remove(record)
+        if in_use:
+            # A relative path stays right if the data directory is moved.
+            is_inside = self.directory.is_relative_to(self.data_dir)
+            path = self.directory.relative_to(self.data_dir) if is_inside else self.directory
+            with suppress(NoSpaceError):
+                write_atomically(fs, record, os.fsencode(path) + b"\n")
 
     def choose_mode(self, wanted: str, addresses: Iterable[str]) -> str:
         """Return the mode that the setting `tls.mode` means for a node that listens at these IP addresses.

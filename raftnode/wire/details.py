@@ -105,6 +105,10 @@ class NodeDetails(msgspec.Struct, frozen=True, array_like=True):
     """Each fsync of the log in the last 10 to 20 seconds."""
     copies: dict[int, list[Place]] = {}
     """The members that run as two processes, by id, with the places of both."""
+    tls_dir: str = ""
+    """The directory from which it reads its TLS files. An embedded node may have it outside `data_dir`."""
+    peer_tls_dirs: dict[int, str] = {}
+    """The same for the other members, by id, as each last said; also of members that are down."""
 
 
 def encode_details(details: NodeDetails) -> bytes:

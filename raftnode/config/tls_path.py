@@ -1,0 +1,25 @@
+"""Reads where an embedded node keeps its TLS files. Only its program has `credentials=`, so the node records that."""
+
+import os
+from pathlib import Path
+
+from raftnode.config import data_files
+from raftnode.wire.files import open_regular, read_limited
+
+
+def recorded_tls_dir(data_dir: str | os.PathLike[str]) -> Path | None:
+    """Return the directory from which an embedded node read its TLS files at its last start.
+
+    None: there is no readable record. The daemon, a node without TLS and a node of 0.2.0 write none.
+    """
+    try:
+        with open(Path(data_dir, data_files.TLS_PATH), "rb", opener=open_regular) as file:
+            path = os.fsdecode(read_limited(file)).removesuffix("\n")
+    except (OSError, ValueError):
+        return None
+    return Path(data_dir, path) if path and "\0" not in path else None
+
+
+def tls_dir_of(data_dir: str | os.PathLike[str]) -> Path:
+    """Return where to look for the TLS files of a data directory's node."""
+    return recorded_tls_dir(data_dir) or Path(data_dir, data_files.TLS)
