@@ -17,6 +17,7 @@ from raftnode.config.journal import at_level
 from raftnode.config.paths import exists
 from raftnode.config.settings import SETTINGS, NodeSettings, SettingsError, read_values
 from raftnode.config.text import printable, quote
+from raftnode.config.tls_path import recorded_tls_dir, tls_dir_of
 from raftnode.config.values import parse_positive_duration
 from raftnode.wire.address import parse_address, parse_member_address, parse_node_name, split_endpoints
 from raftnode.wire.files import expand_home
@@ -156,7 +157,7 @@ def join(
         _say(f"no leader answered, so it may have been removed since; see: raftctl member list {request.options}")
     own = data_dir / data_files.TLS
     if credentials is not None and not (own / "node.crt").exists():
-        _say_certificate_is_missing(name, own, credentials)
+        _say_certificate_is_missing(name, own, credentials, is_embedded=is_embedded)
         own = credentials
     if access and access != AccessList.load(own / ACCESS_FILE).digest:
         _warn("this node does not have the access.toml of the others: revoked clients may get in here")
@@ -205,6 +206,8 @@ def config_check(
         _warn(f"{data_dir} has no {data_files.IDENTITY}, so no node can run there; only settings were checked")
     if data_dir is not None and (warning := _access_warning(data_dir)):
         _warn(warning)
+    if data_dir is not None and exists(data_dir / data_files.IDENTITY) and _has_unknown_tls(data_dir):
+        _warn("no TLS files were checked: the program of this embedded node uses none, or has not recorded where")
 
 
 @config_app.command("reload")
@@ -229,23 +232,34 @@ def config_reload(data_dir: DataDirOption, timeout: TimeoutOption = "30s") -> No
     _say(f"reloaded; changed settings: {', '.join(result.changed) or 'none'}")
 
 
+def _has_unknown_tls(data_dir: Path) -> bool:
+    from raftnode.storage.data_dir import read_identity
+
+    return read_identity(data_dir).machine is not None and recorded_tls_dir(data_dir) is None
+
+
 def _access_warning(data_dir: Path) -> str:
     """Return which revocations in access.toml have no effect. `check_security()` refuses a broken file that is used."""
     from raftnode.config.access_file import ACCESS_FILE, AccessList
 
     try:
-        return AccessList.load(data_dir / data_files.TLS / ACCESS_FILE).warning
+        return AccessList.load(tls_dir_of(data_dir) / ACCESS_FILE).warning
     except SettingsError:
         return ""
 
 
-def _say_certificate_is_missing(name: str, own: Path, credentials: Path) -> None:
+def _say_certificate_is_missing(name: str, own: Path, credentials: Path, *, is_embedded: bool) -> None:
     """Say how to install the node's certificate: joining does not copy the credentials that it used."""
     from raftnode.wire.identity import NODE
     from raftnode.wire.tls import Credentials
 
     owner = Credentials(credentials).owner
-    if owner is not None and (owner.kind, owner.name) == (NODE, name):
+    is_own = owner is not None and (owner.kind, owner.name) == (NODE, name)
+    if is_embedded and is_own:
+        _say(f"give its Node the certificate: credentials={os.path.abspath(credentials)!r}")
+    elif is_embedded:
+        _say(f"its Node needs a certificate in credentials=; where the authority is: raftctl tls node {quote(name)}")
+    elif is_own:
         source, target = quote(credentials), quote(own)
         found = own.parent.stat()
         # If root copies the files, they must belong to the node's user.

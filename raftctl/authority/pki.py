@@ -38,7 +38,7 @@ NEXT_KEY_FILE: Final = "next.key"
 ISSUED: Final = "issued"
 
 _ACCESS_HEAD: Final = (
-    "# Tokens and revocations. Copy this file into the tls directory of every node after each change.\n"
+    "# Tokens and revocations. After each change, copy this file to every node, beside its node.crt.\n"
 )
 
 

@@ -11,7 +11,7 @@ from raftctl.cli.context import CommandContext
 from raftctl.diagnosis import damage, members, nodes, record, settings, votes
 from raftctl.diagnosis.findings import Facts, Finding, Severity, by_urgency, count_findings, for_program, worst
 from raftctl.view.cluster_view import HEALTHY, View
-from raftctl.view.take import UNKNOWN_DIR
+from raftctl.view.take import UNKNOWN_DIR, UNKNOWN_TLS_DIR
 from raftnode.client.errors import ConnectionDenied, NotAllowed, WrongCluster
 from raftnode.config.errors import (
     PLUGIN_CRITICAL,
@@ -72,11 +72,17 @@ def diagnose(facts: Facts, checks: Sequence[Check] = CHECKS) -> list[Finding]:
 
 
 def _explain_unknown(finding: Finding) -> Finding:
-    """If the finding's command lacks a data directory, say so."""
-    if not any(UNKNOWN_DIR in text for text in (finding.next, *finding.evidence)):
-        return finding
-    note = f"the data directory is not known: write it in place of {UNKNOWN_DIR}"
-    return finding._replace(evidence=(*finding.evidence, note))
+    """If the finding's command lacks a directory, say so."""
+    unknown = {
+        UNKNOWN_DIR: "the data directory",
+        UNKNOWN_TLS_DIR: "the program's credentials= (by default, tls in the data directory)",
+    }
+    notes = [
+        f"{meaning} is not known: write it in place of {word}"
+        for word, meaning in unknown.items()
+        if any(word in text for text in (finding.next, *finding.evidence))
+    ]
+    return finding._replace(evidence=(*finding.evidence, *notes))
 
 
 WORDS: Final = {

@@ -13,11 +13,12 @@ from raftctl.local.cluster_files import data_dir_of
 from raftctl.output.pasting import wrap
 from raftctl.output.report import Report
 from raftctl.view.cluster_view import Member, View
-from raftctl.view.take import UNKNOWN_DIR, Described, known_directories
+from raftctl.view.take import UNKNOWN_DIR, UNKNOWN_TLS_DIR, Described, known_directories, known_tls_directories
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.text import printable, quote, quote_path
 from raftnode.wire.client import EventRecord, NodeStatus
+from raftnode.wire.details import NodeDetails
 
 MANUAL_PAGE: Final = "raft-operations(7)"
 MANUAL: Final = "man raft-operations"
@@ -119,14 +120,24 @@ class Facts:
         """Return a member's data directory; UNKNOWN_DIR if neither a node nor the cluster file has it."""
         if name in self.processes:
             return self.processes[name].data_dir
-        described = {m.id: self.nodes[m.name].details for m in self.view.members if m.name in self.nodes}
-        known = known_directories(described)
+        known = known_directories(self._details)
         member = self.member(name)
         if member is not None and member.id in known:
             return known[member.id]
         if self.cluster_file is None or (node := self.cluster_file.node(name)) is None:
             return UNKNOWN_DIR
         return str(data_dir_of(self.cluster_file, node) or UNKNOWN_DIR)
+
+    def tls_dir(self, name: str) -> str:
+        """Return the directory of a member's TLS files; UNKNOWN_TLS_DIR if an embedded node has not reported it."""
+        if not self.view.is_embedded:
+            return os.path.join(self.data_dir(name), data_files.TLS)
+        known, member = known_tls_directories(self._details), self.member(name)
+        return UNKNOWN_TLS_DIR if member is None else known.get(member.id, UNKNOWN_TLS_DIR)
+
+    @property
+    def _details(self) -> dict[int, NodeDetails]:
+        return {m.id: self.nodes[m.name].details for m in self.view.members if m.name in self.nodes}
 
     def known_machine(self, name: str) -> str:
         """Return the id of the machine on which a member runs or last ran; empty: unknown."""

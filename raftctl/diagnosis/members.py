@@ -160,7 +160,7 @@ def _file_finding(facts: Facts, problem: Problem) -> Finding:
     # The rest of the text is the command that `status` suggests.
     text, _, _ = problem.text.partition("; ")
     command = f"raftctl tls renew {quote(name)}" if name else "raftctl tls init --rotate trust"
-    there = f"{quote(facts.data_dir(name))}/tls on the machine of {name}" if name else "all nodes and clients"
+    there = f"{quote(facts.tls_dir(name))} on the machine of {name}" if name else "all nodes and clients"
     evidence = (f"then copy the new files, whose place it prints, to {there}; no restart is needed",)
     return Finding(severity, problem.code, name, text, command, evidence=evidence)
 
@@ -414,7 +414,7 @@ def _check_connections(facts: Facts, member: Member) -> tuple[str, str]:
     one = unable[0]
     used = ""
     if one.tls is not None and one.tls.until:
-        used = f" --credentials {quote(facts.data_dir(one.node_name) + '/tls')}"
+        used = f" --credentials {quote(facts.tls_dir(one.node_name))}"
     return f"raftctl status -e {quote(member.address)}{used}", facts.machine_of(one.node_name)
 
 

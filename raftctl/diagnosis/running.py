@@ -39,6 +39,7 @@ from raftnode.config import data_files
 from raftnode.config.cluster_file import join_command, move_away
 from raftnode.config.errors import CommandError, system_error
 from raftnode.config.text import quote
+from raftnode.config.tls_path import tls_dir_of
 from raftnode.config.values import parse_duration
 from raftnode.wire.address import cannot_connect, normal_address, parse_address, same_address
 from raftnode.wire.client import GetDetails, GetStatus, MemberState, MemberStatus, NodeStatus
@@ -231,7 +232,7 @@ def _known_address(process: NodeProcess) -> str:
 
 def _credentials(data_dir: str) -> str:
     """Return the directory with the node's own certificate, if it speaks TLS."""
-    directory = os.path.join(data_dir, data_files.TLS)
+    directory = str(tls_dir_of(data_dir))
     try:
         mode = read_settings(data_dir).tls_mode
     except CommandError:
@@ -323,6 +324,11 @@ def _silent(directory: NodeDirectory, process: NodeProcess, node: RunningNode) -
     name = directory.content.node or process.data_dir
     text = f"{name} runs as process {process.process}, but could not be asked how it is: {node.failure}"
     looked = "its data, settings and certificate were examined; its connections and its leader were not"
+    if process.is_embedded and directory.certificate is None and not directory.certificate_problem:
+        looked = (
+            "only its data and node.toml were examined; if its program gives credentials=, add that directory to the "
+            "next command: --credentials DIR"
+        )
     if not is_of_this_machine(node.address):
         others = _other_voters(directory, process)
         port = parse_address(node.address)[1]

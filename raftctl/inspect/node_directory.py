@@ -14,6 +14,7 @@ from raftnode.config.access_file import ACCESS_FILE, AccessList
 from raftnode.config.errors import CommandError, ConflictError, UsageError
 from raftnode.config.paths import exists, is_directory
 from raftnode.config.settings import NodeSettings, SettingsError, read_values
+from raftnode.config.tls_path import tls_dir_of
 from raftnode.wire.files import open_regular
 
 if TYPE_CHECKING:
@@ -140,7 +141,7 @@ def read_node_directory(data_dir: str) -> NodeDirectory:
         content = Survivor(data_dir, UNUSABLE, (error.what,))
     if foreign is None:
         _check_readable(data_dir)
-    settings_problem, access, tls = "", AccessList(), Path(data_dir, data_files.TLS)
+    settings_problem, access, tls = "", AccessList(), tls_dir_of(data_dir)
     try:
         read_settings(data_dir)
         access = AccessList.load(tls / ACCESS_FILE)
@@ -149,7 +150,10 @@ def read_node_directory(data_dir: str) -> NodeDirectory:
     certificate, certificate_problem = _read_certificate(tls, access)
     failure, removed = _read_last_run(data_dir)
     process = find_process(data_dir)
-    may_start = not settings_problem and not removed and not (process is not None and process.is_embedded)
+    obstacle = None
+    if process is not None and not settings_problem and not removed:
+        # A program may give its node other ports than node.toml has.
+        obstacle = _find_obstacle(data_dir, with_ports=process.process is None and not process.is_embedded)
     return NodeDirectory(
         content,
         process,
@@ -160,7 +164,7 @@ def read_node_directory(data_dir: str) -> NodeDirectory:
         foreign,
         removed,
         missing,
-        _find_obstacle(data_dir, runs=process.process is not None) if process is not None and may_start else None,
+        obstacle,
     )
 
 
@@ -168,21 +172,21 @@ def _check_readable(data_dir: str) -> None:
     """Raise PermissionError if this user may not read a file of another user's node. The node itself may be fine."""
     if not is_directory(data_dir) or os.stat(data_dir).st_uid == os.geteuid():
         return
-    tls_files = (os.path.join(data_files.TLS, name) for name in ("node.key", "node.crt", "ca.crt", ACCESS_FILE))
-    for name in (data_files.SETTINGS, data_files.LOCK, data_files.EVENTS, *tls_files):
-        path = os.path.join(data_dir, name)
+    own = (data_files.SETTINGS, data_files.LOCK, data_files.EVENTS, data_files.TLS_PATH)
+    tls_files = (os.path.join(tls_dir_of(data_dir), name) for name in ("node.key", "node.crt", "ca.crt", ACCESS_FILE))
+    for path in (*(os.path.join(data_dir, name) for name in own), *tls_files):
         if exists(path):
             os.close(os.open(path, os.O_RDONLY | os.O_NONBLOCK))
 
 
-def _find_obstacle(data_dir: str, *, runs: bool) -> CommandError | None:
-    """Return why a node could not start, in the words of `raftnode run`. If it `runs`, this is about its next start."""
+def _find_obstacle(data_dir: str, *, with_ports: bool) -> CommandError | None:
+    """Return why a node could not start, in the words of `raftnode run`. `with_ports`: try its ports and lock."""
     from raftnode.daemon.start_check import check_security, check_start
     from raftnode.storage.ownership import denials_explained
 
     try:
         with denials_explained(data_dir):
-            if runs:
+            if not with_ports:
                 check_security(Path(data_dir), read_settings(data_dir))
                 return None
             if lock_held(data_dir):

@@ -19,6 +19,7 @@ from raftnode.config.errors import CommandError, ConditionFalse, UsageError
 from raftnode.config.lost_data import ASK_S, LostData, lost_data, no_data_advice
 from raftnode.config.paths import exists, is_directory
 from raftnode.config.settings import NodeSettings, SettingsError
+from raftnode.config.tls_path import tls_dir_of
 from raftnode.wire.address import parse_address, parse_member_address
 from raftnode.wire.client import GetStatus
 from raftnode.wire.files import expand_home
@@ -72,14 +73,14 @@ def local_credentials(file: ClusterFile) -> str:
     These are the administrator's, else a node's own, which have the same rights.
     """
     with_tls = _with_tls(file)
-    found = [file.path.parent / "pki" / "admin" / "client.key", *(d / data_files.TLS / "node.key" for d in with_tls)]
+    found = [file.path.parent / "pki" / "admin" / "client.key", *(tls_dir_of(d) / "node.key" for d in with_tls)]
     return next((str(key.parent) for key in found if os.access(key, os.R_OK)), "") if with_tls else ""
 
 
 def _with_tls(file: ClusterFile) -> list[Path]:
     """Return the data directories whose nodes speak TLS."""
     directories = [n.data_dir for n in file.nodes if n.data_dir is not None]
-    return [d for d in directories if exists(d / data_files.TLS) and not _is_off(d / data_files.SETTINGS)]
+    return [d for d in directories if exists(tls_dir_of(d)) and not _is_off(d / data_files.SETTINGS)]
 
 
 def _is_off(settings: Path) -> bool:

@@ -178,18 +178,32 @@ def as_leader_sees(cluster: Cluster) -> View:
 UNKNOWN_DIR: Final = "DATA_DIR"
 """Stands in a command for a data directory that is not known. Say so beside the command."""
 
+UNKNOWN_TLS_DIR: Final = "TLS_DIR"
+"""The same for the directory of an embedded node's TLS files."""
+
 
 def known_directories(described: Mapping[int, NodeDetails]) -> dict[int, str]:
     """Return each member's data directory by its id: from the member itself, else as most other nodes remember it.
 
     `described` has the details of the nodes that answer, by their ids.
     """
-    heard: dict[int, Counter[str]] = {}
-    for details in described.values():
-        for member, path in details.peer_data_dirs.items():
-            heard.setdefault(member, Counter())[path] += 1
-    last = {member: paths.most_common(1)[0][0] for member, paths in heard.items()}
+    last = _most_common(details.peer_data_dirs for details in described.values())
     return last | {member: details.data_dir for member, details in described.items() if details.data_dir}
+
+
+def known_tls_directories(described: Mapping[int, NodeDetails]) -> dict[int, str]:
+    """Return the same for the directories of the members' TLS files. A node of 0.2.0 does not report its own."""
+    found = _most_common(details.peer_tls_dirs for details in described.values())
+    found |= {member: details.tls_dir for member, details in described.items()}
+    return {member: path for member, path in found.items() if path}
+
+
+def _most_common(reports: Iterable[Mapping[int, str]]) -> dict[int, str]:
+    heard: dict[int, Counter[str]] = {}
+    for report in reports:
+        for member, path in report.items():
+            heard.setdefault(member, Counter())[path] += 1
+    return {member: paths.most_common(1)[0][0] for member, paths in heard.items()}
 
 
 def former_members(endpoints: Sequence[str], asked: Answers[StatusResult]) -> tuple[list[str], list[str]]:

@@ -105,7 +105,8 @@ def _not_taken(data_dir: Path, error: OSError) -> Unreachable:
         return Unreachable(what, str(unreadable), "check the path and its permissions")
     if identity.machine is not None:
         why = "it is embedded, and gets its settings from its program"
-        return Unreachable(what, why, "to change its settings, restart the program that embeds the node")
+        advice = "to change its settings, restart the program that embeds the node; new TLS files need no restart"
+        return Unreachable(what, why, advice)
     return Unreachable(
         what,
         "none runs there, it is still starting, or it is older than 0.3.0",

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING
 from raftnode.client.fanout import ask_all
 from raftnode.client.guard import load_trust
 from raftnode.client.transport import Deadline
-from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.errors import CommandError, InternalError, NotFound
 from raftnode.config.lost_data import AS_NEW_MEMBER, ASK_S, LostData, check_never_ran, lost_data, no_data_advice
 from raftnode.config.settings import NodeSettings
+from raftnode.config.tls_path import recorded_tls_dir, tls_dir_of
 from raftnode.daemon.listener import check_free, check_ports, listen_addresses, listen_problem
 from raftnode.daemon.security import OFF, Security
 from raftnode.daemon.tls_files import TlsFiles, is_inherited
@@ -52,8 +52,15 @@ async def _check_security(data_path: Path, settings: NodeSettings) -> str:
     except DataDirError as error:
         raise data_dir_problem(error) from error
     listen = settings.listen or own_address(identity, moves)
-    check_ports(listen, settings.http_listen)
-    await open_security(TlsFiles(data_path, identity.cluster_name, identity.node_name), settings, listen)
+    recorded = recorded_tls_dir(data_path)
+    files = TlsFiles(data_path, identity.cluster_name, identity.node_name, directory=recorded)
+    if identity.machine is None:
+        check_ports(listen, settings.http_listen)
+        await open_security(files, settings, listen)
+    elif recorded is not None:
+        # The program may give other settings than node.toml. The record shows that its node uses TLS.
+        files.load_credentials()
+        files.load_access()
     return listen
 
 
@@ -84,11 +91,11 @@ async def open_security(files: TlsFiles, settings: NodeSettings, listen: str) ->
 def find_lost_data(cluster: ClusterFile, node: ClusterNode, path: Path, tls: Sequence[Path] | None = None) -> LostData:
     """Return what remains of the cluster of `node` if its data directory `path` is missing or empty.
 
-    `tls` has the directories with credentials for asking the other nodes; None: those in the data directories.
+    `tls` has the directories with credentials for asking the other nodes; None: those of the data directories.
     """
     others = [voter for voter in cluster.voters if voter.id != node.id]
     if tls is None:
-        tls = [directory / data_files.TLS for directory in (path, *_directories(others))]
+        tls = [tls_dir_of(directory) for directory in (path, *_directories(others))]
     asked = ask_all([other.address for other in others], GetStatus(0), Deadline(ASK_S), trust=_find_trust(tls))
     return lost_data(cluster, node, path, witnesses_here(cluster, node), asked.answers.values())
 

@@ -1324,3 +1324,13 @@ def test_a_refusal_is_settled_by_a_later_start_of_the_member() -> None:
     for ago, codes in ((10.0, []), (30.0, ["node.refused"])):
         facts = replace(healthy(), events=[refused, event("node.started", ago, "n2", after="first")])
         assert [finding.code for finding in record.find_refused_nodes(facts)] == codes
+
+
+@pytest.mark.parametrize(("reported", "shown"), [("/etc/my app", "'/etc/my app'"), ("", "TLS_DIR")])
+def test_a_new_certificate_of_an_embedded_node_goes_to_its_credentials(reported: str, shown: str) -> None:
+    """A node of 0.2.0 does not report the directory."""
+    view = make_view(machine=("Counters", 1, (7,)), tls=wire.TlsStatus("required", "2020-01-01T00:00:00.000Z"))
+    facts = replace(healthy(), view=view, nodes={"n3": Described(describe("n3", tls_dir=reported))})
+    (finding,) = (f for f in diagnose(facts) if f.code == "certificate.ended")
+    assert f" to {shown} on the machine of n3" in finding.evidence[0]
+    assert ("in place of TLS_DIR" in finding.evidence[-1]) == (not reported)

@@ -1,9 +1,11 @@
 """raftctl tls: the printed commands copy files to the machine and the directory of the node that they name."""
 
 import re
+import shlex
 import shutil
 import subprocess
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import msgspec
@@ -12,6 +14,8 @@ import pytest
 from raftnode.config.access_file import AccessList
 from raftnode.config.cluster_file import ClusterNode, render
 from raftnode.config.system import machine_id
+from raftnode.daemon.tls_files import TlsFiles
+from raftnode.storage.data_dir import DataDir
 from raftnode.wire import client as wire
 from raftnode.wire.details import NodeDetails
 from raftnode.wire.hello import DENIED_NAME, REJECT_DENIED, Rejected
@@ -259,3 +263,44 @@ def test_who_revokes_himself_is_warned_and_sees_it_hold(
         write_file(tmp_path / "cluster.toml", ClusterNode(1, "n1", running.nodes[1].address, Path("data/n1")))
         by_file = cli("tls revoke admin -f", str(tmp_path / "cluster.toml"))
         assert (by_file.code, by_file.err) == (0, "it holds: the nodes that were asked refuse admin: n1\n")
+
+
+def embed(running: FakeCluster) -> None:
+    """Have the nodes say that programs run them."""
+
+    def answer(node: int, request: object) -> wire.StatusResult | None:
+        if not isinstance(request, wire.GetStatus):
+            return None
+        return wire.StatusResult(0, msgspec.structs.replace(running.status(node), machine=("Counters", 1, (7,))))
+
+    running.interfere = answer
+
+
+def test_embedded_nodes_get_their_files_in_credentials(cli: Cli, running: FakeCluster, tmp_path: Path) -> None:
+    """Only the copied files change. n2 runs 0.2.0 now, n3 is down, and n4 is new."""
+    embed(running)
+    running.details[1] = msgspec.structs.replace(
+        running.details[1], tls_dir="/etc/my app", peer_data_dirs={3: "/srv/3"}, peer_tls_dirs={2: "/old", 3: "/etc/3"}
+    )
+    running.stop(3)
+    lines = cli("tls node n1 n2 n3 n4 -f", str(tmp_path / "cluster.toml")).err.splitlines()
+    one, two, three, four = (shlex.split(line) for line in lines if "scp" in line)
+    assert one[3:] == [
+        *("127.0.0.1:/etc/my app/", "&&", "ssh", "127.0.0.1"),
+        """cd '/etc/my app' && chown --reference='/srv/it'"'"'s 1' ca.crt node.crt node.key""",
+    ]
+    assert (two[3], three[3], four[3]) == ("127.0.0.1:TLS_DIR/", "127.0.0.1:/etc/3/", "HOST:TLS_DIR/")
+    assert [re.findall(r"\bn\d\b", line) for line in lines if "replace TLS_DIR" in line] == [["n2"], ["n4"]]
+
+
+def test_without_an_answer_the_data_directory_says_where_the_files_are(cli: Cli, directory: Path) -> None:
+    file, data_dir = str(directory / "cluster.toml"), directory / "data" / "n1"
+    assert "if a program embeds a node with credentials=" in cli("tls renew n1 -f", file).err
+    with closing(DataDir.open(data_dir)) as opened:
+        opened.keep_machine(("Counters", 1, (7,)))
+    assert " TLS_DIR/\n" in cli("tls renew n1 -f", file).err
+    lost = directory / "line\nend"
+    TlsFiles(data_dir, "demo", "n1", directory=lost).record_directory(in_use=True)
+    _, command = cli("tls renew n1 -f", file).err.splitlines()
+    subprocess.run(["bash", "-ec", command], check=True, timeout=60)
+    assert Credentials(lost).certificate.serial == Credentials(directory / "pki" / "n1").certificate.serial

@@ -52,8 +52,9 @@ def node(
 ) -> None:
     """Make certificates for nodes, each in a directory with the node's name beside the authority.
 
-    Copy the files of that directory into the directory tls of the node's data directory; the command prints how. A node
-    that has a valid certificate keeps it; see raftctl tls renew.
+    Copy the files of that directory to the node; the command prints how. A node reads them from the directory tls in
+    its data directory, or from credentials= if its program gives that. A node that has a valid certificate keeps it;
+    see raftctl tls renew.
 
     Example: raftctl tls node n1 n2 n3 -f demo/cluster.toml
     """

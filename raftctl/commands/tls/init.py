@@ -99,6 +99,8 @@ def _rotate(ctx: CommandContext, authority: "Pki", step: str, *, dry_run: bool) 
         changed = change(authority, dry_run=dry_run)
     _emit(ctx, authority, changes=changed)
     ctx.note(next_step)
+    if step != "sign":
+        ctx.note(f"this prints the commands that copy a node's files: raftctl tls node NAME... {option}")
 
 
 def _emit(ctx: CommandContext, authority: "Pki", *, changes: bool) -> None:

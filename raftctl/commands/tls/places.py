@@ -11,7 +11,15 @@ from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
 from raftctl.inspect.rescue import HOST
 from raftctl.local.cluster_files import NOBODY, holder_of, is_of_this_machine, is_surely_here, load_cluster_file
-from raftctl.view.take import ROUND_S, UNKNOWN_DIR, ask_details, known_directories, take_view
+from raftctl.view.take import (
+    ROUND_S,
+    UNKNOWN_DIR,
+    UNKNOWN_TLS_DIR,
+    ask_details,
+    known_directories,
+    known_tls_directories,
+    take_view,
+)
 from raftnode.client.errors import ConnectionDenied
 from raftnode.client.fanout import Answers
 from raftnode.config import data_files
@@ -20,6 +28,7 @@ from raftnode.config.errors import CommandError, NotAllowedError
 from raftnode.config.paths import exists
 from raftnode.config.system import machine_id
 from raftnode.config.text import quote, quote_path
+from raftnode.config.tls_path import recorded_tls_dir
 from raftnode.wire.address import is_loopback, parse_address
 from raftnode.wire.client import GetStatus, TlsStatus
 from raftnode.wire.hello import DENIED_CERTIFICATE, DENIED_NAME
@@ -45,26 +54,60 @@ class NodeMachine:
     """How the node protects its connections, as in `TlsStatus`; empty: unknown."""
     refuses: bool = False
     """Whether the node refuses this command's own credentials, because they were revoked."""
+    tls_dir: str = ""
+    """The directory from which the node reads its TLS files; empty: it has not reported that."""
+    is_embedded: bool | None = None
+    """Whether a program runs the node, and so may give it any directory as `credentials=`; None: unknown."""
 
     def has(self, digest: str) -> bool | None:
         """Return whether the node uses the access.toml with this SHA-256; None: unknown."""
         return None if self.access is None else self.access == digest
 
+    @property
+    def default_tls_dir(self) -> str:
+        """The directory of the node's TLS files, unless a program gives `credentials=`."""
+        return os.path.join(self.data_dir, data_files.TLS)
+
+    @property
+    def target(self) -> str:
+        """The directory to which the node's TLS files go, or UNKNOWN_TLS_DIR."""
+        return self.tls_dir or (UNKNOWN_TLS_DIR if self.is_embedded else self.default_tls_dir)
+
     def copy(self, directory: str, files: str) -> str:
-        """Return the command that copies `files`, a name or a pattern in `directory`, to the node."""
-        source, target = f"{quote_path(directory)}/{files}", os.path.join(self.data_dir, data_files.TLS)
+        """Return the command that copies `files`, a name or a pattern in `directory`, to the node.
+
+        A directory in `credentials=` belongs to the program, and may have other files. So the command changes neither
+        those files nor the directory's owner and mode.
+        """
+        source, target = f"{quote_path(directory)}/{files}", self.target
+        is_default = target == self.default_tls_dir
         if self.is_here:
-            install = "install"
-            if os.path.isdir(self.data_dir) and (found := os.stat(self.data_dir)).st_uid != os.geteuid():
-                sudo = "sudo " if os.geteuid() else ""
-                install = f"{sudo}install -o {found.st_uid} -g {found.st_gid}"
-            return f"{install} -d -m 700 {quote(target)} && {install} -m 600 {source} {quote(target)}/"
-        login = quote(self.host.strip("[]"))
-        # The remote shell parses the path again.
-        make = quote(f"install -d -m 700 {quote(target)}")
-        # If root copies the files, the node could not read them without this.
-        own = quote(f"chown -R --reference={quote(self.data_dir)} {quote(target)}")
-        return f"ssh {login} {make} && scp -p {source} {quote(f'{self.host}:{target}/')} && ssh {login} {own}"
+            install, is_there = self._install(), os.path.isdir(target)
+            if is_there and os.path.samefile(directory, target):
+                return f"# nothing to copy: {self.name} reads {quote(target)}"
+            copy = f"{install} -m 600 {source} {quote(target)}/"
+            must_make = is_default or not (is_there or target == UNKNOWN_TLS_DIR)
+            return f"{install} -d -m 700 {quote(target)} && {copy}" if must_make else copy
+        # The remote shell parses the paths again. If root copies the files, the node cannot read them without chown.
+        ssh, copy = f"ssh {quote(self.host.strip('[]'))}", f"scp -p {source} {quote(f'{self.host}:{target}/')}"
+        if is_default:
+            make = f"install -d -m 700 {quote(target)}"
+            own = f"chown -R --reference={quote(self.data_dir)} {quote(target)}"
+            return f"{ssh} {quote(make)} && {copy} && {ssh} {quote(own)}"
+        names = " ".join(quote_path(path.name) for path in sorted(Path(directory).glob(files)))
+        # A new member has no data directory yet.
+        model = "." if self.data_dir == UNKNOWN_DIR else self.data_dir
+        own = f"cd {quote(target)} && chown --reference={quote(model)} {names}"
+        return f"{copy} && {ssh} {quote(own)}"
+
+    def _install(self) -> str:
+        """Return the beginning of a command that installs files on this machine for the node's user."""
+        if not os.path.isdir(self.data_dir):
+            return "install"
+        found = os.stat(self.data_dir)
+        if found.st_uid == os.geteuid() and (os.access(self.target, os.W_OK) or not os.path.isdir(self.target)):
+            return "install"
+        return f"{'sudo ' if os.geteuid() else ''}install -o {found.st_uid} -g {found.st_gid}"
 
 
 @dataclass
@@ -77,21 +120,35 @@ class NodeMachines:
     silent: str = ""
     """Why no node answered; "" if any did."""
 
+    def _place(self, name: str) -> NodeMachine:
+        """Return the place of a node, which need not be a member. A cluster's nodes are all embedded, or none is."""
+        place = self.found.get(name) or _place_in_file(self.file, name)
+        known = {other.is_embedded for other in (place, *self.found.values())} - {None}
+        return replace(place, is_embedded=any(known) if known else None)
+
     def copy(self, sources: Mapping[str, Path], files: str) -> list[str]:
         """Return the lines that say how to copy files to nodes. `sources` has the directory of each node's files.
 
         `files` is a file name or a pattern.
         """
-        places = [self.found.get(name) or _place_in_file(self.file, name) for name in sources]
+        places = [self._place(name) for name in sources]
         lines = [f"  {place.copy(str(sources[place.name]), files)}" for place in places]
         without_host = [place.name for place in places if place.host == HOST]
-        without_data_dir = [place.name for place in places if place.data_dir == UNKNOWN_DIR]
+        without_data_dir = [place.name for place in places if place.target == os.path.join(UNKNOWN_DIR, data_files.TLS)]
         if without_host:
             lines.append(f"  replace {HOST} with the machine of {', '.join(without_host)}")
         if without_data_dir:
             lines.append(f"  replace {UNKNOWN_DIR} with the data directory of {', '.join(without_data_dir)} there")
             if self.silent:
                 lines.append(f"  a running node reports its data directory, but {self.silent}")
+        lines += [
+            f"  replace {UNKNOWN_TLS_DIR} with the directory that the program of {place.name} gives as credentials=, "
+            f"or with {quote(place.default_tls_dir)} if it gives none"
+            for place in places
+            if place.target == UNKNOWN_TLS_DIR
+        ]
+        if any(place.is_embedded is None and not place.tls_dir for place in places):
+            lines.append("  if a program embeds a node with credentials=, copy the files to that directory instead")
         return lines
 
     def copy_access(self, pki: "Pki", digest: str = "") -> list[str]:
@@ -203,7 +260,7 @@ def _ask(cluster: Cluster, pki: "Pki", file: ClusterFile | None) -> dict[str, No
     answering = {member.id: member.address for member in view.members if member.status is not None}
     described, _, _ = ask_details(cluster, answering.values(), cluster.deadline.capped(ROUND_S))
     details = {member: described[address].details for member, address in answering.items() if address in described}
-    directories = known_directories(details)
+    directories, tls_dirs = known_directories(details), known_tls_directories(details)
     refusing = _refusing(cluster.asked) if cluster.asked is not None else ()
     found = {}
     for member in view.members:
@@ -218,6 +275,9 @@ def _ask(cluster: Cluster, pki: "Pki", file: ClusterFile | None) -> dict[str, No
                 may_be_here = is_surely_here(member.address)
             may_be_own = (own, None) if member.id in details else (own,)
             place = replace(place, data_dir=path, is_here=may_be_here and holder_of(path) in may_be_own)
+        # The record of a node that is down is newer than what the others remember. That of a running node may be older.
+        recorded = recorded_tls_dir(place.data_dir) if place.is_here and member.id not in details else None
+        place = replace(place, tls_dir=str(recorded or tls_dirs.get(member.id, "")), is_embedded=view.is_embedded)
         if member.status is not None:
             # A node of 0.1.0 has no TLS.
             tls = member.status.tls or TlsStatus("off")
@@ -239,6 +299,20 @@ def _credentials(pki: "Pki", *, revoked: bool = False) -> str:
     return str(pki.directory / min(clients, key=lambda name: (name != "admin", name))) if clients else ""
 
 
+def _is_embedded(data_dir: str) -> bool | None:
+    """Return whether a data directory on this machine is that of an embedded node; None: it does not show that."""
+    from raftnode.storage.data_dir import read_boots, read_identity
+    from raftnode.storage.inspect import DataDirError, StorageError
+
+    try:
+        if read_identity(data_dir).machine is not None:
+            return True
+        # A program may still take over a directory in which no node has run.
+        return False if read_boots(data_dir) else None
+    except (DataDirError, StorageError):
+        return None
+
+
 def _place_in_file(file: ClusterFile | None, name: str) -> NodeMachine:
     """Return a node's place as the cluster file shows it.
 
@@ -254,7 +328,10 @@ def _place_in_file(file: ClusterFile | None, name: str) -> NodeMachine:
     holder = holder_of(node.data_path)
     is_local = is_loopback(parse_address(node.address)[0])
     if (holder == (file.name, name) and is_surely_here(node.address)) or (is_local and holder in (None, NOBODY)):
-        return NodeMachine(name, host, node.data_path, is_here=True)
+        tls_dir = str(recorded_tls_dir(node.data_path) or "")
+        return NodeMachine(
+            name, host, node.data_path, is_here=True, tls_dir=tls_dir, is_embedded=_is_embedded(node.data_path)
+        )
     if is_local or file.data_dir_there(node) is None:
         return NodeMachine(name, host)
     return NodeMachine(name, host, node.data_path)
