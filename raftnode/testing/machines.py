@@ -16,8 +16,12 @@ def check_machine(
     """Run random commands on a subclass of `raftnode.embedded.Machine`, and look for ways in which nodes could differ.
 
     It finds commands that use a clock, random numbers, `id()`, `hash()`, the order of a set or state outside the
-    fields, results that do not fit their annotation, and states that change when they are saved and loaded. With a
-    `machine_previous`, some runs begin in that version and upgrade. A pass is evidence, not proof.
+    fields, results that do not fit their annotation, and states that change when they are saved and loaded. It also
+    finds what depends on the process, such as its time zone, locale or environment: raftnode-embedded(7) has the list.
+    With a `machine_previous`, some runs begin in that version and upgrade. A pass is evidence, not proof.
+
+    For some runs it changes settings of the whole process, such as the time zone and the working directory, so other
+    threads should be idle. It restores the settings, and empties the `functools` caches that the commands use.
 
     Args:
         machine: The class.
@@ -25,9 +29,9 @@ def check_machine(
         runs: How many sequences of commands to try.
         steps: How many commands each sequence has.
         examples: Calls to mix in, such as `(Bank.open, "DE02")`, for arguments that random values do not reach.
-        processes: Also compare two new processes with different hash seeds, which import the class's module. Only they
-            reveal the order of a set that a command makes or receives. This is left out for a class that is defined in
-            a function or in `__main__`.
+        processes: Also compare two new processes with different hash seeds and time zones, which import the class's
+            module. They find some further uses of the order of a set, such as `pop()`. This is left out for a class
+            that is defined in a function or in `__main__`.
 
     Raises:
         AssertionError: With the fault and the shortest sequence of commands that was found for it.

@@ -1,5 +1,9 @@
 """check_machine() compares two processes, whose hashes differ."""
 
+import datetime
+import subprocess
+import sys
+
 import pytest
 
 from raftnode.embedded import Machine, command
@@ -13,12 +17,42 @@ class Unique(Machine):
     @command
     def store(self, names: list[str]) -> None:
         print("output does not disturb the check")
-        self.names = list({*names})
+        self.names = [{*names, ""}.pop()]
 
 
 def test_the_order_of_a_set_within_a_command_is_found() -> None:
     with pytest.raises(AssertionError, match=r"two processes differ.*\n.*\n    store [^\n]*$"):
         check_machine(Unique)
+
+
+EPOCH = datetime.datetime(2030, 1, 1).timestamp()
+
+
+class Since(Machine):
+    @command
+    def since(self, seconds: float) -> float:
+        return seconds - EPOCH
+
+
+def test_a_constant_that_depends_on_the_time_zone_is_found() -> None:
+    with pytest.raises(AssertionError, match=r"two processes differ.*time zone"):
+        check_machine(Since)
+
+
+def test_an_assert_is_found_in_a_program_without_a_source_file() -> None:
+    program = """
+from raftnode.embedded import Machine, command
+from raftnode.testing import check_machine
+
+class Bank(Machine):
+    @command
+    def pay(self, amount: int) -> None:
+        assert amount > 0
+
+check_machine(Bank)
+"""
+    ran = subprocess.run([sys.executable, "-"], input=program, capture_output=True, text=True, check=False)
+    assert "AssertionError: Bank: it depends on assert" in ran.stderr
 
 
 def test_a_correct_machine_passes() -> None:
