@@ -89,7 +89,10 @@ RULES = (
     # Programs that embed only the core need not load a whole node.
     Rule("raftnode.testing.machines", frozenset(), lazily=_own("testing")),
     Rule("raftnode.testing.machine_calls", _own("embedded")),
-    Rule("raftnode.testing.machine_trials", _own("testing", "embedded", "machine", "wire", "core")),
+    *(
+        Rule(f"raftnode.testing.machine_{name}", _own("testing", "embedded", "machine", "wire", "core"))
+        for name in ("constants", "outside", "process", "reads", "source", "states", "surroundings", "trials")
+    ),
     # Real nodes, for tests of services and of this project.
     Rule("raftnode.testing.nodes", _own("client", "config", "storage", "wire"), forbidden=EVENT_LOOP | {"threading"}),
     Rule("raftnode.testing.proxy", _own("wire"), forbidden=frozenset({"threading"})),
