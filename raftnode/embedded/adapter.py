@@ -54,6 +54,7 @@ class Adapter(Generic[M]):
 
     Attributes:
         id: The machine's name, and the versions that this program can run.
+        change_count: It grows with each command that runs, each upgrade, and each snapshot that is loaded.
         obstacle: A leader asks it before a call may switch the cluster to a version. It returns why not, such as a
             member with an older program, or None. Without it, such a member stops when it reaches the entry.
     """
@@ -68,6 +69,7 @@ class Adapter(Generic[M]):
         if _OWNERS.setdefault(id(machine), self) is not self:
             raise ValueError(f"another Node has this machine: give each Node its own {newest.cls.__name__}()")
         self.cls = type(machine)
+        self.change_count = 0
         self._versions = {each.number: each for each in newest.history()}
         self.id = MachineId(newest.name, newest.number, tuple(each.shape for each in newest.history()))
         self.obstacle: Callable[[int], str | None] = lambda version: None
@@ -187,6 +189,7 @@ class Adapter(Generic[M]):
             raise MachineFailed(self._failure) from error
 
     def _run(self, signature: Signature, arguments: msgspec.Struct) -> bytes:
+        self.change_count += 1
         self._is_shown = self._state is self._machine
         value = signature.run(self._state, arguments)
         codec = signature.result
@@ -253,6 +256,7 @@ class Adapter(Generic[M]):
         return state
 
     def _install(self, version: Version | None, state: Machine) -> None:
+        self.change_count += 1
         self._finish_dumps()
         self._version, self._state, self._is_shown = version, state, False
         if version is None or version is self._newest:
