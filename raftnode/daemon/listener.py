@@ -38,50 +38,70 @@ LOOKUP_TIMEOUT: Final = 10.0
 class Listener:
     """Accepts connections at the address that the settings name. `bind()` comes first."""
 
-    _server: asyncio.Server
     _accept: Callable[[], asyncio.Protocol]
 
     def __init__(self, address: str) -> None:
         """`address` may have the port 0, for the system to choose."""
         self.address = address
-        self._copies: list[asyncio.Server] = []
-        """Further servers for the same sockets."""
+        self._sockets: list[socket.socket] = []
+        self._servers: list[asyncio.Server] = []
+        """Each has a copy of one of the sockets."""
 
     async def bind(self, accept: Callable[[], asyncio.Protocol]) -> None:
         """Bind the port. Raises OSError if it is in use, or if the address is unknown or not of this machine."""
         self._accept = accept
-        self._server = await asyncio.get_running_loop().create_server(
-            accept,
-            await listen_addresses(self.address),
-            _split(self.address)[1],
-            backlog=ACCEPTED_AT_ONCE,
-            start_serving=False,
-        )
-        for listening in self._server.sockets:
-            keep_from_children(listening.fileno())
+        hosts, port = await listen_addresses(self.address), _split(self.address)[1]
+        # Not create_server() with a host: under uvloop it starts threads, and a forked child then crashes at its exit.
+        try:
+            for host in hosts:
+                self._bind(host, port, is_needed=not self._sockets and host == hosts[-1])
+        except OSError:
+            self.close()
+            raise
+
+    def _bind(self, host: str, port: int, *, is_needed: bool) -> None:
+        """Add a socket for an IP address. Unless it `is_needed`, skip a family that the machine does not have."""
+        family = socket.AF_INET6 if ":" in host else socket.AF_INET
+        try:
+            listening = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
+        except OSError as error:
+            if is_needed or error.errno != errno.EAFNOSUPPORT:
+                raise
+            return
+        self._sockets.append(listening)
+        keep_from_children(listening.fileno())
+        listening.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        if family == socket.AF_INET6:
+            listening.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+        # Only a lookup turns the zone of an address such as fe80::1%eth0 into its number.
+        listening.bind(socket.getaddrinfo(host, port)[0][4] if "%" in host else (host, port))
 
     @property
     def port(self) -> int:
         """The port. If the settings say 0, the system chose it."""
-        return int(self._server.sockets[0].getsockname()[1])
+        return int(self._sockets[0].getsockname()[1])
 
     @property
     def bound(self) -> list[str]:
         """Every address that this node listens at."""
-        return [address_text(socket.getsockname()) for socket in self._server.sockets]
+        return [address_text(socket.getsockname()) for socket in self._sockets]
 
     async def serve(self) -> None:
         """Accept connections from now on."""
         loop = asyncio.get_running_loop()
-        await self._server.start_serving()
         servers = 1 if isinstance(loop, asyncio.BaseEventLoop) else UVLOOP_SERVERS
-        for listening in self._server.sockets:
-            for _ in range(servers - 1):
-                same = socket.socket(fileno=os.dup(listening.fileno()))
+        for listening in self._sockets:
+            for _ in range(servers):
+                same = listening.dup()
                 keep_from_children(same.fileno())
-                self._copies.append(await loop.create_server(self._accept, sock=same, backlog=ACCEPT_QUEUE))
-            with socket.socket(fileno=os.dup(listening.fileno())) as same:
-                same.listen(ACCEPT_QUEUE)
+                server = await loop.create_server(
+                    self._accept, sock=same, backlog=ACCEPTED_AT_ONCE, start_serving=False
+                )
+                self._servers.append(server)
+        for server in self._servers:
+            await server.start_serving()
+        for listening in self._sockets:
+            listening.listen(ACCEPT_QUEUE)
 
     async def drain(self) -> None:
         """Accept no more, and wait until each accepted connection has its protocol. Call `close()` afterwards.
@@ -90,16 +110,19 @@ class Listener:
         """
         loop = asyncio.get_running_loop()
         if isinstance(loop, asyncio.BaseEventLoop):
-            for listening in self._server.sockets:
-                loop.remove_reader(listening.fileno())
+            for server in self._servers:
+                for listening in server.sockets:
+                    loop.remove_reader(listening.fileno())
             # One turn of the loop makes the transport, and the next one gives it to the protocol.
             for _ in range(3):
                 await asyncio.sleep(0)
 
     def close(self) -> None:
         """Accept no more. A second call does nothing."""
-        for server in (self._server, *self._copies):
-            server.close()
+        while self._servers:
+            self._servers.pop().close()
+        while self._sockets:
+            self._sockets.pop().close()
 
 
 async def listen_addresses(listen: str) -> list[str]:
