@@ -2,26 +2,24 @@
 
 import asyncio
 import contextlib
+import copy
 import math
 import os
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from types import TracebackType
 from typing import Any, Concatenate, Final, Generic, ParamSpec, Self, TypeVar
 
 from msgspec.structs import astuple
 
-from raftnode.client.arguments import check_seconds
+from raftnode.client.arguments import Duration, check_seconds
 from raftnode.client.cluster import Dispatcher
-from raftnode.client.errors import ClientClosed, ClientError, NotDone, OutcomeUnknown, Refused
-from raftnode.client.guard import ClusterGuard, load_trust
+from raftnode.client.errors import ClientClosed, NotDone, OutcomeUnknown, Refused
 from raftnode.client.transport import Deadline
 from raftnode.config.text import quote
-from raftnode.daemon.loop import DRAIN_TIMEOUT
 from raftnode.embedded.adapter import Adapter
+from raftnode.embedded.lifecycle import Lifecycle
 from raftnode.embedded.machine import Machine
-from raftnode.embedded.network import NodeNetwork
 from raftnode.embedded.opening import Opening
-from raftnode.embedded.thread import NodeFailed, NodeThread, way_back
 from raftnode.machine.protocol import CommandRefused
 from raftnode.wire.client import (
     ChangeMembers,
@@ -36,11 +34,13 @@ from raftnode.wire.client import (
     TransferLeadership,
     TriggerSnapshot,
 )
-from raftnode.wire.codes import Refusal, dial_refusal
-from raftnode.wire.hello import REJECT_INSTANCE
+from raftnode.wire.codes import Refusal
 
 LONG_S: Final = 60.0
 """How long a new member may take to catch up, and a snapshot to be written, by default."""
+
+CATCH_UP_SHARE: Final = 0.9
+"""How much of the time of `with_timeout()` a new member may take. The rest is for the leader's answer."""
 
 M = TypeVar("M", bound=Machine)
 P = ParamSpec("P")
@@ -62,7 +62,7 @@ class Node(Generic[M]):
     Commands run in the program's event loop. Sockets and files are served by a thread, so a slow disk does not delay
     the program. That thread also calls the machine's `dump()` and `load()`, never during a command.
 
-    Each call ends within the setting `limits.request_timeout`, unless it has a `timeout`.
+    Each call ends within the setting `limits.request_timeout`, unless it has a `timeout`: see `with_timeout()`.
     """
 
     def __init__(
@@ -99,7 +99,7 @@ class Node(Generic[M]):
         Only a new directory needs `members` or `join`. Afterwards, the log says who is a member.
         """
         self._adapter = Adapter(machine)
-        self._opening = Opening.of(
+        opening = Opening.of(
             data_dir,
             astuple(self._adapter.id),
             name=name,
@@ -111,76 +111,32 @@ class Node(Generic[M]):
             settings=settings,
             credentials=credentials,
         )
-        self._thread: NodeThread | None = None
-        self._loop: asyncio.AbstractEventLoop | None = None
-        self._network: NodeNetwork | None = None
-        self._dispatcher: Dispatcher | None = None
-        """None while the node takes no calls."""
-        self._failure_is_known = False
-
-    # Start and stop.
+        self._lifecycle = Lifecycle(opening, self._adapter)
+        self._timeout: float | None = None
 
     async def __aenter__(self) -> Self:
-        if self._thread is not None:
-            raise RuntimeError("a Node runs once, because its machine has changed: make a new Node and a new machine")
-        self._loop = asyncio.get_running_loop()
-        self._thread = thread = NodeThread(self._opening, self._adapter)
-        thread.start()
-        try:
-            await asyncio.wait((thread.started, thread.ended), return_when=asyncio.FIRST_COMPLETED)
-            if thread.ended.done():
-                raise thread.ended.result() or NodeFailed(f"node {self._opening.name} has stopped")
-            self._connect(thread)
-        except BaseException:
-            await self._stop(thread)
-            raise
+        await self._lifecycle.start()
         return self
-
-    def _connect(self, thread: NodeThread) -> None:
-        def warn(text: str) -> None:
-            thread.log.write("warn", "client.warning", {"reason": text})
-
-        status = thread.status
-        has_tls = status.tls is not None and status.tls.mode != "off"
-        trust = load_trust(self._opening.tls_directory if has_tls else None)
-        guard = ClusterGuard(status.cluster_id, trust=trust)
-        guard.on_left_out = warn
-        if trust is not None:
-            trust.on_expired = warn
-        self._network = network = NodeNetwork(guard, thread)
-        endpoints = dict.fromkeys([status.address, *(member.address for member in status.members if member.address)])
-        self._dispatcher = Dispatcher(list(endpoints), network, explain_s=0.0)
-        thread.ended.add_done_callback(lambda _: network.close())
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         """Stop the node. If it has failed and the program has not seen that, raise NodeFailed."""
-        failure = await self._stop(self._started())
-        if failure is not None and error is None and not self._failure_is_known:
-            raise failure
+        await self._lifecycle.stop()
+        if error is None:
+            self._lifecycle.raise_unseen_failure()
 
-    async def _stop(self, thread: NodeThread) -> NodeFailed | None:
-        self._dispatcher = None
-        thread.stop()
-        patience = thread.settings.election_timeout_max + DRAIN_TIMEOUT + thread.settings.request_timeout
-        try:
-            await asyncio.wait((thread.ended,), timeout=patience)
-        finally:
-            thread.detach()
-            if self._network is not None:
-                self._network.close()
-        if thread.ended.done():
-            return thread.ended.result()
-        return NodeFailed(
-            f"node {self._opening.name} did not stop within {patience:g} s: its disk may hang; "
-            f"{self._opening.path} stays locked until the disk answers or this process ends"
-        )
+    def with_timeout(self, timeout: Duration) -> Self:
+        """Return a handle for the same node, whose calls and waits each end within `timeout` seconds.
 
-    def _started(self) -> NodeThread:
-        if self._thread is None or self._network is None:
-            raise RuntimeError("this Node has not started: use it in an `async with` block")
-        return self._thread
+            await node.with_timeout(2).apply(Counters.add, "visits")
+
+        The time may be longer than `limits.request_timeout`, and replaces the default `timeout` of a method. A call
+        that runs out of time raises NotDone or OutcomeUnknown, and a wait raises TimeoutError.
+        """
+        handle = copy.copy(self)
+        handle._timeout = check_seconds("timeout", timeout)
+        return handle
 
     # What the node knows.
 
@@ -199,14 +155,45 @@ class Node(Generic[M]):
 
         Another node may have taken over already. Only a command can decide that something happens once.
         """
-        if self._thread is None or self._dispatcher is None or self._thread.ended.done():
-            return None
-        status = self._thread.status
-        return next((member.name for member in status.members if member.id == status.leader_id), None)
+        return self._lifecycle.started().leader if self._lifecycle.is_running else None
 
     def status(self) -> NodeStatus:
         """Return this node's role, term, indexes and members. The indexes may be 50 ms old."""
-        return self._started().status
+        return self._lifecycle.started().status
+
+    # Waits.
+
+    @property
+    def change_count(self) -> int:
+        """A number that grows when this node runs a command or loads a snapshot. Nodes have different numbers."""
+        return self._adapter.change_count
+
+    async def wait_for_change(self, seen: int, *, timeout: Duration | None = None) -> int:
+        """Wait until `change_count` is not `seen`, and return it. Read the count before the state, to miss no change.
+
+            seen = node.change_count
+            while not node.machine.jobs:
+                seen = await node.wait_for_change(seen)
+
+        One return may cover many commands. A command counts even if it leaves the state as it was.
+
+        Raises TimeoutError after `timeout` seconds, and NotDone if the node stops, fails or is removed.
+        """
+        event, seconds = self._lifecycle.started().state_changed, self._seconds(timeout)
+        return await self._lifecycle.until_changed("the state", event, lambda: self.change_count, seen, seconds)
+
+    @property
+    def leader_change_count(self) -> int:
+        """A number that grows when this node learns of a leader or loses it, even if the same one is elected again."""
+        return self._lifecycle.started().leader_change_count
+
+    async def wait_for_leader_change(self, seen: int, *, timeout: Duration | None = None) -> int:
+        """Wait until `leader_change_count` is not `seen`, and return it. Read the count before `leader`.
+
+        Raises as `wait_for_change()` does.
+        """
+        event, seconds = self._lifecycle.started().leader_changed, self._seconds(timeout)
+        return await self._lifecycle.until_changed("the leader", event, lambda: self.leader_change_count, seen, seconds)
 
     @property
     def failed(self) -> Coroutine[Any, Any, None]:
@@ -214,12 +201,7 @@ class Node(Generic[M]):
 
         It returns if the node is stopped in order.
         """
-        return self._until_failed(self._started())
-
-    async def _until_failed(self, thread: NodeThread) -> None:
-        if (failure := await asyncio.shield(thread.ended)) is not None:
-            self._failure_is_known = True
-            raise failure
+        return self._lifecycle.until_ended()
 
     # Commands and reads.
 
@@ -248,7 +230,7 @@ class Node(Generic[M]):
             finally:
                 turns.give_back(token)
         except (ClientClosed, NotDone, OutcomeUnknown) as error:
-            raise self._explained(error) from None
+            raise self._lifecycle.explained(error) from None
         try:
             return self._adapter.decode(method, written.result)
         except CommandRefused as error:
@@ -256,125 +238,106 @@ class Node(Generic[M]):
 
     async def refresh(self) -> None:
         """Wait until `machine` has every command that ended before this call, on any node. Raises NotDone."""
-        dispatcher, deadline = self._begin()
-        index = (await self._ask(dispatcher.call_leader(_REFRESH, deadline))).applied_index
-        thread = self._started()
+        await self._refresh(*self._begin())
+
+    async def _refresh(self, dispatcher: Dispatcher, deadline: Deadline) -> None:
+        index = (await self._lifecycle.ask(dispatcher.call_leader(_REFRESH, deadline))).applied_index
+        thread = self._lifecycle.started()
         if thread.has_applied(index):
             return
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(deadline.remaining()):
                 await thread.applied(index)
         if not thread.has_applied(index):
-            late = f"{self._opening.name} has not applied entry {index} within {deadline.seconds:g} s"
-            raise NotDone(self._why_stopped() or f"{late}; see why: raftctl doctor -e {quote(thread.status.address)}")
+            late = f"{self._lifecycle.name} has not applied entry {index} within {deadline.seconds:g} s"
+            advice = f"see why: raftctl doctor -e {quote(thread.status.address)}"
+            raise NotDone(self._lifecycle.why_stopped() or f"{late}; {advice}")
 
     # Operations. They raise NotDone, OutcomeUnknown and Refused, and it is safe to repeat them.
 
-    async def add_member(self, name: str, address: str, *, observer: bool = False, timeout: float = LONG_S) -> None:
-        """Add a voter, or an observer. Start its `Node` with `join=`, before or during this call.
+    async def add_member(self, name: str, address: str, *, observer: bool = False, timeout: Duration = LONG_S) -> None:
+        """Add a voter, or an observer. Start its node with `join=`, before or during this call.
 
         A voter is a learner at first, and gets its vote when it has caught up. If that takes longer than `timeout`
         seconds, it stays a learner and the call raises Refused.
         """
         if not isinstance(name, str) or not isinstance(address, str):
             raise TypeError("a member's name and address must be str")
-        deadline = Deadline(check_seconds("timeout", timeout))
+        seconds = self._long_seconds(timeout)
+        catch_up = Deadline(seconds if self._timeout is None else min(seconds, self._timeout * CATCH_UP_SHARE))
+        _, deadline = self._begin()
         action = MemberAction.ADD_OBSERVER if observer else MemberAction.ADD_LEARNER
-        added = await self._change(MemberOperation(action, name=name, address=address))
+        added = await self._change(MemberOperation(action, name=name, address=address), deadline)
         if not observer:
-            await self._promote(_find(added.members, name).id, deadline)
-        await self._follow()
+            await self._promote(_find(added.members, name).id, catch_up, deadline)
+        await self._follow(deadline)
 
-    async def _promote(self, member: int, deadline: Deadline) -> None:
+    async def _promote(self, member: int, catch_up: Deadline, deadline: Deadline) -> None:
         while True:
             try:
                 # A leader holds a request only for a while.
-                await self._change(MemberOperation(MemberAction.PROMOTE, member), min(deadline.remaining(), LONG_S))
+                wait = min(catch_up.remaining(), LONG_S)
+                await self._change(MemberOperation(MemberAction.PROMOTE, member), deadline, wait)
                 return
             except Refused as error:
-                if error.reason_code != Refusal.NOT_CAUGHT_UP or deadline.passed:
+                if error.reason_code != Refusal.NOT_CAUGHT_UP or catch_up.passed:
                     raise
 
     async def remove_member(self, name: str) -> None:
         """Remove a member for good. Raises Refused if there is none, or if the cluster would lose its quorum."""
-        await self._change(MemberOperation(MemberAction.REMOVE, await self._id_of(name)))
-        if name != self._opening.name:
-            await self._follow()
+        dispatcher, deadline = self._begin()
+        member = await self._id_of(name, dispatcher, deadline)
+        await self._change(MemberOperation(MemberAction.REMOVE, member), deadline)
+        if name != self._lifecycle.name:
+            await self._follow(deadline)
 
     async def transfer_leadership(self, name: str | None = None) -> None:
         """Make the voter `name` the leader; None: the other voter with the longest log."""
-        target = 0 if name is None else await self._id_of(name)
         dispatcher, deadline = self._begin()
-        await self._ask(dispatcher.call_leader(TransferLeadership(0, target), deadline))
-        await self._follow()
+        target = 0 if name is None else await self._id_of(name, dispatcher, deadline)
+        await self._lifecycle.ask(dispatcher.call_leader(TransferLeadership(0, target), self._step(deadline)))
+        await self._follow(deadline)
 
-    async def snapshot(self, *, timeout: float = LONG_S) -> SnapshotInfo:
+    async def snapshot(self, *, timeout: Duration = LONG_S) -> SnapshotInfo:
         """Save this node's state on its disk, and shorten its log. The node also does this regularly."""
-        dispatcher, _ = self._begin()
-        deadline = Deadline(check_seconds("timeout", timeout))
-        return (await self._ask(dispatcher.call_node(self.status().address, TriggerSnapshot(0), deadline))).snapshot
+        deadline = Deadline(self._long_seconds(timeout))
+        call = self._lifecycle.dispatcher().call_node(self.status().address, TriggerSnapshot(0), deadline)
+        return (await self._lifecycle.ask(call)).snapshot
 
-    async def _id_of(self, name: str) -> int:
-        dispatcher, deadline = self._begin()
-        return _find((await self._ask(dispatcher.leader_status(deadline))).members, name).id
+    async def _id_of(self, name: str, dispatcher: Dispatcher, deadline: Deadline) -> int:
+        return _find((await self._lifecycle.ask(dispatcher.leader_status(deadline))).members, name).id
 
-    async def _change(self, operation: MemberOperation, wait: float = 0.0) -> MembersChanged:
-        dispatcher, deadline = self._begin()
+    async def _change(self, operation: MemberOperation, deadline: Deadline, wait: float = 0.0) -> MembersChanged:
         request = ChangeMembers(0, [operation], wait_ms=math.ceil(wait * 1000))
-        return await self._ask(dispatcher.call_leader(request, Deadline(wait + deadline.seconds)))
+        return await self._lifecycle.ask(self._lifecycle.dispatcher().call_leader(request, self._step(deadline, wait)))
 
-    async def _follow(self) -> None:
+    async def _follow(self, deadline: Deadline) -> None:
         """Let `status()` and `leader` show an operation. It is done even if this node cannot follow now."""
         with contextlib.suppress(NotDone):
-            await self.refresh()
+            await self._refresh(self._lifecycle.dispatcher(), self._step(deadline))
+
+    # Time limits.
 
     def _begin(self) -> tuple[Dispatcher, Deadline]:
         """Return what a call needs. Raises NotDone if the node takes no calls."""
-        thread = self._started()
-        if asyncio.get_running_loop() is not self._loop:
-            raise RuntimeError("call a Node in the event loop that started it: see asyncio.run_coroutine_threadsafe()")
-        if self._dispatcher is None or thread.ended.done() or thread.shut_out:
-            raise NotDone(self._why_stopped())
-        return self._dispatcher, Deadline(thread.settings.request_timeout)
+        lifecycle, seconds = self._lifecycle, self._timeout
+        dispatcher = lifecycle.dispatcher()
+        return dispatcher, Deadline(lifecycle.started().settings.request_timeout if seconds is None else seconds)
 
-    async def _ask(self, call: Awaitable[T]) -> T:
-        try:
-            return await call
-        except (ClientClosed, NotDone, OutcomeUnknown) as error:
-            raise self._explained(error) from None
+    def _step(self, deadline: Deadline, wait: float = 0.0) -> Deadline:
+        """Return the deadline for one request of an operation. After `with_timeout()`, they all share `deadline`."""
+        return Deadline(wait + deadline.seconds) if self._timeout is None else deadline
 
-    def _explained(self, error: ClientError) -> ClientError:
-        """Return the error of a call, with the reason if the node's end or a lost directory has caused it."""
-        if isinstance(error, ClientClosed):
-            return NotDone(self._why_stopped())
-        if isinstance(error, NotDone):
-            reason = self._why_stopped() or _why_apart(self.status())
-            return NotDone(reason) if reason else error
-        if self._dispatcher is None or self._started().ended.done():
-            return OutcomeUnknown(f"the call was under way, and may take effect: {self._why_stopped()}")
-        return error
+    def _seconds(self, timeout: Duration | None) -> float | None:
+        """Return the shorter of an argument and the time of `with_timeout()`; None: there is neither."""
+        if timeout is None:
+            return self._timeout
+        return min(check_seconds("timeout", timeout), math.inf if self._timeout is None else self._timeout)
 
-    def _why_stopped(self) -> str:
-        """Return why the node takes no calls; empty: it takes them."""
-        thread = self._started()
-        if thread.ended.done() and (failure := thread.ended.result()) is not None:
-            self._failure_is_known = True
-            return str(failure)
-        if self._dispatcher is None:
-            return f"node {self._opening.name} was stopped"
-        return thread.shut_out and f"{thread.shut_out}; {way_back(self._opening.name)}"
-
-
-def _why_apart(status: NodeStatus) -> str:
-    """Return why a node has no leader, if it and other members refuse each other's directories; else empty."""
-    names = [member.name for member in status.members if dial_refusal(status, member.id) == REJECT_INSTANCE]
-    if status.leader_id or not names:
-        return ""
-    return (
-        f"there is no leader, and {status.node_name} and {', '.join(names)} refuse each other, because one side has "
-        "lost its data and was formatted again; keep all directories, and see which: "
-        f"raftctl doctor -e {quote(status.address)}; then see A LOST DIRECTORY in raftnode-embedded(7)"
-    )
+    def _long_seconds(self, timeout: Duration) -> float:
+        """Return the same for an argument with the default LONG_S, which a longer `with_timeout()` replaces too."""
+        seconds = self._seconds(None if timeout is LONG_S else timeout)
+        return LONG_S if seconds is None else seconds
 
 
 def _find(members: list[MemberStatus], name: str) -> MemberStatus:

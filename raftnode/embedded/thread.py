@@ -16,6 +16,7 @@ import signal
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager
 from functools import partial
 from heapq import heappop, heappush
 from itertools import count
@@ -43,7 +44,7 @@ from raftnode.embedded.opening import Opening
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.replica import Replica
 from raftnode.storage.data_dir import DataDir
-from raftnode.storage.filesystem import NoSpaceError
+from raftnode.storage.filesystem import LockHeldError, NoSpaceError
 from raftnode.storage.forks import guard_forks
 from raftnode.storage.ownership import denials_explained
 from raftnode.wire.client import NodeStatus
@@ -64,6 +65,11 @@ _TLS_ADVICE: Final = (
     'or, on a network that you trust, settings={"tls": {"mode": "off"}}'
 )
 
+_ONE_PROCESS: Final = (
+    "a node runs in one process, so a web server needs one worker and no reloader: "
+    "see WEB FRAMEWORKS in raftnode-embedded(7)"
+)
+
 T = TypeVar("T")
 
 
@@ -80,8 +86,12 @@ class NodeThread:
     status: NodeStatus
     """The node's latest status. It exists once `started` is done."""
 
-    def __init__(self, opening: Opening, adapter: Adapter[Any]) -> None:
+    def __init__(
+        self, opening: Opening, adapter: Adapter[Any], changing: Callable[[], AbstractContextManager[object]]
+    ) -> None:
+        """The node's thread is in a `changing()` block while the machine changes."""
         self._opening = opening
+        self._changing = changing
         self._adapter = adapter
         adapter.obstacle = self._obstacle
         self.machine_id: MachineTuple | None = opening.machine
@@ -103,6 +113,12 @@ class NodeThread:
         """Done when the node has closed its files. The result is why it failed; None: it was stopped."""
         self.shut_out = ""
         """Why the other members refuse this node; empty: they do not."""
+        self.leader: str | None = None
+        """The leader's name in `status`."""
+        self.leader_change_count = 0
+        self._leader_term = 0
+        self.state_changed, self.leader_changed = asyncio.Event(), asyncio.Event()
+        """They wake their present waiters and never stay set. Both also do that when the node ends or is shut out."""
         self.calls = LocalCalls(lambda: self.status.address, self._submit)
         self._applied = 0
         self._readers: list[tuple[int, int, asyncio.Future[None]]] = []
@@ -128,6 +144,7 @@ class NodeThread:
         """Begin to stop. `ended` is done afterwards."""
         self._must_stop = True
         _soon(self._loop, self._stop.set)
+        self._wake_all()
 
     def detach(self) -> None:
         """Keep a node that does not stop from changing the machine any more."""
@@ -155,15 +172,21 @@ class NodeThread:
             if not (future := heappop(readers)[2]).done():
                 future.set_result(None)
 
-    def _end(self, failure: NodeFailed | None) -> None:
-        self.ended.set_result(failure)
+    def end(self, failure: NodeFailed | None) -> None:
+        """Set `ended`, unless it is done, and end every wait."""
+        if not self.ended.done():
+            self.ended.set_result(failure)
         self._deliver(())
+        self._wake_all()
+
+    def _wake_all(self) -> None:
+        _wake(self.state_changed)
+        _wake(self.leader_changed)
 
     # In the node's thread.
 
     def _run(self) -> None:
-        # Signals are for the program's threads. And a closed connection must not end a program that heeds SIGPIPE.
-        signal.pthread_sigmask(signal.SIG_BLOCK, {*handled(), signal.SIGCHLD, signal.SIGPIPE, signal.SIGXFSZ})
+        block_signals()
         failure = None
         try:
             with denials_explained(str(self._opening.path)):
@@ -173,7 +196,7 @@ class NodeThread:
         if error is not None:
             failure = NodeFailed(_explain(self._opening.name, error))
             failure.__cause__ = error
-        _soon(self._program, partial(self._end, failure))
+        _soon(self._program, partial(self.end, failure))
 
     def _serve(self) -> BaseException | None:
         self.settings, self._values = self._opening.read_settings()
@@ -256,7 +279,8 @@ class NodeThread:
 
     def _essentials(self) -> tuple[object, ...]:
         replica, node = self._replica, self._replica.node
-        return node.role, node.leader_id, node.configuration, replica.snapshots.newest, replica.directory.shut_out
+        leadership = node.role, node.leader_id, node.current_term
+        return leadership, node.configuration, replica.snapshots.newest, replica.directory.shut_out
 
     def _show_figures(self) -> None:
         self._shows_later = False
@@ -265,8 +289,16 @@ class NodeThread:
 
     def _show(self) -> None:
         self._shown = self._essentials()
-        self.shut_out = self._replica.directory.shut_out
-        self.status = self._replica.status(None)
+        was_shut_out, self.shut_out = self.shut_out, self._replica.directory.shut_out
+        self.status = status = self._replica.status(None)
+        leader = next((member.name for member in status.members if member.id == status.leader_id), None)
+        if leader != self.leader or (leader is not None and status.term != self._leader_term):
+            # In this order: the program reads the count first, and then the leader.
+            self.leader, self._leader_term = leader, status.term
+            self.leader_change_count += 1
+            _soon(self._program, partial(_wake, self.leader_changed))
+        if self.shut_out and not was_shut_out:
+            _soon(self._program, self._wake_all)
 
     def _in_program(self, work: Callable[[], T]) -> T:
         """Run `work` in the program's loop, and wait for its result."""
@@ -279,19 +311,32 @@ class NodeThread:
             try:
                 if not self._is_detached:
                     results.append(work())
+                    _wake(self.state_changed)
             except Exception as error:
                 errors.append(error)
             finally:
                 # Also after a KeyboardInterrupt, which goes on to the program. The node then fails.
                 done.release()
 
-        _soon(self._program, run)
-        while not done.acquire(timeout=LOOK_SECONDS):
-            if self._program.is_closed():
-                raise MachineFailed("the program closed its event loop before it stopped the node")
-        if not results:
-            raise errors[0] if errors else MachineFailed("the program was interrupted while the machine changed")
+        # This thread waits for readers, not the program's loop, so that calls still end at their deadlines.
+        with self._changing():
+            _soon(self._program, run)
+            while not done.acquire(timeout=LOOK_SECONDS):
+                if self._program.is_closed():
+                    raise MachineFailed("the program closed its event loop before it stopped the node")
+            if not results:
+                raise errors[0] if errors else MachineFailed("the program was interrupted while the machine changed")
         return results[0]
+
+
+def block_signals() -> None:
+    """Leave signals to the program's threads. And a closed connection must not end a program that heeds SIGPIPE."""
+    signal.pthread_sigmask(signal.SIG_BLOCK, {*handled(), signal.SIGCHLD, signal.SIGPIPE, signal.SIGXFSZ})
+
+
+def _wake(event: asyncio.Event) -> None:
+    event.set()
+    event.clear()
 
 
 def _soon(loop: asyncio.AbstractEventLoop | None, work: Callable[[], object]) -> None:
@@ -314,6 +359,8 @@ def _explain(name: str, error: BaseException) -> str:
     if isinstance(error, CommandError):
         own = {"E_TLS_MISSING": _TLS_ADVICE, "E_LOST_DATA": f"{MOUNT}; otherwise {way_back(name)}"}
         advice = own.get(error.code, error.next_step)
+        if error.__cause__ is not None and isinstance(error.__cause__.__cause__, LockHeldError):
+            advice = f"{advice}; {_ONE_PROCESS}"
         return f"{error.what}: {'; '.join((error.why, *error.details, advice))}"
     if isinstance(error, MachineFailed):
         return f"node {name} has stopped: {error}"

@@ -128,7 +128,7 @@ def test_more_calls_than_one_connection_may_have_need_no_second_try(alone: Alone
         async with alone(settings={"limits": {"requests_in_flight": 2, "request_timeout": 60}}) as node:
             await node.apply(Counters.add, "x")
             await asyncio.gather(*(node.refresh() for _ in range(20)))
-            assert node._network.guard.activity.retries == 0
+            assert node._lifecycle.dispatcher().network.guard.activity.retries == 0
 
     asyncio.run(main())
 
@@ -342,13 +342,11 @@ def test_a_stuck_disk_stops_neither_the_loop_nor_a_call(alone: Alone, disk: Disk
             await node.apply(Counters.add, "x")
             disk.works.clear()
             before = disk.syncs
-            with pytest.MonkeyPatch.context() as patch:
-                patch.setitem(vars(node._started().settings), "request_timeout", 0.2)
-                with pytest.raises(OutcomeUnknown):
-                    await node.apply(Counters.add, "x")
-                await until(lambda: disk.syncs > before)
-                with pytest.raises(NotDone):
-                    await node.refresh()
+            with pytest.raises(OutcomeUnknown):
+                await node.with_timeout(0.2).apply(Counters.add, "x")
+            await until(lambda: disk.syncs > before)
+            with pytest.raises(NotDone):
+                await node.with_timeout(0.2).refresh()
             disk.works.set()
             assert await node.apply(Counters.add, "x") == 3
 
@@ -468,7 +466,7 @@ def test_the_daemon_and_a_node_refuse_each_others_directories(alone: Alone, tmp_
 def test_the_second_program_names_the_process_that_has_the_directory(alone: Alone) -> None:
     async def main() -> None:
         async with alone() as node:
-            with pytest.raises(NodeFailed, match=f"in use by process {os.getpid()}"):
+            with pytest.raises(NodeFailed, match=f"in use by process {os.getpid()}.*one worker"):
                 await alone().__aenter__()
             assert await node.apply(Counters.add, "x") == 1
 

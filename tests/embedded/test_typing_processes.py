@@ -10,7 +10,7 @@ import raftnode
 PROGRAM = """
 from typing import assert_type
 
-from raftnode.embedded import Machine, Node, command
+from raftnode.embedded import BlockingNode, Machine, Node, command
 
 
 class Counters(Machine):
@@ -47,6 +47,16 @@ async def main() -> None:
         await node.apply(Counters.add)  # type: ignore[call-arg]
         await node.apply(Counters.add, "a", other=1)  # type: ignore[call-arg]
         await node.apply(Other.clear)  # type: ignore[arg-type]
+        assert_type(await node.with_timeout(2).apply(Counters.add, "a"), int)
+        await node.with_timeout(2).apply(Counters.add, "a", timeout=2)  # type: ignore[call-arg]
+
+
+with BlockingNode("data", Counters(), name="a") as blocking, blocking.reading() as machine:
+    assert_type(machine, Counters)
+    assert_type(blocking.start(), BlockingNode[Counters])
+    assert_type(blocking.with_timeout(2).apply(Counters.find, method="a"), list[str] | None)
+    blocking.apply(Counters.add, 1)  # type: ignore[arg-type]
+    blocking.apply(Other.clear)  # type: ignore[arg-type]
 """
 
 
