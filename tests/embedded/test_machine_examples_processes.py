@@ -1,8 +1,9 @@
-"""The three programs with which examples/embedded begins."""
+"""The programs with which examples/embedded begins."""
 
 import ast
 import contextlib
 import importlib
+import select
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -58,6 +59,21 @@ def test_jobs_are_finished_in_order(tmp_path: Path) -> None:
     with programs(tmp_path, "a") as start:
         worker = start("job_queue.py", "a")
         assert [line(worker), line(worker)] == ["finished job 1: greet a", "finished job 2: greet a"]
+
+
+def test_a_background_job_runs_on_the_leader_and_moves_when_that_dies(tmp_path: Path) -> None:
+    def next_worker() -> tuple[Popen[str], int]:
+        output = select.select(list(running), [], [], READY_SECONDS)[0][0]
+        process = running.pop(output)
+        while not (found := line(process)).startswith("report "):
+            assert found, "the program has ended"
+        return process, int(found.split()[1])
+
+    with programs(tmp_path, "abc") as start:
+        running = {process.stdout: process for process in (start("leader_job.py", name) for name in "abc")}
+        leader, first = next_worker()
+        leader.kill()
+        assert next_worker()[1] > first
 
 
 def test_a_job_goes_to_another_worker_after_its_lease(monkeypatch: pytest.MonkeyPatch) -> None:
