@@ -200,7 +200,8 @@ class _MachineReader:
         self._contents.state_bytes += sum(map(len, self._pieces.feed(data)))
 
     def finish(self) -> None:
-        self._contents.machine = self._pieces.finish()
+        self._contents.machine = header = self._pieces.finish()
+        self._contents.level = header.level
 
 
 class _StoreReader:

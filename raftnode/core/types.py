@@ -14,7 +14,7 @@ NodeId = int
 Term = int
 Index = int
 
-FEATURE_LEVEL: Final = 2
+FEATURE_LEVEL: Final = 3
 """The newest feature level that this program knows. A cluster begins at level 1, that of 0.1.0.
 
 A log entry of the kind LEVEL raises it, once all members know the new level. See `raftnode.replica.levels`.

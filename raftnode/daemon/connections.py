@@ -60,7 +60,7 @@ class FramedConnection(asyncio.Protocol):
     _deadline: asyncio.TimerHandle
     """Closes the connection if the other side does not introduce itself in time."""
 
-    def __init__(self, handler: ConnectionHandler) -> None:
+    def __init__(self, handler: ConnectionHandler, first_bytes_max: int = HELLO_BYTES_MAX) -> None:
         self.handler = handler
         self.remote = "?"
         self.version = ""
@@ -72,7 +72,7 @@ class FramedConnection(asyncio.Protocol):
         """Whether incoming data goes through `_open()`, which decides whether and when a handshake takes place."""
         self._bytes_given = 0
         """How many bytes were given to the transport, which buffers them until the other side takes them."""
-        self._decoder = FrameDecoder(first_bytes_max=HELLO_BYTES_MAX)
+        self._decoder = FrameDecoder(first_bytes_max=first_bytes_max)
         self._is_partial = False
         """Whether the last frame has arrived only in part."""
         self._frames: list[bytes] = []

@@ -13,7 +13,7 @@ from raftnode.core.messages import (
     RequestVoteResponse,
 )
 from raftnode.daemon.connections import HELLO_TIMEOUT, ConnectionHandler, FramedConnection
-from raftnode.wire.frame import FrameError
+from raftnode.wire.frame import FRAME_BYTES_MAX, HELLO_BYTES_MAX, FrameError
 from raftnode.wire.hello import RECEIVING, Hello, Rejected, Welcome, decode_hello_answer
 from raftnode.wire.peer import PeerMessage, PeerRequest, decode_message
 from raftnode.wire.tls import Credentials, TlsError, TlsStream
@@ -83,7 +83,8 @@ class Dialed(FramedConnection):
 
     def __init__(self, handler: DialedHandler, peer: int, hello: Hello, credentials: Credentials | None = None) -> None:
         """With `credentials`, the connection uses TLS."""
-        super().__init__(handler)
+        # The Welcome of an embedded node has the declarations of its machine.
+        super().__init__(handler, HELLO_BYTES_MAX if hello.machine is None else FRAME_BYTES_MAX)
         self.peer = peer
         self.ready = False
         """Whether the peer has accepted this node."""

@@ -8,7 +8,7 @@ from raftnode.config.settings import NodeSettings
 from raftnode.daemon.loop import Runtime
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.replica import Replica
-from raftnode.wire.hello import MachineTuple
+from raftnode.wire.calls import MachineId
 
 
 class SettingsSource(Protocol):
@@ -27,7 +27,7 @@ class Host(Protocol):
     """The program around a node. Only the host may change what belongs to the whole process, such as its signals."""
 
     machine: SessionMachine
-    machine_id: MachineTuple | None
+    machine_id: MachineId | None
     """None: the key-value store."""
     runtime_type: type[Runtime]
     replica_type: Callable[..., Replica]

@@ -29,11 +29,10 @@ from raftnode.config.interrupts import tell_if_interrupted
 from raftnode.config.paths import exists
 from raftnode.config.text import quote
 from raftnode.core.membership import Configuration, make_configuration
-from raftnode.replica.admission import machine_conflict
 from raftnode.storage.data_dir import NodeIdentity, format_data_dir
 from raftnode.storage.format import existing_identity, formatting, leave_template
+from raftnode.wire.calls import MachineId, conflict
 from raftnode.wire.client import ChangeMembers, GetStatus, MemberAction, MemberOperation, MemberStatus, NodeStatus
-from raftnode.wire.hello import MachineTuple
 from raftnode.wire.peer import encode_member_context
 
 if TYPE_CHECKING:
@@ -58,7 +57,7 @@ class JoinRequest:
     timeout: float = 10.0
     credentials: Path | None = None
     """The credentials for TLS; None: those in the data directory, if it has any."""
-    machine: MachineTuple | None = None
+    machine: MachineId | None = None
     """The machine of a program that joins with its embedded node; None: the command, which joins any cluster."""
 
     @property
@@ -203,6 +202,12 @@ def _move(data_dir: Path) -> str:
     return f"move the data away and repeat this command: {move_away(data_dir)}"
 
 
+def _check_machine(request: JoinRequest, leader: NodeStatus) -> None:
+    if reason := conflict(request.machine, MachineId.of(leader.machine, leader.declarations), leader.node_name):
+        what = f"{request.name} cannot join cluster {leader.cluster_name}"
+        raise ConflictError(what, reason, "check the addresses and the program", code="E_MACHINE")
+
+
 async def _ensure_member(
     request: JoinRequest, dispatcher: Dispatcher, deadline: Deadline
 ) -> tuple[NodeStatus, Sequence[MemberStatus]]:
@@ -211,9 +216,9 @@ async def _ensure_member(
     Raises ClientError, and CommandError if its name or address belongs to another member.
     """
     leader = await dispatcher.leader_status(deadline)
-    if request.machine is not None and (reason := machine_conflict(request.machine, leader.machine, leader.node_name)):
-        what = f"{request.name} cannot join cluster {leader.cluster_name}"
-        raise ConflictError(what, reason, "check the addresses and the program", code="E_MACHINE")
+    if request.machine is not None:
+        asked = await dispatcher.call_leader(GetStatus(0, with_declarations=True), deadline)
+        _check_machine(request, asked.status)
     for member in leader.members:
         if request.name == member.name or request.address == member.address:
             _check_resumable(request, member)
@@ -264,7 +269,7 @@ def _format(request: JoinRequest, leader: NodeStatus, members: Sequence[MemberSt
                 address=request.address,
                 capacity=request.capacity,
                 configuration=members_configuration(members),
-                machine=request.machine or leader.machine,
+                machine=request.machine.as_tuple() if request.machine else leader.machine,
             )
             leave_template(request.data_dir)
     return own.id

@@ -42,7 +42,6 @@ from raftnode.daemon.tls_files import TlsFiles
 from raftnode.daemon.tls_watch import TlsWatch
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
-from raftnode.replica.admission import machine_conflict
 from raftnode.replica.events import EVENTS_PER_BOOT, EventLog
 from raftnode.replica.replica import Replica
 from raftnode.storage.data_dir import DataDir, DataDirError
@@ -58,8 +57,9 @@ from raftnode.storage.snapshots import SnapshotStore
 from raftnode.storage.wal import Wal
 from raftnode.storage.witnesses import is_without_data
 from raftnode.wire.address import parse_address
+from raftnode.wire.calls import MachineId, conflict
 from raftnode.wire.frame import HELLO_BYTES_MAX
-from raftnode.wire.hello import PROTOCOL_VERSION, Hello, MachineTuple
+from raftnode.wire.hello import PROTOCOL_VERSION, Hello
 
 LOOK_SECONDS: Final = 1.0
 """How often a node looks whether its data is still in its data directory."""
@@ -112,7 +112,7 @@ def _exit_code(failure: Exception | None) -> int:
 class Daemon:
     """The `Host` of a key-value node that has a process to itself."""
 
-    machine_id: MachineTuple | None = None
+    machine_id: MachineId | None = None
     runtime_type = Runtime
     replica_type: Callable[..., Replica] = Replica
     tls_directory: Path | None = None
@@ -175,10 +175,10 @@ def open_data_dir(path: Path) -> DataDir:
         ) from error
 
 
-def check_machine(data_dir: DataDir, own: MachineTuple | None) -> None:
+def check_machine(data_dir: DataDir, own: MachineId | None) -> None:
     """Raise CommandError if the directory is of another machine than this program's."""
-    found = data_dir.identity.machine
-    if reason := machine_conflict(own, found, "it"):
+    found = MachineId.of(data_dir.identity.machine, data_dir.identity.declarations)
+    if reason := conflict(own, found, "it"):
         daemon = "run its node (raftnode run --data-dir DIR)"
         start = daemon if found is None else "start the program that has its machine"
         advice = f"{start}, or use another directory"
@@ -200,7 +200,9 @@ async def _serve(
     data_dir: DataDir, config: Path, settings: NodeSettings, log: LogWriter, host: Host, opened: ExitStack
 ) -> Exception | None:
     check_machine(data_dir, host.machine_id)
-    identity = replace(data_dir.identity, machine=host.machine_id)
+    identity = data_dir.identity
+    if (own := host.machine_id) is not None:
+        identity = replace(identity, machine=own.as_tuple(), declarations=own.declarations)
     try:
         moves = read_moves(data_dir.path)
     except DataDirError as error:

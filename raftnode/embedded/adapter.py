@@ -9,44 +9,46 @@
 The version of the state is part of the state. The first call in the log sets it, and only an upgrade in the log changes
 it. Until then a newer program runs the older class. So all nodes run the same class for each entry, and a node that
 does not have that class stops.
+
+The feature level is part of the state, too. Below EXACT_LEVEL, every entry and snapshot means what it does in 0.2.0.
 """
 
+import decimal
 import hashlib
+import logging
 import weakref
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
-from typing import Any, Final, Generic, NoReturn, TypeVar
+from typing import Final, Generic, NoReturn, TypeVar
 
 import msgspec
 
-from raftnode.embedded.errors import (
-    CommandFailed,
-    Raised,
-    is_local,
-    pack_error,
-    unpack_error,
-)
+from raftnode.embedded import results
+from raftnode.embedded.errors import LOGGER, is_local
+from raftnode.embedded.fields import reload_inexact
+from raftnode.embedded.isolation import DECIMAL_CONTEXT, OWNERS, isolated
 from raftnode.embedded.machine import Machine
 from raftnode.embedded.signature import Signature
 from raftnode.embedded.snapshot import Dump, StateLoader, piece_chunks
-from raftnode.embedded.values import UNFIT, encode
+from raftnode.embedded.structure import encode
+from raftnode.embedded.values import Codec
 from raftnode.embedded.version import Version, version_of
 from raftnode.machine.errors import MachineFailed
-from raftnode.machine.protocol import CommandRefused, Loader, MachineWatch
-from raftnode.wire.calls import UPGRADE, Call, MachineHeader, MachineId, describe_call, read_call
+from raftnode.machine.protocol import CommandRefused, LevelNeeded, Loader, MachineWatch
+from raftnode.wire.calls import (
+    EXACT_LEVEL,
+    UPGRADE,
+    Call,
+    ExactHeader,
+    MachineHeader,
+    MachineId,
+    describe_call,
+    read_call,
+)
 
 M = TypeVar("M", bound=Machine)
 R = TypeVar("R")
 
-RESULT_BYTES_MAX: Final = 8 * 1024 * 1024
-
-# A result is one of these bytes, and then a value, a Raised, or for the last two a text.
-_RETURNED: Final = b"\x00"
-_RAISED: Final = b"\x01"
-_LOST: Final = b"\x02"
-_REFUSED: Final = b"\x03"
-
-_OWNERS: Final["weakref.WeakValueDictionary[int, Adapter[Any]]"] = weakref.WeakValueDictionary()
-"""The adapter of each machine, by the machine's id(). Two adapters would run each command twice on it."""
+_VERSION: Final = Codec(int, "the result of upgrade")
 
 
 class Adapter(Generic[M]):
@@ -55,6 +57,7 @@ class Adapter(Generic[M]):
     Attributes:
         id: The machine's name, and the versions that this program can run.
         change_count: It grows with each command that runs, each upgrade, and each snapshot that is loaded.
+        level: The cluster's feature level, as far as the log is applied.
         obstacle: A leader asks it before a call may switch the cluster to a version. It returns why not, such as a
             member with an older program, or None. Without it, such a member stops when it reaches the entry.
     """
@@ -63,15 +66,18 @@ class Adapter(Generic[M]):
         if not isinstance(machine, Machine):
             raise TypeError(f"the machine must be an instance of a subclass of Machine, not {machine!r}")
         self._newest = newest = version_of(type(machine))
-        if list(machine.dump()) != list(newest.cls().dump()):
+        if _first_pieces(newest, machine) != _first_pieces(newest, newest.cls()):
             title = newest.cls.__name__
             raise ValueError(f"all nodes must begin with the same state: pass a new {title}() with constant defaults")
-        if _OWNERS.setdefault(id(machine), self) is not self:
+        if OWNERS.setdefault(id(machine), self) is not self:
             raise ValueError(f"another Node has this machine: give each Node its own {newest.cls.__name__}()")
         self.cls = type(machine)
         self.change_count = 0
         self._versions = {each.number: each for each in newest.history()}
-        self.id = MachineId(newest.name, newest.number, tuple(each.shape for each in newest.history()))
+        history = self._versions.values()
+        shapes, declarations = tuple(each.shape for each in history), tuple(each.declarations for each in history)
+        self.id = MachineId(newest.name, newest.number, shapes, declarations)
+        self.level = 1
         self.obstacle: Callable[[int], str | None] = lambda version: None
         self._signatures = {each.method: each for each in newest.commands.values()}
         self._machine = machine
@@ -84,6 +90,8 @@ class Adapter(Generic[M]):
         self._dumps: list[weakref.ref[Dump]] = []
         """The dumps that read `_state` itself."""
         self._failure = ""
+        self._warned: set[str] = set()
+        _warn_of_surroundings(newest)
 
     # The caller's side.
 
@@ -91,7 +99,7 @@ class Adapter(Generic[M]):
     def machine(self) -> M:
         """The object that was passed in, with the present state. Before an upgrade it is migrated from a copy."""
         if not self._is_shown:
-            self._show(self._migrated(self._newest))
+            self._show(isolated(self.level)(self._migrated, self._newest))
         return self._machine
 
     @property
@@ -99,14 +107,44 @@ class Adapter(Generic[M]):
         """The version of the state; 0: no call was applied yet."""
         return self._version.number if self._version else 0
 
+    @property
+    def is_current(self) -> bool:
+        """Whether the state has this program's newest version and feature level. It then keeps them."""
+        return self._version is self._newest and self.level >= EXACT_LEVEL
+
     def encode(self, method: Callable[..., object], args: Sequence[object], kwargs: Mapping[str, object]) -> bytes:
-        """Return the command that calls `method`. Raises TypeError if it is no command or the arguments do not fit."""
+        """Return the command that calls `method`. Raises TypeError if it is no command or the arguments do not fit.
+
+        Raises CommandRefused if the state has an earlier version, in which the call would mean something else.
+        """
         newest = self._newest
         if method is not Machine.upgrade:
-            return self._signature(method).encode(newest.number, args, kwargs)
+            signature = self._signature(method)
+            shape = 0 if self._version is newest else self._earlier_shape(signature)
+            return signature.encode(newest.number, args, kwargs, shape)
         if args or kwargs:
             raise TypeError("upgrade takes no arguments")
         return encode((UPGRADE, newest.number, newest.shape, 1, {"machine": newest.name}))
+
+    def _earlier_shape(self, signature: Signature) -> int:
+        """Return the shape that a command has in the state's version; 0: it has none."""
+        if self._version is None or (earlier := self._version.commands.get(signature.name)) is None:
+            return 0
+        newest = self._newest.number
+        if change := signature.change_since(earlier, f"version {self.version}", f"version {newest}"):
+            raise CommandRefused(
+                f"the cluster runs {self._version.header}, whose command {signature.name} differs ({change}): "
+                f"when all nodes have version {newest}, apply the command upgrade"
+            )
+        return earlier.shape
+
+    def awaits_upgrade(self, method: Callable[..., object]) -> bool:
+        """Return whether `encode()` of this command depends on the state's version, which may still change."""
+        if self._version is self._newest or method is Machine.upgrade:
+            return False
+        own = self._signature(method)
+        earlier = (each.commands.get(own.name, own) for each in self._versions.values())
+        return any(each.declarations != own.declarations for each in earlier)
 
     def decode(self, method: Callable[..., R], result: bytes) -> R:
         """Return the result of a call of `method`, or raise the exception that the command raised.
@@ -114,20 +152,9 @@ class Adapter(Generic[M]):
         Raises CommandRefused if the cluster's version does not have the command: nothing was changed. Raises
         CommandFailed if the command ran, but its result or exception cannot be given.
         """
-        kind, data = result[:1], result[1:]
-        if kind == _REFUSED:
-            raise CommandRefused(data.decode(errors="replace"))
-        if kind == _LOST:
-            raise CommandFailed(data.decode(errors="replace"))
-        read: Any = msgspec.msgpack.decode if method is Machine.upgrade else self._signature(method).result.decode
-        try:
-            if kind == _RETURNED:
-                value: R = read(data)
-                return value
-            raised = msgspec.msgpack.decode(data, type=Raised)
-        except (*UNFIT, RecursionError) as error:
-            raise CommandFailed(_unfit_result(method.__name__, error)) from None
-        raise unpack_error(raised, self._newest.cls.__module__)
+        codec = _VERSION if method is Machine.upgrade else self._signature(method).result
+        value: R = results.read_result(method.__name__, codec, result, self._newest.cls.__module__)
+        return value
 
     def _signature(self, method: Callable[..., object]) -> Signature:
         try:
@@ -142,14 +169,23 @@ class Adapter(Generic[M]):
     # The log's side.
 
     def check(self, command: bytes) -> int:
-        """Raise CommandRefused unless a version that this program has could apply `command`."""
+        """Raise CommandRefused unless a version that this program has could apply `command`.
+
+        Below EXACT_LEVEL, raise LevelNeeded for each valid command.
+        """
         try:
             # The state of a new leader may be behind its log, so any version may be the right one.
-            is_known = any(each.read(command) for each in self._versions.values())
+            found = next(filter(None, (each.read(command) for each in self._versions.values())), None)
         except Exception as error:
             raise CommandRefused(f"the arguments cannot be read: {error!r}") from error
-        if is_known and self._version is not None:
-            return 0
+        if found is None or self._version is None:
+            self._check_version(command, is_known=found is not None)
+        if self.level < EXACT_LEVEL:
+            is_optional = found is None or not found[1].corrections
+            raise LevelNeeded(EXACT_LEVEL, is_optional=is_optional, is_first=self._version is None)
+        return 0
+
+    def _check_version(self, command: bytes, *, is_known: bool) -> None:
         call = read_call(command)
         if call is None or not (is_known or self._is_upgrade(call)):
             raise CommandRefused(self._refusal(call))
@@ -161,7 +197,26 @@ class Adapter(Generic[M]):
             raise CommandRefused(f"the caller has another version {call.version}, and the leader has {self.id}")
         if call.version > self.version and (reason := self.obstacle(call.version)):
             raise CommandRefused(reason)
-        return 0
+
+    def raise_level(self, level: int) -> None:
+        """Keep values exactly from here on. All nodes do this at the same place in the log."""
+        self.level = max(self.level, level)
+
+    def reload(self) -> None:
+        """Make the state that of a node that has just loaded a snapshot below EXACT_LEVEL."""
+        if self._version is not None and not self._version.has_own_dump:
+            isolated(self.level)(reload_inexact, self._state, self.warn_of_loss)
+            self._is_shown = self._state is self._machine
+            self.change_count += 1
+
+    def warn_of_loss(self, what: str, loss: str) -> None:
+        """Log once that a field or an argument loses something, because the cluster is below EXACT_LEVEL."""
+        if what not in self._warned:
+            self._warned.add(what)
+            logging.getLogger(LOGGER).warning(
+                f"{what} is not kept exactly: {loss}; the cluster keeps values as version 0.2.0 does, until the first "
+                "call after all members have started with a later version"
+            )
 
     def apply(self, index: int, command: bytes) -> bytes:
         """Run the call of log entry `index`, and return its result. It never raises for bytes that are no call.
@@ -170,6 +225,10 @@ class Adapter(Generic[M]):
         """
         if self._failure:
             raise MachineFailed(self._failure)
+        result: bytes = isolated(self.level)(self._apply, index, command)
+        return result
+
+    def _apply(self, index: int, command: bytes) -> bytes:
         try:
             if self._dumps:
                 self._finish_dumps()
@@ -191,32 +250,19 @@ class Adapter(Generic[M]):
     def _run(self, signature: Signature, arguments: msgspec.Struct) -> bytes:
         self.change_count += 1
         self._is_shown = self._state is self._machine
-        value = signature.run(self._state, arguments)
-        codec = signature.result
-        try:
-            # A float may be an int here, and a float on a node that has loaded a snapshot.
-            data = codec.encode(codec.decode(encode(value)) if codec.has_floats else value)
-        except UNFIT as error:
-            return _LOST + _unfit_result(signature.name, error).encode(errors="replace")
-        if len(data) > RESULT_BYTES_MAX:
-            reason = f"its result has {len(data)} bytes, and the limit is {RESULT_BYTES_MAX}"
-            return _LOST + f"{signature.name} was applied, but {reason}".encode()
-        return _RETURNED + data
+        return results.returned(signature.name, signature.result, signature.run(self._state, arguments), self.level)
 
     def _raised(self, error: Exception) -> bytes:
         try:
-            data = encode(pack_error(error, (self._version or self._newest).cls.__module__))
+            return results.raised(error, (self._version or self._newest).cls.__module__)
         except BaseException as failure:
             self._fail(f"the exception of a command cannot be recorded: {failure!r}; start the program again")
-        if len(data) > RESULT_BYTES_MAX:
-            return _LOST + f"the command raised a {type(error).__name__} of {len(data)} bytes".encode()
-        return _RAISED + data
 
     def _apply_rare(self, index: int, command: bytes) -> bytes:
         """Apply the first call, an upgrade, or bytes that the state's version cannot run."""
         call = read_call(command)
         if call is None or not call.version or not (self._is_upgrade(call) or self._version is None):
-            return _REFUSED + self._refusal(call).encode()
+            return results.refused(self._refusal(call))
         if call.version > self.version:
             wanted = self._versions.get(call.version)
             if wanted is None or (self._is_upgrade(call) and wanted.shape != call.shape):
@@ -224,10 +270,10 @@ class Adapter(Generic[M]):
                     f"from entry {index} on, the cluster runs {self.id.name} version {call.version}, and this program "
                     f"has {'another ' if wanted else ''}{self.id}: start a program that has the cluster's version"
                 )
-            self._install(wanted, self._migrated(wanted) if self._version else wanted.cls())
+            self._install(wanted, self._migrated(wanted) if self._version else wanted.new(), self.level)
         if self._is_upgrade(call):
-            return _RETURNED + encode(self.version)
-        return self.apply(index, command)
+            return results.returned(UPGRADE, _VERSION, self.version, self.level)
+        return self._apply(index, command)
 
     def _is_upgrade(self, call: Call) -> bool:
         return call.command == UPGRADE and call.arguments == {"machine": msgspec.Raw(encode(self.id.name))}
@@ -249,15 +295,18 @@ class Adapter(Generic[M]):
     def _migrated(self, wanted: Version) -> Machine:
         """Return the state in a later version. The present state stays as it is, also if `migrate()` raises."""
         assert self._version is not None, "a machine without a version has no state to migrate"
-        state = self._version.copy(self._state)
+        state = self._version.new()
+        for piece in self._version.dump(self._state, self.level, self.warn_of_loss):
+            state.load(piece)
         for number in range(self._version.number + 1, wanted.number + 1):
-            state, previous = self._versions[number].cls(), state
+            state, previous = self._versions[number].new(), state
             state.migrate(previous)
         return state
 
-    def _install(self, version: Version | None, state: Machine) -> None:
+    def _install(self, version: Version | None, state: Machine, level: int) -> None:
         self.change_count += 1
         self._finish_dumps()
+        self.level = level
         self._version, self._state, self._is_shown = version, state, False
         if version is None or version is self._newest:
             self._show(state)
@@ -292,12 +341,13 @@ class Adapter(Generic[M]):
         """Return the state at this call in chunks. Reading them raises StateNotSaved if it cannot be saved."""
         if self._failure:
             raise MachineFailed(self._failure)
+        header = ExactHeader if self.level >= EXACT_LEVEL else MachineHeader
         if self._version is None:
-            return piece_chunks(MachineHeader(self.id.name, 0, 0), ())
-        dump = Dump(self._version, self._state)
+            return piece_chunks(header(self.id.name, 0, 0), ())
+        dump = Dump(self._version, self._state, self.level, self.warn_of_loss)
         if dump.reads_state:
             self._dumps = [*(each for each in self._dumps if each()), weakref.ref(dump)]
-        return piece_chunks(self._version.header, dump)
+        return piece_chunks(header(self.id.name, self.version, self._version.shape), dump)
 
     def _finish_dumps(self) -> None:
         for reference in self._dumps:
@@ -332,5 +382,13 @@ class Adapter(Generic[M]):
         yield from ()
 
 
-def _unfit_result(name: str, error: Exception) -> str:
-    return f"{name} was applied, but its result does not fit its annotation: {error}"
+def _warn_of_surroundings(version: Version) -> None:
+    warn = logging.getLogger(LOGGER).warning
+    for field in version.shared_defaults():
+        warn(f"all instances share the mutable default of {field}, so nodes can differ: use field(default_factory=...)")
+    if repr(decimal.DefaultContext) != repr(DECIMAL_CONTEXT):
+        warn("commands do not use this program's decimal.DefaultContext: use decimal.localcontext() in them")
+
+
+def _first_pieces(version: Version, machine: Machine) -> list[bytes]:
+    return list(version.dump(machine, 1, lambda field, loss: None))

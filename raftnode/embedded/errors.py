@@ -11,6 +11,8 @@ import msgspec
 from raftnode.core.errors import RaftError, SerializationError
 from raftnode.machine.errors import MachineFailed as MachineFailed
 
+LOGGER: Final = "raftnode.embedded"
+
 TEXT_LENGTH_MAX: Final = 4096
 _ITEMS_MAX: Final = 64
 _DEPTH_MAX: Final = 3
@@ -24,13 +26,17 @@ class SnapshotTooNew(MachineFailed, SerializationError):
     """The snapshot is from after an upgrade that this program lacks, as every later one will be."""
 
 
+class ZoneMissing(RaftError):
+    """A value has a time zone that this host's database lacks."""
+
+
 def is_local(error: BaseException) -> bool:
     """Return whether an exception comes from the process or its host, so that another node may not raise it."""
     if isinstance(error, OSError):
         return error.errno is not None
     if isinstance(error, BaseExceptionGroup):
         return any(map(is_local, error.exceptions))
-    local = (MemoryError, RecursionError, SystemError, ImportError, Warning)
+    local = (MemoryError, RecursionError, SystemError, ImportError, Warning, ZoneMissing)
     return isinstance(error, local) or not isinstance(error, Exception)
 
 

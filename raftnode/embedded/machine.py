@@ -6,11 +6,14 @@ A node runs it through `raftnode.embedded.adapter.Adapter`.
 import inspect
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from typing import Any, ClassVar, Final, Self, TypeVar
+from functools import wraps
+from typing import Any, ClassVar, Final, Self, TypeVar, cast
 
 import msgspec
 
+from raftnode.embedded.defaults import copy_defaults
 from raftnode.embedded.fields import dump_fields, load_field
+from raftnode.embedded.isolation import is_off_limits
 from raftnode.embedded.signature import Signature, declared_parameters
 
 Method = TypeVar("Method", bound=Callable[..., Any])
@@ -27,6 +30,8 @@ def command(method: Method) -> Method:
     If it raises an exception, its changes up to that point remain, on every node alike. So check first, and change
     afterwards.
 
+    Calling it on `node.machine` raises TypeError. Other commands, and tests of a machine without a node, can call it.
+
     Raises TypeError if the method is async, or if an annotation is missing or not supported.
     """
     # An annotation may name a class that is defined later. Then the node checks it when it is created.
@@ -36,8 +41,24 @@ def command(method: Method) -> Method:
         raise TypeError(f"{method.__qualname__} cannot be a command, because Machine uses that name: choose another")
     with suppress(NameError):
         Signature(method.__name__, method)
-    setattr(method, _MARK, True)
-    return method
+
+    @wraps(method)
+    def guarded(self: object, /, *args: object, **kwargs: object) -> object:
+        if is_off_limits(self):
+            raise TypeError(_direct_call(f"{type(self).__name__}.{method.__name__}", args, kwargs))
+        return method(self, *args, **kwargs)
+
+    setattr(guarded, _MARK, True)
+    return cast(Method, guarded)
+
+
+def _direct_call(title: str, args: tuple[object, ...], kwargs: dict[str, object]) -> str:
+    given = [*map(repr, args), *(f"{name}={value!r}" for name, value in kwargs.items())]
+    shown = ", ".join([title, *given] if sum(map(len, given)) <= 100 else [title, "..."])
+    return (
+        f"{title} is a command, and a direct call would change only this node's copy; "
+        f"call it through the node: await node.apply({shown}), or without await on a BlockingNode"
+    )
 
 
 class Machine(msgspec.Struct):
@@ -51,7 +72,8 @@ class Machine(msgspec.Struct):
                 self.values[name] = total = self.values.get(name, 0) + by
                 return total
 
-    Every field needs a default. A change of the fields or commands needs a new version: see raftnode-embedded(7).
+    Every field needs a default: a value, of which each machine gets a copy, or a `dataclasses.field()` or
+    `msgspec.field()`. A change of the fields or commands needs a new version: see raftnode-embedded(7).
     A subclass does not inherit the three attributes.
 
     Attributes:
@@ -64,6 +86,20 @@ class Machine(msgspec.Struct):
     machine_name: ClassVar[str]
     machine_version: ClassVar[int]
     machine_previous: ClassVar["type[Machine]"]
+
+    def __post_init__(self) -> None:
+        copy_defaults(self)
+
+    def __init_subclass__(cls, **options: Any) -> None:
+        super().__init_subclass__(**options)
+        if (own := cls.__post_init__) is not Machine.__post_init__:
+            # It need not call super(), and may already change a default.
+            @wraps(own)
+            def post_init(self: Any) -> None:
+                copy_defaults(self)
+                own(self)
+
+            cls.__post_init__ = post_init  # type: ignore[method-assign]
 
     def upgrade(self) -> int:
         """Switch the cluster to this version: `await node.apply(Counters.upgrade)`. Return the cluster's version.

@@ -6,10 +6,9 @@ import copy
 import math
 import os
 from collections.abc import Callable, Coroutine, Mapping
+from functools import partial
 from types import TracebackType
 from typing import Any, Concatenate, Final, Generic, ParamSpec, Self, TypeVar
-
-from msgspec.structs import astuple
 
 from raftnode.client.arguments import Duration, check_seconds
 from raftnode.client.cluster import Dispatcher
@@ -20,6 +19,7 @@ from raftnode.embedded.adapter import Adapter
 from raftnode.embedded.lifecycle import Lifecycle
 from raftnode.embedded.machine import Machine
 from raftnode.embedded.opening import Opening
+from raftnode.embedded.transition import call_in_transition
 from raftnode.machine.protocol import CommandRefused
 from raftnode.wire.client import (
     ChangeMembers,
@@ -101,7 +101,7 @@ class Node(Generic[M]):
         self._adapter = Adapter(machine)
         opening = Opening.of(
             data_dir,
-            astuple(self._adapter.id),
+            self._adapter.id,
             name=name,
             members=members,
             join=join,
@@ -219,22 +219,35 @@ class Node(Generic[M]):
             CommandFailed: The command ran, but its result or exception cannot be given to the caller.
             Exception: The command raised it. Its changes up to that point remain, on every node alike.
         """
-        call = self._adapter.encode(method, args, kwargs)
-        dispatcher, deadline = self._begin()
+        adapter = self._adapter
+        try:
+            if adapter.is_current:
+                call = adapter.encode(method, args, kwargs)
+                return adapter.decode(method, await self._write(*self._begin(), call))
+            dispatcher, deadline = self._begin()
+            return await call_in_transition(
+                adapter,
+                method,
+                args,
+                kwargs,
+                write=partial(self._write, dispatcher, deadline),
+                refresh=partial(self._refresh, dispatcher, deadline),
+                has_older_member=self._lifecycle.started().has_older_member,
+            )
+        except CommandRefused as error:
+            raise Refused(str(error), ErrorCode.BAD_REQUEST) from None
+
+    async def _write(self, dispatcher: Dispatcher, deadline: Deadline, call: bytes) -> bytes:
         try:
             turns = dispatcher.network.scope().turns
             if (token := turns.take_free() or await turns.take(deadline)) is None:
                 raise NotDone(f"not sent within {deadline.seconds:g} s, because other calls were under way")
             try:
-                written = await dispatcher.write(call, deadline)
+                return (await dispatcher.write(call, deadline)).result
             finally:
                 turns.give_back(token)
         except (ClientClosed, NotDone, OutcomeUnknown) as error:
             raise self._lifecycle.explained(error) from None
-        try:
-            return self._adapter.decode(method, written.result)
-        except CommandRefused as error:
-            raise Refused(str(error), ErrorCode.BAD_REQUEST) from None
 
     async def refresh(self) -> None:
         """Wait until `machine` has every command that ended before this call, on any node. Raises NotDone."""

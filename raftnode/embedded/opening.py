@@ -25,7 +25,7 @@ from raftnode.storage.data_dir import DataDir, read_boots
 from raftnode.storage.format import existing_identity, format_node
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.wire.address import normal_address, parse_address, parse_member_address, parse_node_name, split_endpoints
-from raftnode.wire.hello import MachineTuple
+from raftnode.wire.calls import MachineId
 from raftnode.wire.tls import Credentials, CredentialsError
 
 CLUSTER_NAME: Final = "embedded"
@@ -36,7 +36,7 @@ class Opening:
     """The arguments of a Node. The methods that read the disk raise CommandError."""
 
     path: Path
-    machine: MachineTuple
+    machine: MachineId
     name: str
     founders: tuple[ClusterNode, ...]
     endpoints: tuple[str, ...]
@@ -52,7 +52,7 @@ class Opening:
     def of(
         cls,
         data_dir: str | os.PathLike[str],
-        machine: MachineTuple,
+        machine: MachineId,
         *,
         name: str,
         members: Mapping[str, str] | None,
@@ -155,7 +155,7 @@ class Opening:
             check_first_start(cluster, own, path, [] if security.mode == OFF else [files.directory])
 
         cluster = ClusterFile(self.path, name, derived_id(name, nodes), "", nodes)
-        format_node(cluster, self.name, self.path, check, self.machine)
+        format_node(cluster, self.name, self.path, check, self.machine.as_tuple())
 
     def _certified_cluster(self) -> str:
         """Return the cluster's name in the node's certificate; empty: it has none."""
@@ -177,7 +177,7 @@ class Opening:
                 "give each node its own directory",
             )
         if identity.machine is None and self._may_adopt(data_dir, machine):
-            data_dir.keep_machine(self.machine)
+            data_dir.keep_machine(self.machine.as_tuple())
         check_machine(data_dir, self.machine)
 
     def _may_adopt(self, data_dir: DataDir, machine: StateMachine) -> bool:

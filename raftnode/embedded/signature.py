@@ -9,7 +9,12 @@ from typing import Any
 
 import msgspec
 
-from raftnode.embedded.values import UNFIT, Codec, difference, encode
+from raftnode.embedded.corrections import Correction, corrected
+from raftnode.embedded.declarations import Declaration, declare, order_of, text_of
+from raftnode.embedded.errors import ZoneMissing
+from raftnode.embedded.structure import encode
+from raftnode.embedded.values import UNFIT, Codec, Packed, Use
+from raftnode.wire.calls import first_change
 
 
 def shape_of(*declarations: object) -> int:
@@ -24,6 +29,7 @@ class Signature:
 
     Attributes:
         call_type: Reads a `raftnode.wire.calls.Call` of this command, with typed arguments.
+        declarations: The types and defaults of its parameters and its result.
     """
 
     def __init__(self, name: str, method: Callable[..., Any]) -> None:
@@ -37,9 +43,12 @@ class Signature:
         self.parameters = {each.name: Codec(hints[each.name], f"{title}: {each.name}") for each in parameters}
         self.positional = [each.name for each in parameters if each.kind is not each.KEYWORD_ONLY]
         self._named = [each.name for each in parameters if each.kind is each.KEYWORD_ONLY]
-        defaults = {
-            each.name: self._argument(each.name, each.default) for each in parameters if each.default is not each.empty
-        }
+        given = {each.name: each.default for each in parameters if each.default is not each.empty}
+        packed = {name: self._argument(name, value) for name, value in given.items()}
+        defaults = {name: self.parameters[name].encode(value) for name, value in given.items()}
+        self._zoned_defaults = {name: given[name] for name, (_, corrections) in packed.items() if corrections}
+        """The defaults that a call passes itself, because their corrections depend on the feature level."""
+        self.declarations = self._declare({name: self.parameters[name].unpack(*each) for name, each in packed.items()})
         self._required = len(parameters) - len(defaults)
         self._needs_names = any(name not in defaults for name in self._named)
         declared = [(name, codec.shape, defaults.get(name)) for name, codec in self.parameters.items()]
@@ -52,22 +61,66 @@ class Signature:
         arguments = msgspec.defstruct("Arguments", fields, kw_only=True, forbid_unknown_fields=True)
         self.call_type = msgspec.defstruct(
             "Call",
-            [("version", int), ("shape", int), ("positional", int), ("arguments", arguments)],
+            [
+                ("version", int),
+                ("shape", int),
+                ("positional", int),
+                ("arguments", arguments),
+                ("corrections", dict[str, list[Correction]], {}),
+            ],
             tag=self.name,
             array_like=True,
             forbid_unknown_fields=True,
         )
 
-    def encode(self, version: int, args: Sequence[object], kwargs: Mapping[str, object]) -> bytes:
-        """Return a call for the log. Raises TypeError if the arguments do not fit."""
+    def _declare(self, defaults: Mapping[str, object]) -> list[Declaration]:
+        found = []
+        for name, codec in self.parameters.items():
+            found += declare(f"{self.name}({name})", codec.kind)
+            if name in defaults:
+                found.append(Declaration(f"{self.name}({name}) default", text_of(defaults[name])))
+        # A later version may add fields to the result, but not to a parameter, whose content would be lost.
+        found = [each._replace(optional_in=()) for each in found]
+        found += declare(f"{self.name}() result", self.result.kind)
+        return [*found, order_of(f"{self.name}() parameters", self.parameters)]
+
+    def change_since(self, earlier: "Signature", earlier_name: str, own_name: str) -> str:
+        """Return why an earlier version of this command cannot take its calls; empty: it can."""
+        old = {each.place: each.text for each in earlier.declarations if each.is_format}
+        new = {
+            each.place: each.text
+            for each in self.declarations
+            if each.is_format and all(field in old for field in each.optional_in)
+        }
+        return first_change(old, new, earlier_name, own_name)
+
+    def encode(self, version: int, args: Sequence[object], kwargs: Mapping[str, object], shape: int = 0) -> bytes:
+        """Return a call for the log. Raises TypeError if the arguments do not fit.
+
+        `shape` is that of an earlier version of this command, if that version is to run the call.
+        """
         if kwargs or self._needs_names or not self._required <= len(args) <= len(self.positional):
             try:
                 self._signature.bind(None, *args, **kwargs)
             except TypeError as error:
                 raise TypeError(f"{self._title}: {error}") from None
         given = (*zip(self.positional, args, strict=False), *kwargs.items())
-        arguments = {name: msgspec.Raw(self._argument(name, value)) for name, value in given}
-        return encode((self.name, version, self.shape, len(args), arguments))
+        if self._zoned_defaults:
+            given += tuple(each for each in self._zoned_defaults.items() if each[0] not in dict(given))
+        arguments, corrections = {}, {}
+        for name, value in given:
+            data, needed = self._argument(name, value)
+            arguments[name] = msgspec.Raw(data)
+            if needed:
+                corrections[name] = needed
+        call = (self.name, version, shape or self.shape, len(args), arguments)
+        return encode((*call, corrections) if corrections else call)
+
+    def correct(self, call: Any) -> None:
+        """Apply the corrections of a `call_type` to its arguments. Raises ValueError and ZoneMissing."""
+        for name, corrections in call.corrections.items():
+            field = f"p{list(self.parameters).index(name)}"
+            setattr(call.arguments, field, corrected(getattr(call.arguments, field), corrections))
 
     def run(self, machine: object, arguments: msgspec.Struct) -> object:
         """Call the method with the arguments of a `call_type`."""
@@ -77,18 +130,13 @@ class Signature:
         count = len(self.positional)
         return self.method(machine, *values[:count], **dict(zip(self._named, values[count:], strict=True)))
 
-    def _argument(self, name: str, value: object) -> bytes:
+    def _argument(self, name: str, value: object) -> Packed:
         codec = self.parameters[name]
         try:
-            data = codec.encode(value)
-            loaded = codec.decode(data)
-            # msgspec would take a UUID for a str, or a subclass without its further fields.
-            if loaded != value and (found := difference(value, loaded, any_sequence=True)):
-                raise ValueError(f"it{found} in the log")
-        except (*UNFIT, RecursionError) as error:
+            return codec.pack(value, Use.ARGUMENT)
+        except (*UNFIT, RecursionError, ZoneMissing) as error:
             wanted = inspect.formatannotation(codec.annotation)
             raise TypeError(f"{self._title}: {name} must be {wanted}: {error}") from None
-        return data
 
 
 def declared_parameters(method: Callable[..., Any]) -> list[inspect.Parameter]:

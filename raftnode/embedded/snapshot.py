@@ -1,14 +1,23 @@
 """Writes and reads a machine's part of a snapshot. Its format is in raftnode.wire.calls."""
 
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
+from itertools import chain
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
 
 from raftnode.core.errors import SerializationError
 from raftnode.embedded.errors import SnapshotTooNew, is_local
+from raftnode.embedded.fields import OnLoss
+from raftnode.embedded.isolation import isolated
 from raftnode.embedded.machine import Machine
+from raftnode.embedded.structure import encode
 from raftnode.embedded.version import Version
 from raftnode.machine.errors import MachineFailed, StateNotSaved
 from raftnode.machine.stream import CHUNK_BYTES
 from raftnode.wire.calls import (
+    EXACT_LEVEL,
     MachineEnd,
     MachineHeader,
     MachineId,
@@ -17,7 +26,9 @@ from raftnode.wire.calls import (
     PieceReader,
     conflict,
 )
-from raftnode.wire.frame import encode_frame
+from raftnode.wire.frame import decode_as, encode_frame
+
+_declarations: Final = msgspec.msgpack.Decoder(dict[str, str])
 
 
 def piece_chunks(header: MachineHeader, pieces: Iterable[bytes]) -> Generator[bytes, None, None]:
@@ -35,29 +46,31 @@ def piece_chunks(header: MachineHeader, pieces: Iterable[bytes]) -> Generator[by
 class Dump:
     """The pieces of a state. If it `reads_state`, call `read_ahead()` before the state changes."""
 
-    def __init__(self, version: Version, state: Machine) -> None:
+    def __init__(self, version: Version, state: Machine, level: int, on_loss: OnLoss) -> None:
         self._title = str(version.header)
         self._error: Exception | None = None
         self._pieces: Iterator[bytes] = iter(())
+        self._run = run = isolated(level)
         self.reads_state = False
         try:
-            copy = state.frozen_copy() if version.has_own_dump else None
+            copy = run(state.frozen_copy) if version.has_own_dump else None
             self.reads_state = version.has_own_dump and copy is None
-            self._pieces = iter((state if copy is None else copy).dump())
+            first = [encode(version.declarations)] if level >= EXACT_LEVEL else []
+            self._pieces = chain(first, run(version.dump, state if copy is None else copy, level, on_loss))
         except Exception as error:
             self._error = error
 
     def read_ahead(self) -> None:
         """Read all remaining pieces into memory."""
         try:
-            self._pieces = iter([_as_bytes(piece) for piece in self._pieces])
+            self._pieces = iter(self._run(list, map(_as_bytes, self._pieces)))
         except Exception as error:
             self._error = error
 
     def __iter__(self) -> Iterator[bytes]:
         try:
             while self._error is None:
-                yield _as_bytes(next(self._pieces))
+                yield _as_bytes(self._run(next, self._pieces))
         except StopIteration:
             return
         except Exception as error:
@@ -71,10 +84,10 @@ def _as_bytes(piece: bytes) -> bytes:
 
 
 class StateLoader:
-    """A Loader that fills a new machine, and at the end calls `install(version, machine)`."""
+    """A Loader that fills a new machine, and at the end calls `install(version, machine, level)`."""
 
     def __init__(
-        self, own: MachineId, versions: Mapping[int, Version], install: Callable[[Version | None, Machine], None]
+        self, own: MachineId, versions: Mapping[int, Version], install: Callable[[Version | None, Machine, int], None]
     ) -> None:
         self._own = own
         self._versions = versions
@@ -91,10 +104,15 @@ class StateLoader:
         if (header := self._reader.header) is None:
             return
         if self._state is None:
-            self._state = self._new_state(header)
+            declarations: tuple[dict[str, str], ...] = ()
+            if header.level >= EXACT_LEVEL and header.version:
+                if not pieces:
+                    return
+                declarations = (decode_as(_declarations, pieces.pop(0), "the declarations of a machine"),)
+            self._state = isolated(header.level)(self._new_state, replace(header.id, declarations=declarations))
         try:
             for piece in pieces:
-                self._state.load(piece)
+                isolated(header.level)(self._state.load, piece)
         except Exception as error:
             if is_local(error) and not isinstance(error, RecursionError):
                 raise MachineFailed(f"{header} raised {error!r} while it loaded a snapshot") from error
@@ -103,13 +121,14 @@ class StateLoader:
     def finish(self) -> None:
         """Replace the state. Raises SerializationError unless the snapshot is whole."""
         header = self._reader.finish()
-        assert self._state is not None, "feed() has seen the header"
-        self._install(self._versions.get(header.version), self._state)
+        if self._state is None:
+            raise SerializationError(f"the snapshot of {header} lacks its declarations")
+        self._install(self._versions.get(header.version), self._state, header.level)
 
-    def _new_state(self, header: MachineHeader) -> Machine:
-        if header.name == self._own.name and header.version > self._own.version:
+    def _new_state(self, saved: MachineId) -> Machine:
+        if saved.name == self._own.name and saved.version > self._own.version:
             advice = "start a program that has the cluster's version"
-            raise SnapshotTooNew(f"the snapshot has {header}, and this program has {self._own}: {advice}")
-        if reason := conflict(self._own, header.id, "the snapshot"):
+            raise SnapshotTooNew(f"the snapshot has {saved}, and this program has {self._own}: {advice}")
+        if reason := conflict(self._own, saved, "the snapshot"):
             raise SerializationError(reason)
-        return self._versions[header.version or self._own.version].cls()
+        return self._versions[saved.version or self._own.version].new()

@@ -38,7 +38,7 @@ from raftnode.daemon.signals import handled
 from raftnode.daemon.standstill import StandstillWatch
 from raftnode.embedded.adapter import Adapter
 from raftnode.embedded.applying import ProgramMachine, ProgramReplica
-from raftnode.embedded.errors import MachineFailed
+from raftnode.embedded.errors import LOGGER, MachineFailed
 from raftnode.embedded.local import LocalCall, LocalCalls, LocalRuntime
 from raftnode.embedded.opening import Opening
 from raftnode.machine.sessions.machine import SessionMachine
@@ -47,10 +47,8 @@ from raftnode.storage.data_dir import DataDir
 from raftnode.storage.filesystem import LockHeldError, NoSpaceError
 from raftnode.storage.forks import guard_forks
 from raftnode.storage.ownership import denials_explained
+from raftnode.wire.calls import MachineId
 from raftnode.wire.client import NodeStatus
-from raftnode.wire.hello import MachineTuple
-
-LOGGER: Final = "raftnode.embedded"
 
 STATUS_SECONDS: Final = 0.05
 """How old the figures of the status may be. A change of the leader or of the members shows at once."""
@@ -94,7 +92,7 @@ class NodeThread:
         self._changing = changing
         self._adapter = adapter
         adapter.obstacle = self._obstacle
-        self.machine_id: MachineTuple | None = opening.machine
+        self.machine_id: MachineId | None = opening.machine
         self._program = asyncio.get_running_loop()
         self._loop: asyncio.AbstractEventLoop | None = None
         self.machine: SessionMachine = ProgramMachine(adapter, self._in_program)
@@ -160,6 +158,11 @@ class NodeThread:
         heappush(self._readers, (index, next(self._order), future))
         self._deliver(())
         return future
+
+    @property
+    def has_older_member(self) -> bool:
+        """Whether a member is known to keep the cluster from the newest feature level."""
+        return self._replica.has_older_member
 
     def has_applied(self, index: int) -> bool:
         """Return whether the machine has entry `index`."""
@@ -257,7 +260,7 @@ class NodeThread:
     def _note_start(self) -> None:
         # Only now, because a program that cannot read the log must leave the directory as it was.
         with contextlib.suppress(NoSpaceError):  # The next start tries again.
-            self._data_dir.keep_machine(self._opening.machine)
+            self._data_dir.keep_machine(self._opening.machine.as_tuple(), self._opening.machine.declarations)
         self._show()
         _soon(self._program, partial(self.started.set_result, None))
 

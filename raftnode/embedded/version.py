@@ -1,17 +1,23 @@
 """One version of a machine: its class, checked, with what a node needs to run it."""
 
+import copy
 import inspect
 import operator
-from collections.abc import MutableMapping, MutableSequence, MutableSet
+from collections.abc import Iterator, MutableMapping, MutableSequence, MutableSet
+from contextlib import suppress
 from functools import cache, reduce
 from typing import Any, Final
 
 import msgspec
 
-from raftnode.embedded.fields import codecs_of
+from raftnode.embedded.declarations import Declaration, declare, order_of, text_of
+from raftnode.embedded.fields import OnLoss, codecs_of, dump_inexact
+from raftnode.embedded.kinds import RECORDS, within
 from raftnode.embedded.machine import Machine, commands_of
 from raftnode.embedded.signature import Signature, shape_of
-from raftnode.wire.calls import MachineHeader
+from raftnode.embedded.structure import children, is_mutable
+from raftnode.embedded.values import Codec
+from raftnode.wire.calls import EXACT_LEVEL, MachineHeader
 from raftnode.wire.frame import UNREADABLE
 
 NAME_LENGTH_MAX: Final = 100
@@ -35,42 +41,96 @@ class Version:
             self._check_class()
             commands = {name: Signature(name, method) for name, method in commands_of(cls).items()}
             fields = self._fields()
+            declarations = [
+                *self._declare_fields(),
+                *(line for each in commands.values() for line in each.declarations),
+            ]
         except NameError as error:
             raise TypeError(f"{cls.__name__} has an annotation that its module does not define: {error}") from None
         if self.previous:
             self._check_previous(self.previous)
         self.commands = commands
         self.shape: int = shape_of(fields, [(name, each.shape) for name, each in commands.items()])
+        self.declarations = {each.place: each.text for each in declarations}
         self.header = MachineHeader(self.name, self.number, self.shape)
         self._by_type: dict[type, Signature] = {each.call_type: each for each in self.commands.values()}
         calls: Any = reduce(operator.or_, self._by_type, type(None))
         self._decode = msgspec.msgpack.Decoder(calls).decode
 
     def read(self, command: bytes) -> tuple[Signature, Any] | None:
-        """Return the command that these bytes call, and its `call_type`; None: this version has no such call."""
+        """Return the command that these bytes call, and its `call_type`; None: this version has no such call.
+
+        Raises ZoneMissing.
+        """
         try:
             call = self._decode(command)
+            signature = self._by_type.get(type(call))
+            if signature is None or call.shape != signature.shape:
+                return None
+            if call.corrections:
+                signature.correct(call)
         except RecursionError:
             # Another node may have more room on its stack.
             raise
-        except UNREADABLE:
+        except (*UNREADABLE, ValueError):
             return None
-        signature = self._by_type.get(type(call))
-        return (signature, call) if signature is not None and call.shape == signature.shape else None
+        return signature, call
 
-    def copy(self, machine: Machine) -> Machine:
-        """Return a machine with the same state that shares nothing with this one."""
-        copied = self.cls()
-        for piece in machine.dump():
-            copied.load(piece)
-        return copied
+    def new(self) -> Machine:
+        """Return a machine with the first state. It shares nothing, even if a default factory gives a shared object."""
+        machine = self.cls()
+        if not self.has_own_dump:
+            for name, value in copy.deepcopy(children(machine)).items():
+                setattr(machine, name, value)
+        return machine
+
+    def dump(self, machine: Machine, level: int, on_loss: OnLoss) -> Iterator[bytes]:
+        """Give the pieces of a state in the format of a feature level."""
+        return machine.dump() if self.has_own_dump or level >= EXACT_LEVEL else dump_inexact(machine, on_loss)
+
+    def shared_defaults(self) -> list[str]:
+        """Return the fields of nested classes whose default is a mutable object, which all their instances share."""
+        codecs = [*self._codecs().values()]
+        codecs += [codec for each in self.commands.values() for codec in each.parameters.values()]
+        records = {id(kind): kind for codec in codecs for kind in within(codec.kind) if isinstance(kind, RECORDS)}
+        found = {
+            f"{kind.cls.__name__}.{field.name}"
+            for kind in records.values()
+            for field in kind.fields
+            if _can_change(field.default)
+        }
+        return sorted(found)
+
+    def _codecs(self) -> dict[str, Codec]:
+        """Return the codecs of the fields. A machine with its own dump() may have fields without one."""
+        if not self.has_own_dump:
+            return codecs_of(self.cls)
+        found = {}
+        # Its annotations may name classes that only a type checker imports.
+        with suppress(NameError):
+            for field in msgspec.structs.fields(self.cls):
+                with suppress(TypeError):
+                    found[field.name] = Codec(field.type, field.name)
+        return found
+
+    def _declare_fields(self) -> Iterator[Declaration]:
+        codecs = self._codecs()
+        for name, default in children(self.cls()).items():
+            if name in codecs:
+                yield from declare(name, codecs[name].kind)
+            else:
+                yield Declaration(name, "a field")
+            # With its own dump(), a field may hold what belongs to one node, such as a cache or a path.
+            if not self.has_own_dump:
+                yield Declaration(f"{name} default", text_of(default))
+        yield order_of("the fields", self.cls.__struct_fields__)
 
     def _fields(self) -> list[object]:
         if self.has_own_dump:
             return list(self.cls.__struct_fields__)
         shapes = [codec.shape for codec in codecs_of(self.cls).values()]
         try:
-            return [*shapes, *self.cls().dump()]
+            return [*shapes, *dump_inexact(self.cls(), lambda field, loss: None)]
         except ValueError as error:
             raise TypeError(f"{self.cls.__name__} has a wrong default: {error}") from None
 
@@ -127,6 +187,10 @@ def _unannotated_containers(cls: type[Machine]) -> list[str]:
         if isinstance(value, MutableMapping | MutableSequence | MutableSet)
         and not (name.startswith("__") or name.isupper() or name in inspect.get_annotations(base))
     ]
+
+
+def _can_change(value: object) -> bool:
+    return is_mutable(value) or any(map(_can_change, children(value).values()))
 
 
 def _field_types(version: Version) -> dict[str, object]:

@@ -10,7 +10,7 @@ from raftnode.core.types import FEATURE_LEVEL, NodeId
 from raftnode.replica.members import member_context
 from raftnode.storage.data_dir import NodeIdentity, origin_of
 from raftnode.storage.filesystem import NoSpaceError
-from raftnode.wire.calls import MachineId, conflict
+from raftnode.wire.calls import EXACT_LEVEL, MachineId, conflict
 from raftnode.wire.hello import (
     PROTOCOL_VERSION,
     REJECT_BUSY,
@@ -22,7 +22,6 @@ from raftnode.wire.hello import (
     REJECT_TLS_NAME,
     REJECT_VERSION,
     Hello,
-    MachineTuple,
     Rejected,
     Welcome,
 )
@@ -57,6 +56,7 @@ class Admission:
         caller: Caller | None = None,
         *,
         has_leader: bool = True,
+        has_snapshot: bool = False,
     ) -> Welcome | Rejected:
         """Answer the Hello of a client or peer, by the `committed` members and the `latest` members in the log.
 
@@ -89,12 +89,14 @@ class Admission:
         if hello.level < self.level:
             return self._too_old(hello.node_id)
         is_member = hello.node_id in committed.members() or hello.node_id in latest.members()
+        # They do not fit into a Hello. Each node dials the other, so both compare them in the Welcome.
+        declarations = me.declarations if hello.level >= EXACT_LEVEL else ()
         return (
             _check_name(hello.node_id, caller, committed, latest, has_leader=has_leader)
-            or self._check_machine(hello.node_id, hello.machine)
+            or self._check_machine(hello.node_id, MachineId.of(hello.machine))
             or self._check_origin(hello.node_id, hello.instance_id)
             or self._check_instance(hello.node_id, hello.instance_id, remember=is_member)
-            or self._welcome()
+            or replace(self._welcome(), declarations=declarations, has_snapshot=has_snapshot)
         )
 
     def check_welcome(self, peer: NodeId, welcome: Welcome) -> Rejected | None:
@@ -112,18 +114,18 @@ class Admission:
             return Rejected(REJECT_NODE, f"node {welcome.node_id} answers at the address of node {peer}")
         if welcome.level < self.level:
             return self._too_old(peer)
-        if welcome.machine is not None:
-            self.machines[peer] = MachineId(*welcome.machine)
+        if (machine := MachineId.of(welcome.machine, welcome.declarations)) is not None:
+            self.machines[peer] = machine
         return (
-            self._check_machine(peer, welcome.machine)
+            self._check_machine(peer, machine)
             or self._check_origin(peer, welcome.instance_id)
             or self._check_instance(peer, welcome.instance_id, remember=True)
         )
 
-    def _check_machine(self, node: NodeId, machine: MachineTuple | None) -> Rejected | None:
+    def _check_machine(self, node: NodeId, machine: MachineId | None) -> Rejected | None:
         me = self._identity
         # Both sides show the reason.
-        reason = machine_conflict(me.machine, machine, f"node {node}", me.node_name)
+        reason = conflict(MachineId.of(me.machine, me.declarations), machine, f"node {node}", me.node_name)
         return None if reason is None else Rejected(REJECT_MACHINE, reason)
 
     def _too_old(self, node: NodeId) -> Rejected:
@@ -188,13 +190,6 @@ class Admission:
         return Rejected(
             REJECT_CLUSTER, f"this is cluster {me.cluster_id} ({me.cluster_name}), not cluster {cluster_id or '(none)'}"
         )
-
-
-def machine_conflict(
-    own: MachineTuple | None, other: MachineTuple | None, whose: str, owner: str = "this program"
-) -> str | None:
-    """Return why this program's machine and that of `whose` cannot work together, with both names; None: they can."""
-    return conflict(own and MachineId(*own), other and MachineId(*other), whose, owner)
 
 
 def _describe(origin: str) -> str:

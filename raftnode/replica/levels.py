@@ -9,9 +9,12 @@ cluster begins at the level of 0.1.0, and the first command of a later level rai
 
 Until then, every node can return to the older version. Step 1 only prevents that a member is locked out. It may have
 been replaced by an older version since, so a leader sends the entry only to a node that has said that it knows it.
+
+Level 2 adds commands to the key-value store. Level 3 changes how an embedded machine keeps values, so any call raises
+it. A call that also works without it goes on at the lower level while a member lacks it.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from operator import attrgetter
 from typing import Final
 
@@ -21,15 +24,20 @@ from msgspec.structs import replace
 from raftnode.core.errors import InvalidRequest, SerializationError
 from raftnode.core.messages import AppendEntriesRequest
 from raftnode.core.types import FEATURE_LEVEL, EntryKind, LogEntry, NodeId
+from raftnode.machine.protocol import LevelNeeded
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.admission import Admission
 from raftnode.replica.durability import Durability
 from raftnode.replica.part import Home, Part
+from raftnode.wire.calls import EXACT_LEVEL
 from raftnode.wire.codes import Refusal
 from raftnode.wire.entries import LevelEntry, decode_level
+from raftnode.wire.hello import Welcome
+from raftnode.wire.kv import LATER_LEVEL
 
 RAISED: Final = "level.raised"
 
+_LACKS: Final = {LATER_LEVEL: "without locks", EXACT_LEVEL: "that does not keep time zones"}
 _LEVEL: Final = EntryKind.LEVEL
 _kind_of: Final = attrgetter("kind")
 
@@ -37,11 +45,22 @@ _kind_of: Final = attrgetter("kind")
 class Levels(Part):
     """Raises the feature level, and knows which levels the members know."""
 
-    def __init__(self, home: Home, *, machine: SessionMachine, admission: Admission, durability: Durability) -> None:
+    def __init__(
+        self,
+        home: Home,
+        *,
+        machine: SessionMachine,
+        admission: Admission,
+        durability: Durability,
+        has_snapshot: Callable[[], bool],
+    ) -> None:
         super().__init__(home)
         self._machine = machine
         self._admission = admission
         self._durability = durability
+        self._has_snapshot = has_snapshot
+        self._with_snapshot: set[NodeId] = set()
+        """The members that had a snapshot when this node connected to them."""
         self._said: dict[NodeId, int] = {}
         """The level that each member knew when this node last connected to it."""
         self._all_know = True
@@ -65,38 +84,61 @@ class Levels(Part):
 
     # The members.
 
-    def welcomed(self, peer: NodeId, level: int) -> None:
+    def welcomed(self, peer: NodeId, welcome: Welcome) -> None:
         """Note which level a member knows to which this node has just connected."""
-        self._said[peer] = level
+        self._said[peer] = welcome.level
         self._all_know = min(self._said.values()) >= FEATURE_LEVEL
+        if welcome.has_snapshot:
+            self._with_snapshot.add(peer)
 
-    def obstacle(self, level: int) -> tuple[Refusal, str] | None:
-        """Return why the cluster cannot have this level now; None: it can."""
-        members = [node for node in self._node.configuration.members() if node != self._node.node_id]
-        name_of = self._directory.name_of
+    @property
+    def has_older_member(self) -> bool:
+        """Whether a member lacked the newest level when this node last connected to it."""
+        return any(self._said.get(member, FEATURE_LEVEL) < FEATURE_LEVEL for member in self._others())
+
+    @property
+    def is_current(self) -> bool:
+        """Whether this leader has applied the entries of all earlier terms."""
+        return self._node.last_applied >= self._node.term_start_index
+
+    def obstacle(self, needed: LevelNeeded) -> tuple[Refusal, str] | None:
+        """Return why the cluster cannot have a level now; None: it can."""
+        members, name_of = self._others(), self._directory.name_of
         for member in members:
-            if 0 < self._said.get(member, 0) < level:
-                return Refusal.OLD_MEMBER, f"{name_of(member)} runs an older version without locks: upgrade it"
+            if 0 < self._said.get(member, 0) < needed.level:
+                return Refusal.OLD_MEMBER, f"{name_of(member)} runs an older version {_LACKS[needed.level]}: upgrade it"
+        if needed.is_first and self.is_current:
+            # A new cluster works with a majority. Its values must not depend on how fast the other members start.
+            return None
         for member in members:
             if member not in self._said:
                 reason = f"{name_of(member)} has not been up since {self._directory.own_name} started"
                 return Refusal.UNKNOWN_MEMBER, f"{reason}: start it, or remove it"
         return None
 
-    def raise_to(self, level: int, by: str) -> tuple[Refusal, str] | None:
-        """Let the log have this level from its next entry on. Return why that is impossible; None: it is done.
+    def raise_to(self, needed: LevelNeeded, by: str) -> tuple[Refusal, str] | None:
+        """Let the log have a level from its next entry on. Return why that is impossible; None: it is done.
 
         Raises NotLeader, ProposalRejected.
         """
-        wanted = (self._node.current_term, level)
+        wanted = (self._node.current_term, needed.level)
         if self._proposed == wanted:
             return None
-        if (obstacle := self.obstacle(level)) is not None:
+        if (obstacle := self.obstacle(needed)) is not None:
             return obstacle
-        self._node.propose(msgspec.msgpack.encode(LevelEntry(level, by)), _LEVEL)
-        self._durability.promise_level(level)
+        reload = needed.level == EXACT_LEVEL and self._states_may_differ()
+        self._node.propose(msgspec.msgpack.encode(LevelEntry(needed.level, by, reload)), _LEVEL)
+        self._durability.promise_level(needed.level)
         self._proposed = wanted
         return None
+
+    def _others(self) -> list[NodeId]:
+        return [node for node in self._node.configuration.members() if node != self._node.node_id]
+
+    def _states_may_differ(self) -> bool:
+        """Return whether one member may have lost in a snapshot, below EXACT_LEVEL, what another member still has."""
+        others = self._others()
+        return bool(others) and (self._has_snapshot() or not self._with_snapshot.isdisjoint(others))
 
     def withhold(
         self, messages: list[tuple[NodeId, AppendEntriesRequest]]

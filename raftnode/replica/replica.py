@@ -142,7 +142,9 @@ class Replica:
         self.keep_followers = self._heartbeats.repeat
         """Sends heartbeats if they are due. Call it during any other work that delays the next turn."""
         self.durability = durability = Durability(home, storage=storage, pauses=pauses, keep_level=keep_level)
-        self._levels = levels = Levels(home, machine=machine, admission=self._admission, durability=durability)
+        self._levels = levels = Levels(
+            home, machine=machine, admission=self._admission, durability=durability, has_snapshot=self._has_snapshot
+        )
         self._removals = removals = Removals(home)
         self.members = AppliedMembers(identity, events, removals.committed)
         self.snapshots = snapshots = Snapshots(
@@ -256,6 +258,9 @@ class Replica:
         self._write_watch.start()
         self._quorum_watch.leader_changed()
 
+    def _has_snapshot(self) -> bool:
+        return self.snapshots.newest is not None
+
     def _snapshot_installed(self, index: int) -> None:
         self._levels.state_replaced()
         self.requests.snapshot_installed(index)
@@ -297,6 +302,7 @@ class Replica:
             self.node.configuration,
             caller,
             has_leader=self.node.leader_id is not None,
+            has_snapshot=self._has_snapshot(),
         )
         self._evidence.note_admission(hello.node_id, answer)
         if not self._removals.is_expected(hello.node_id, answer):
@@ -309,7 +315,7 @@ class Replica:
         self._evidence.note_admission(peer, refusal)
         self._refusals.note_admission(peer, refusal, self.directory.address_of(peer))
         if refusal is None:
-            self._levels.welcomed(peer, welcome.level)
+            self._levels.welcomed(peer, welcome)
         return refusal
 
     def name_of(self, peer: NodeId) -> str:

@@ -21,6 +21,7 @@ from os import fspath
 from typing import Final, TypeVar
 
 import msgspec
+from msgspec.structs import replace
 
 from raftnode.config import data_files
 from raftnode.config.values import rfc3339
@@ -106,6 +107,8 @@ class NodeIdentity(msgspec.Struct, frozen=True, omit_defaults=True):
     """The highest feature level that this node has promised to know. Format 1 has no such field."""
     machine: StoredMachine | None = None
     """The machine of the program that last ran here; None: the key-value store."""
+    declarations: tuple[dict[str, str], ...] = ()
+    """The types and defaults of each version of that machine. Version 0.2.0 ignores them."""
 
 
 def origin_of(instance_id: str) -> str:
@@ -284,16 +287,15 @@ class DataDir:
     def raise_level(self, level: int) -> None:
         """Promise to know a feature level. Durable when this returns: an older version does not start here any more."""
         if level > self.identity.level:
-            self._rewrite(level, self.identity.machine)
+            self._rewrite(replace(self.identity, level=level))
 
-    def keep_machine(self, machine: StoredMachine) -> None:
+    def keep_machine(self, machine: StoredMachine, declarations: tuple[dict[str, str], ...] = ()) -> None:
         """Record the machine of an embedded node. Durable when this returns."""
-        if machine != self.identity.machine:
-            self._rewrite(self.identity.level, machine)
+        if (identity := replace(self.identity, machine=machine, declarations=declarations)) != self.identity:
+            self._rewrite(identity)
 
-    def _rewrite(self, level: int, machine: StoredMachine | None) -> None:
-        version = _format_of(level, machine)
-        identity = msgspec.structs.replace(self.identity, format_version=version, level=level, machine=machine)
+    def _rewrite(self, identity: NodeIdentity) -> None:
+        identity = replace(identity, format_version=_format_of(identity.level, identity.machine))
         _write_document(self._fs, posixpath.join(self.path, data_files.IDENTITY), identity)
         self.identity = identity
 

@@ -11,8 +11,10 @@ from typing import Any, Final
 
 from msgspec import inspect as kinds
 
+from raftnode.embedded.kinds import is_json
 from raftnode.embedded.signature import Signature
-from raftnode.embedded.values import UNFIT, attributes
+from raftnode.embedded.structure import fields_of
+from raftnode.embedded.values import UNFIT
 from raftnode.embedded.version import Version
 
 TRIES: Final = 200
@@ -74,7 +76,7 @@ class Calls:
 
     def learn(self, value: object) -> None:
         """Use a result, such as a new id, as an argument later."""
-        if names := attributes(value):
+        if names := fields_of(type(value)):
             self.learn([getattr(value, name) for name in names])
         elif isinstance(value, list | tuple):
             for item in value[:POOL_MAX]:
@@ -102,6 +104,10 @@ class Calls:
         if depth > 2 * DEPTH_MAX:
             raise ValueError("the value is nested too deeply")
         match kind:
+            case kinds.Metadata() if is_json(kind):
+                inner = (kinds.ListType(kind), kinds.DictType(kinds.StrType(), kind))
+                simple = (kinds.NoneType(), kinds.BoolType(), kinds.IntType(), kinds.FloatType(), kinds.StrType())
+                return self._value(rng.choice((*simple, *inner)), depth)
             case kinds.Metadata():
                 return self._value(kind.type, depth)
             case kinds.IntType() | kinds.FloatType():

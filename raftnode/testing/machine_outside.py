@@ -16,7 +16,7 @@ from types import CodeType, FunctionType, SimpleNamespace
 from typing import Any, Final, NamedTuple, get_args, get_origin, get_type_hints
 
 from raftnode.embedded.machine import Machine
-from raftnode.embedded.values import attributes
+from raftnode.embedded.structure import fields_of
 from raftnode.embedded.version import Version
 from raftnode.testing.machine_reads import is_library
 from raftnode.testing.machine_states import CONTAINERS
@@ -188,11 +188,11 @@ class Outside:
 
     def _visit_attributes(self, title: str, value: Any, rule: str) -> None:
         # A cached_property of a shared default changes no field.
-        if hasattr(value, "__dict__") and not (rule and attributes(value)):
+        if hasattr(value, "__dict__") and not (rule and fields_of(type(value))):
             self._places.append(_contents(title, vars(value), rule))
             self._queue += [(title, item, rule) for item in vars(value).values()]
             return
-        for name in attributes(value) or getattr(value, "__slots__", ()):
+        for name in fields_of(type(value)) or getattr(value, "__slots__", ()):
             if (item := getattr(value, name, _MISSING)) is not _MISSING:
                 is_changed = partial(lambda name, item: getattr(value, name, _MISSING) is not item, name, item)
                 self._places.append(_Place(title, rule, is_changed, partial(setattr, value, name, item)))
@@ -216,7 +216,7 @@ def defaults_of(cls: Any) -> dict[str, Any]:
     return {
         name: field.default_factory if callable(field.default_factory) else field.default
         for name, field in fields
-        if name in attributes(cls)
+        if name in (fields_of(cls) or ())
     } or getattr(cls, "_field_defaults", {})
 
 

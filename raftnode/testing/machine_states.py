@@ -4,14 +4,14 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
-import msgspec
-
 from raftnode.core.errors import RaftError
 from raftnode.embedded.adapter import Adapter
+from raftnode.embedded.equality import difference
 from raftnode.embedded.machine import Machine
-from raftnode.embedded.values import attributes, difference
+from raftnode.embedded.structure import fields_of, is_mutable
 from raftnode.embedded.version import version_of
 from raftnode.machine.protocol import load_all
+from raftnode.wire.calls import EXACT_LEVEL
 
 Sequence = list[bytes]
 Trace = list[str]
@@ -21,8 +21,10 @@ CONTAINERS: Final = (list, dict, set, deque, bytearray)
 
 
 def new_adapter(cls: type[Machine]) -> Adapter[Machine]:
-    """Return the adapter of a new machine."""
-    return Adapter(cls())
+    """Return the adapter of a new machine in a cluster that has the newest feature level."""
+    adapter = Adapter(cls())
+    adapter.raise_level(EXACT_LEVEL)
+    return adapter
 
 
 def run_calls(
@@ -33,7 +35,10 @@ def run_calls(
     for position, call in enumerate(sequence):
         try:
             adapter = before(adapter)
-            yield (adapter.apply(position, call) + adapter.digest()).hex()
+            result = adapter.apply(position, call)
+            if before is with_reversed_sets:
+                _replace_sets(adapter, ReversedSet, set)
+            yield (result + adapter.digest()).hex()
         except RaftError as error:
             yield str(error)
             return
@@ -48,10 +53,8 @@ def state_fault(adapter: Adapter[Machine]) -> str:
     except Exception as error:
         return f"migrate() raises {error!r}"
     title = type(machine).__name__
-    if found := difference(machine, loaded, exact=True):
+    if found := difference(machine, loaded):
         return f"the state does not survive saving and loading: {title}{found} after loading"
-    if (shared := _shared(machine, title, {})) and not _shared(loaded, title, {}):
-        return f"the state does not survive saving and loading: {shared} are one object, and two after loading"
     return ""
 
 
@@ -60,29 +63,6 @@ def reloaded(adapter: Adapter[Machine]) -> Adapter[Machine]:
     loaded = new_adapter(adapter.cls)
     load_all(loaded.loader(), adapter.snapshot())
     return loaded
-
-
-def _children(value: Any) -> list[tuple[str, Any]]:
-    if isinstance(value, dict):
-        return [(f"[{key!r}]", item) for key, item in value.items()]
-    if isinstance(value, list | tuple):
-        return [(f"[{place}]", item) for place, item in enumerate(value)]
-    return [(f".{name}", getattr(value, name)) for name in attributes(value)]
-
-
-def _is_changeable_record(value: Any) -> bool:
-    if isinstance(value, msgspec.Struct):
-        return not value.__struct_config__.frozen
-    return bool(attributes(value)) and not value.__dataclass_params__.frozen
-
-
-def _shared(value: Any, path: str, seen: dict[int, str]) -> str:
-    """Return two paths that lead to one changeable object; empty: there are none."""
-    if isinstance(value, CONTAINERS) or _is_changeable_record(value):
-        if id(value) in seen:
-            return f"{seen[id(value)]} and {path}"
-        seen[id(value)] = path
-    return next(filter(None, (_shared(item, path + step, seen) for step, item in _children(value))), "")
 
 
 class ReversedSet(set[Any]):
@@ -100,18 +80,24 @@ class ReversedSet(set[Any]):
 
 def with_reversed_sets(adapter: Adapter[Machine]) -> Adapter[Machine]:
     """Reverse the order of each set in the state, and return the adapter."""
+    _replace_sets(adapter, set, ReversedSet)
+    return adapter
 
-    def reverse(value: Any) -> Any:
-        if type(value) is set:
-            return ReversedSet(value)
+
+def _replace_sets(adapter: Adapter[Machine], old: type[set[Any]], new: type[set[Any]]) -> None:
+    # One set may be in several places. The old one stays alive, so that its id() is not used again.
+    replaced: dict[int, tuple[object, object]] = {}
+
+    def replace(value: Any) -> Any:
+        if type(value) is old:
+            return replaced.setdefault(id(value), (value, new(value)))[1]
         if isinstance(value, dict | list):
             for key in list(value) if isinstance(value, dict) else range(len(value)):
-                value[key] = reverse(value[key])
-        elif _is_changeable_record(value):
-            for name in attributes(value):
-                setattr(value, name, reverse(getattr(value, name)))
+                value[key] = replace(value[key])
+        elif is_mutable(value):
+            for name in fields_of(type(value)) or ():
+                setattr(value, name, replace(getattr(value, name)))
         return value
 
     if not version_of(adapter.cls).has_own_dump:
-        reverse(adapter.machine)
-    return adapter
+        replace(adapter.machine)

@@ -4,10 +4,15 @@ All of them can be read without the machine's class. Its part of a snapshot cons
 
     MachineHeader | MachinePiece ... | MachineEnd
 
-A shape is a checksum of declarations: names, types and defaults. It reveals a class that changed without a new version.
+From EXACT_LEVEL on, the header is an ExactHeader, and the first piece has the declarations of the state's version.
+
+Declarations and shapes reveal a class that changed without a new version. The declarations are texts that give the type
+and the default at each place. A shape is the checksum that version 0.2.0 knows. It misses the names of an Enum's
+members and the defaults of nested classes.
 """
 
 import json
+from collections.abc import Mapping
 from typing import Final
 
 import msgspec
@@ -15,7 +20,11 @@ import msgspec
 from raftnode.core.types import Number
 from raftnode.wire.counted import counted
 from raftnode.wire.frame import HEADER_BYTES, UNREADABLE, FrameDecoder, FrameError, decode_as
+from raftnode.wire.hello import Declarations, MachineTuple
 from raftnode.wire.snapshot import decode_kv_part
+
+EXACT_LEVEL: Final = 3
+"""The feature level from which calls, results and snapshots keep values exactly."""
 
 UPGRADE: Final = "upgrade"
 """The command that switches a cluster to the version of the call. Its only argument is the machine's name."""
@@ -31,6 +40,16 @@ class MachineId(msgspec.Struct, frozen=True, array_like=True):
     name: str
     version: Number
     shapes: tuple[Number, ...]
+    declarations: Declarations = ()
+
+    @staticmethod
+    def of(machine: MachineTuple | None, declarations: Declarations = ()) -> "MachineId | None":
+        """Return the machine that the fields of a message or a directory describe; None: the key-value store."""
+        return None if machine is None else MachineId(*machine, declarations)
+
+    def as_tuple(self) -> MachineTuple:
+        """Return the fields that version 0.2.0 knows."""
+        return self.name, self.version, self.shapes
 
     def __str__(self) -> str:
         oldest = self.version - len(self.shapes) + 1
@@ -57,13 +76,27 @@ def conflict(own: MachineId | None, other: MachineId | None, whose: str, owner: 
     other_shapes = {other.version - age: shape for age, shape in enumerate(other.shapes)}
     if not (common := sorted(own_shapes.keys() & other_shapes.keys())):
         return f"{both}: use a class that has both versions (machine_previous in man raftnode-embedded)"
+    own_declared = {own.version - age: each for age, each in enumerate(own.declarations)}
+    other_declared = {other.version - age: each for age, each in enumerate(other.declarations)}
     for version in common:
-        if own_shapes[version] != other_shapes[version]:
+        change = ""
+        if version in own_declared and version in other_declared:
+            change = first_change(other_declared[version], own_declared[version], whose, owner)
+        if change or own_shapes[version] != other_shapes[version]:
             return (
-                f"{both}, but their fields or commands differ in version {version}: "
+                f"{both}, but their fields or commands differ in version {version}{change and f' ({change})'}: "
                 "restore that class, and make the change in a new version (man raftnode-embedded)"
             )
     return None
+
+
+def first_change(one: Mapping[str, str], other: Mapping[str, str], one_name: str, other_name: str) -> str:
+    """Return the first place at which the declarations of two versions differ, with both texts; empty: none."""
+    for place in {**one, **other}:
+        if one.get(place) != other.get(place):
+            left, right = one.get(place, "nothing"), other.get(place, "nothing")
+            return f"{place}: {one_name} has {left}, and {other_name} has {right}"
+    return ""
 
 
 def _named(machine: MachineId | None) -> str:
@@ -74,7 +107,8 @@ class Call(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=T
     """A command in the log. It begins with a text, and a command of the key-value store with a number.
 
     `version` is that of the caller's class, and `shape` that of the command. The caller gave the first `positional`
-    arguments without their names.
+    arguments without their names. `corrections` restore what an argument has lost in msgpack, such as its time zone.
+    They need EXACT_LEVEL, and a call without any ends before them.
     """
 
     command: str
@@ -82,6 +116,7 @@ class Call(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=T
     shape: Number
     positional: Number
     arguments: dict[str, msgspec.Raw]
+    corrections: dict[str, msgspec.Raw] = {}
 
 
 _calls: Final = msgspec.msgpack.Decoder(Call)
@@ -142,6 +177,19 @@ class MachineHeader(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=
     def __str__(self) -> str:
         return str(self.id)
 
+    @property
+    def level(self) -> int:
+        """The cluster's feature level."""
+        return 1
+
+
+class ExactHeader(MachineHeader, frozen=True, tag="machine 2"):
+    """The first frame from EXACT_LEVEL on. Version 0.2.0 refuses it, because it would not restore the same values."""
+
+    @property
+    def level(self) -> int:
+        return EXACT_LEVEL
+
 
 class MachinePiece(msgspec.Struct, frozen=True, array_like=True, gc=False, tag="piece"):
     """A piece that `Machine.dump()` gave, or a part of it: then `continued` says that the next frame has more."""
@@ -156,7 +204,7 @@ class MachineEnd(msgspec.Struct, frozen=True, array_like=True, gc=False, tag="en
     piece_count: Number
 
 
-MachinePart = MachineHeader | MachinePiece | MachineEnd
+MachinePart = MachineHeader | ExactHeader | MachinePiece | MachineEnd
 
 _parts: Final[msgspec.msgpack.Decoder[MachinePart]] = msgspec.msgpack.Decoder(MachinePart)
 

@@ -12,7 +12,7 @@ import msgspec
 
 from raftnode.core.base import Number
 from raftnode.wire.frame import UNREADABLE
-from raftnode.wire.hello import MachineTuple
+from raftnode.wire.hello import Declarations, MachineTuple
 
 
 class Right(enum.Flag):
@@ -189,6 +189,8 @@ class GetStatus(Request["StatusResult"], frozen=True, array_like=True, gc=False,
     right: ClassVar = Right.CONNECT
 
     probe: bool = False
+    with_declarations: bool = False
+    """Without `probe`: whether the status is to have the declarations of an embedded node's machine."""
 
 
 STATUS_PROBE_S: Final = 1.0
@@ -311,6 +313,8 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     """The machine of a node that is embedded in a program; None: a daemon with the key-value store."""
     damaged_files: dict[str, str] = {}
     """Each damaged file that is not healed yet, with the reason. While there is one, the node cannot start again."""
+    declarations: Declarations = ()
+    """Those of `machine`, if the request asked for them."""
 
 
 # Answers.

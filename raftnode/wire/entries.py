@@ -36,10 +36,14 @@ class WriteEntry(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=2):
 
 @final
 class LevelEntry(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The data of a LEVEL entry: the feature level from there on, and the caller whose request needed it."""
+    """The data of a LEVEL entry: the feature level from there on, and the caller whose request needed it.
+
+    With `reload`, an embedded node first saves and loads its state in the format of the earlier level.
+    """
 
     level: Number
     by: str = ""
+    reload: bool = False
 
 
 _levels: Final = msgspec.msgpack.Decoder(LevelEntry)

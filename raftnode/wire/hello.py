@@ -9,7 +9,10 @@ from raftnode.wire.frame import decode_as
 from raftnode.wire.version import PROTOCOL_VERSION as PROTOCOL_VERSION
 
 MachineTuple = tuple[str, Number, tuple[Number, ...]]
-"""The fields of a `raftnode.wire.calls.MachineId`. Clients must start fast, so they do not load that module."""
+"""The first fields of a `raftnode.wire.calls.MachineId`. Clients must start fast, so they do not load that module."""
+
+Declarations = tuple[dict[str, str], ...]
+"""The types and defaults of each version of a machine, the newest first. Version 0.2.0 gives none."""
 
 
 class Hello(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=1):
@@ -57,6 +60,10 @@ class Welcome(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=2):
     """The newest feature level that the node knows."""
     machine: MachineTuple | None = None
     """The machine of an embedded node; None: the key-value store."""
+    declarations: Declarations = ()
+    """Only for a node that knows feature level 3, because older nodes accept only a short Welcome."""
+    has_snapshot: bool = False
+    """Whether the node has a snapshot. Clients do not learn it."""
 
 
 class Rejected(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=3):

@@ -12,8 +12,9 @@ import pytest
 
 from raftnode.core.errors import NotLeader, SerializationError
 from raftnode.embedded import CommandFailed, Machine, MachineFailed, command
-from raftnode.embedded.adapter import RESULT_BYTES_MAX, Adapter
+from raftnode.embedded.adapter import Adapter
 from raftnode.embedded.fields import ITEMS_AT_ONCE
+from raftnode.embedded.results import RESULT_BYTES_MAX
 from raftnode.embedded.values import Codec
 from raftnode.machine.errors import StateNotSaved
 from raftnode.machine.kv.machine import KvMachine
@@ -22,6 +23,7 @@ from raftnode.machine.sessions.machine import SessionMachine, encode_open_sessio
 from raftnode.machine.stream import CHUNK_BYTES, SLACK_BYTES
 from raftnode.wire import kv
 from raftnode.wire.calls import conflict
+from tests.embedded.adapters import call, check, loaded
 
 
 @dataclasses.dataclass
@@ -80,20 +82,9 @@ class Store(Machine):
         raise ERRORS.pop()
 
 
-def call(adapter: Adapter, method: Callable[..., Any], *args: object, **kwargs: object) -> Any:
-    data = adapter.encode(method, args, kwargs)
-    adapter.check(data)
-    return adapter.decode(method, adapter.apply(1, data))
-
-
-def loaded(chunks: Iterator[bytes], cls: type[Machine] = Store) -> Adapter:
-    adapter = Adapter(cls())
-    load_all(adapter.loader(), chunks)
-    return adapter
-
-
 @pytest.fixture
 def store() -> Adapter[Store]:
+    """At the feature level of version 0.2.0. test_values.py has the later one."""
     return Adapter(Store())
 
 
@@ -221,7 +212,7 @@ def test_bytes_that_are_no_call_change_nothing(store: Adapter, calls_before: int
     wrong += [("dump", 1, 0, 0, {}), ("upgrade", 9, 0, 1, {"machine": "Other"}), ("nothing", 9, 0, 0, {})]
     for data in [b"", good[:-1], b"\x91" * 9999, kv.encode(kv.Put(b"k", b"v")), *map(msgspec.msgpack.encode, wrong)]:
         with pytest.raises(CommandRefused):
-            store.check(data)
+            check(store, data)
         if calls_before or b"nothing" not in data:  # The first call of a later version is a valid one.
             with pytest.raises(CommandRefused):
                 store.decode(Store.add, store.apply(2, data))
@@ -300,7 +291,7 @@ def test_a_snapshot_shows_its_moment_and_keeps_the_order_of_a_dictionary(store: 
     call(store, Store.add, "0")
     store.machine.lists["a"].append(9)
     data = b"".join(snapshot)
-    assert repr(loaded(data[start : start + 777] for start in range(0, len(data), 777)).machine) == before
+    assert repr(loaded((data[start : start + 777] for start in range(0, len(data), 777)), Store).machine) == before
 
 
 T = TypeVar("T")
@@ -322,7 +313,7 @@ def test_only_items_that_cannot_change_are_saved_while_commands_go_on() -> None:
 
 def test_equal_states_have_equal_digests_whatever_their_history(store: Adapter[Store]) -> None:
     call(store, Store.submit, Job("a", {0, 8}))
-    other = loaded(store.snapshot())
+    other = loaded(store.snapshot(), Store)
     other.machine.jobs[0].tags, other.machine.total = {8, 0}, 0
     assert list(other.machine.jobs[0].tags) != list(store.machine.jobs[0].tags)
     assert isinstance(other, DigestedMachine)
@@ -438,7 +429,7 @@ def test_two_versions_stay_equal_until_the_upgrade_stops_the_older_one() -> None
     assert loaded(new.snapshot(), TwoAlone).machine.calls == 1
     upgrade = new.encode(Two.upgrade, (), {})
     with pytest.raises(CommandRefused):
-        old.check(upgrade)
+        check(old, upgrade)
     with pytest.raises(MachineFailed, match=r"runs Counters version 2, and this program has Counters version 1"):
         old.apply(7, upgrade)
 
@@ -490,7 +481,7 @@ def test_a_container_without_an_annotation_is_refused() -> None:
 
 def test_a_snapshot_of_the_key_value_store_is_refused() -> None:
     with pytest.raises(SerializationError, match=r"has the key-value store, .* Store version 1"):
-        loaded(KvMachine().snapshot())
+        loaded(KvMachine().snapshot(), Store)
 
 
 def test_the_formats_stay_as_they_are(store: Adapter) -> None:

@@ -10,6 +10,7 @@ import time
 import uuid
 from collections import defaultdict
 from collections.abc import Callable, Iterator
+from http import HTTPMethod
 from typing import Annotated, ClassVar, Literal, NamedTuple, Self, TypedDict
 
 import msgspec
@@ -55,10 +56,9 @@ FAULTS = {
     "set order": (text(lambda self: next(iter(self.names), "")), "order of a set|saved and loaded", 3),
     "class state": (lambda self, name: self.cache.append(name), "changes Planted.cache", 1),
     "no field": (lambda self, name: setattr(self, "other", 1), "declare it as a field", 1),
-    "int for float": (lambda self, name: setattr(self, "total", 1), r"Planted.total is the int 1", 1),
     "tuple": (lambda self, name: self.lists.update(a=(1,)), "the field lists", 1),
-    "defaultdict": (lambda self, name: setattr(self, "lists", defaultdict(list)), "defaultdict", 1),
-    "alias": (lambda self, name: self.lists.update(dict.fromkeys("ab", [1])), "one object", 1),  # noqa: RUF024
+    "defaultdict": (lambda self, name: setattr(self, "lists", defaultdict(lambda: [1])), "defaultdict", 1),
+    "subclass": (lambda self, name: setattr(self, "text", HTTPMethod.GET), "the field text.*HTTPMethod", 1),
     "result": (lambda self, name: "text", "does not fit its annotation", 1),
     "recursion": (lambda self, name: self.planted(name), "RecursionError", 1),
 }
@@ -71,6 +71,13 @@ def test_a_planted_fault_is_found_with_the_shortest_sequence(fault: str) -> None
         check_machine(machine_with(body), steps=8)
     commands = str(raised.value).split("(seed=0):\n")[1].splitlines()
     assert (len(commands), commands[-1].split()[0]) == (length, "planted")
+
+
+def test_what_a_snapshot_keeps_is_no_fault() -> None:
+    def body(self: Machine, name: str) -> None:
+        self.total, self.lists = 1, defaultdict(list, dict.fromkeys("ab", [1]))  # noqa: RUF024
+
+    check_machine(machine_with(body), runs=1, steps=8)
 
 
 def test_a_global_is_found_and_restored() -> None:
@@ -107,7 +114,7 @@ def test_a_copy_that_shares_the_state_and_a_dump_that_forgets_are_found() -> Non
 
     with pytest.raises(AssertionError, match="frozen_copy"):
         check_machine(Shared)
-    with pytest.raises(AssertionError, match=r"Forgets\.items has the length 2, but 1"):
+    with pytest.raises(AssertionError, match=r"Forgets\.items is the list \[b.*, b.*\], but the list \[b[^,]*\] after"):
         check_machine(Forgets)
 
 

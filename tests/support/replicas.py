@@ -173,7 +173,7 @@ class RecordingMachine(SessionMachine):
     """The real machine of `node`, which also tells the cluster what it does."""
 
     def __init__(self, node: "Node") -> None:
-        kind = KvMachine if node.level == FEATURE_LEVEL else OldMachine
+        kind = KvMachine if node.level > 1 else OldMachine
         super().__init__(kind(node.cluster.changes_max))
         self.node = node
 
@@ -760,7 +760,7 @@ class Cluster:
         if target.replica is None or target._boot != frame.boot:
             return False
         message = frame.message
-        if target.level < FEATURE_LEVEL and isinstance(message, AppendEntriesRequest):
+        if target.level == 1 and isinstance(message, AppendEntriesRequest):
             kinds = {entry.kind for entry in message.entries}
             assert EntryKind.LEVEL not in kinds, f"node {target.id} cannot read what node {frame.source} sends"
         is_urgent = target.replica.receive_peer(frame.source, message)

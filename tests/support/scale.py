@@ -83,6 +83,9 @@ NODE_INPUTS = counted(400, 4000)
 MODEL_EXAMPLES = counted(25, 1000)
 """Random histories for each comparison with a model: of the sessions, the keys and the core's log."""
 
+VALUE_SEEDS = counted(8, 1000)
+"""Ten random types each, whose values go through an embedded machine (tests/embedded/test_values.py)."""
+
 WAL_SEEDS = counted(60, 1500)
 """Random operations and power losses of one log (tests/storage/test_wal_random.py)."""
 

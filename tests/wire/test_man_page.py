@@ -143,7 +143,7 @@ def test_a_frame_with_a_wrong_element_is_none(request_: list[object]) -> None:
     """It closes the connection, as the page says; a surplus element does not."""
     with pytest.raises(frame.FrameError):
         client.decode_request(msgspec.msgpack.encode(request_))
-    assert client.decode_request(msgspec.msgpack.encode([30, 1, True, "surplus"])) == client.GetStatus(1, True)
+    assert client.decode_request(msgspec.msgpack.encode([30, 1, True, False, "surplus"])) == client.GetStatus(1, True)
 
 
 def test_the_example_is_what_the_code_sends() -> None:

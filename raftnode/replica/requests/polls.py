@@ -7,7 +7,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from raftnode.core.errors import LogCompacted
-from raftnode.core.types import FEATURE_LEVEL, EntryKind
+from raftnode.core.types import EntryKind
 from raftnode.machine.protocol import CommandRefused
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.part import Home
@@ -194,7 +194,7 @@ class Polls(Tickets[Poll]):
         except LogCompacted as error:
             return compacted(request.id, error)
         views = list(describe_entries(entries, self._machine.describe, node.configuration_before))
-        if request.level < FEATURE_LEVEL:
+        if request.level <= 1:
             views = [_without_level(view) if view.entry.kind is EntryKind.LEVEL else view for view in views]
         return wire.LogResult(request.id, views, node.commit_index, node.log_snapshot_index + 1)
 

@@ -6,6 +6,8 @@ from itertools import groupby
 from operator import attrgetter
 from typing import Final
 
+from msgspec.structs import replace
+
 from raftnode.core.types import NodeRole
 from raftnode.replica.evidence import Evidence, Question, Standings
 from raftnode.replica.part import Home
@@ -34,17 +36,24 @@ class Statuses(Tickets[_Probe]):
         super().__init__(home, replies)
         self._evidence = evidence
         self._status = status
+        self._declarations = home.directory.identity.declarations
 
     def get(self, client: Hashable, request: GetStatus) -> None:
         """Answer at once, or when the members have answered."""
         if not request.probe or self._node.role is not NodeRole.LEADER or len(self) >= WAITING_MAX:
-            self._replies.answer_when_room(client, request.id, lambda: StatusResult(request.id, self._status(None)))
+            self._replies.answer_when_room(client, request.id, lambda: self._at_once(request))
             return
         question = self._evidence.ask(STATUS_PROBE_S)
         latest = next(reversed(self.alarms), None)
         if latest is not None and latest.question.round == question.round:
             question = latest.question
         self._wait(_Probe(client, request.id, question), question.until)
+
+    def _at_once(self, request: GetStatus) -> StatusResult:
+        status = self._status(None)
+        if request.with_declarations:
+            status = replace(status, declarations=self._declarations)
+        return StatusResult(request.id, status)
 
     def retry(self) -> None:
         """Answer each request if the members have answered, or if their time is over.

@@ -189,7 +189,7 @@ class Writes(Part):
                 request.session, request.sequence, request.acknowledged, request.command
             )
         except LevelNeeded as error:
-            if not self._has_room(client, request.id) or not self._has_level(client, request.id, error.level, by):
+            if not self._has_room(client, request.id) or not self._has_level(client, request.id, error, by):
                 return
             result_bytes = error.result_bytes
         except CommandRefused as error:
@@ -222,7 +222,7 @@ class Writes(Part):
         try:
             self._machine.inner.check(request.command)
         except LevelNeeded as error:
-            if (obstacle := self._levels.obstacle(error.level)) is not None:
+            if (obstacle := self._levels.obstacle(error)) is not None:
                 self._refuse_level(client, request.id, *obstacle)
                 return False
         except CommandRefused as error:
@@ -230,19 +230,20 @@ class Writes(Part):
             return False
         return True
 
-    def _has_level(self, client: Hashable, request_id: int, level: int, by: str) -> bool:
-        """Return whether the log has this feature level from here on. If not, answer the client why."""
+    def _has_level(self, client: Hashable, request_id: int, needed: LevelNeeded, by: str) -> bool:
+        """Raise the feature level if possible. Return whether the write may follow. If not, answer the client why."""
         try:
-            obstacle = self._levels.raise_to(level, by)
+            obstacle = self._levels.raise_to(needed, by)
         except (ProposalRejected, NotLeader) as error:
             self._replies.fail(client, request_id, ErrorCode.BUSY, str(error))
             return False
-        if obstacle is not None:
-            self._refuse_level(client, request_id, *obstacle)
-        return obstacle is None
+        if obstacle is None or (needed.is_optional and self._levels.is_current):
+            return True
+        self._refuse_level(client, request_id, *obstacle)
+        return False
 
     def _refuse_level(self, client: Hashable, request_id: int, code: Refusal, reason: str) -> None:
-        if self._node.last_applied < self._node.term_start_index:
+        if not self._levels.is_current:
             # An entry that is not applied yet may have raised the level.
             self._replies.fail(client, request_id, ErrorCode.BUSY, "this new leader has not applied its log yet")
         else:

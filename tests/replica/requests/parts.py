@@ -113,7 +113,7 @@ class Parts:
         self.replies = Replies(self.home)
         admission = Admission(self.directory.identity, {}, lambda node, instance: None)
         self.expiry = Expiry(**self.handed_in("machine", "durability"))
-        self.levels = Levels(admission=admission, **self.handed_in("machine", "durability"))
+        self.levels = Levels(admission=admission, has_snapshot=lambda: False, **self.handed_in("machine", "durability"))
         self.reach = Reach(self.home)
         for peer in self.node.configuration.members():
             if peer != self.node.node_id:

@@ -1,0 +1,77 @@
+"""The result of a call in bytes. Sessions remember them, so they are the same on every node."""
+
+from typing import Any, Final
+
+import msgspec
+
+from raftnode.embedded.corrections import Correction
+from raftnode.embedded.errors import CommandFailed, Raised, ZoneMissing, pack_error, unpack_error
+from raftnode.embedded.structure import encode
+from raftnode.embedded.values import UNFIT, Codec, Use
+from raftnode.machine.protocol import CommandRefused
+from raftnode.wire.calls import EXACT_LEVEL
+
+RESULT_BYTES_MAX: Final = 8 * 1024 * 1024
+
+# A result is one of these bytes, and then:
+_RETURNED: Final = b"\x00"  # a value
+_RAISED: Final = b"\x01"  # a Raised
+_LOST: Final = b"\x02"  # a text
+_REFUSED: Final = b"\x03"  # a text
+_CORRECTED: Final = b"\x04"  # a value and its corrections, from EXACT_LEVEL on
+
+_corrected: Final = msgspec.msgpack.Decoder(tuple[msgspec.Raw, list[Correction]])
+
+
+def returned(name: str, codec: Codec, value: object, level: int) -> bytes:
+    """Return the result of the command `name`, which has returned `value`."""
+    kind = _RETURNED
+    try:
+        if level < EXACT_LEVEL:
+            # A float may be an int here, and a float on a node that has loaded a snapshot.
+            data = codec.encode(codec.decode(encode(value)) if codec.has_floats else value)
+        else:
+            data, corrections = codec.pack(value, Use.RESULT)
+            if corrections:
+                kind, data = _CORRECTED, encode((msgspec.Raw(data), corrections))
+    except UNFIT as error:
+        return _LOST + _unfit(name, error).encode(errors="replace")
+    if len(data) > RESULT_BYTES_MAX:
+        reason = f"its result has {len(data)} bytes, and the limit is {RESULT_BYTES_MAX}"
+        return _LOST + f"{name} was applied, but {reason}".encode()
+    return kind + data
+
+
+def raised(error: Exception, home: str) -> bytes:
+    """Return the result of a command that has raised `error`. `home` is the machine's module."""
+    data = encode(pack_error(error, home))
+    if len(data) > RESULT_BYTES_MAX:
+        return _LOST + f"the command raised a {type(error).__name__} of {len(data)} bytes".encode()
+    return _RAISED + data
+
+
+def refused(reason: str) -> bytes:
+    """Return the result of a call that has changed nothing."""
+    return _REFUSED + reason.encode()
+
+
+def read_result(name: str, codec: Codec, result: bytes, home: str) -> Any:
+    """Return the value of a result, or raise its exception, CommandRefused or CommandFailed."""
+    kind, data = result[:1], result[1:]
+    if kind == _REFUSED:
+        raise CommandRefused(data.decode(errors="replace"))
+    if kind == _LOST:
+        raise CommandFailed(data.decode(errors="replace"))
+    try:
+        if kind == _RETURNED:
+            return codec.decode(data)
+        if kind == _CORRECTED:
+            return codec.unpack(*_corrected.decode(data))
+        error = msgspec.msgpack.decode(data, type=Raised)
+    except (*UNFIT, RecursionError, ZoneMissing) as failure:
+        raise CommandFailed(_unfit(name, failure)) from None
+    raise unpack_error(error, home)
+
+
+def _unfit(name: str, error: Exception) -> str:
+    return f"{name} was applied, but its result does not fit its annotation: {error}"
