@@ -31,6 +31,7 @@ class Reports(Machine):
 
 
 async def report_each_second(node: Node[Reports]) -> None:
+    print("leading in term", node.status().term, flush=True)
     while True:
         second = int(time.time())
         try:

@@ -62,18 +62,23 @@ def test_jobs_are_finished_in_order(tmp_path: Path) -> None:
 
 
 def test_a_background_job_runs_on_the_leader_and_moves_when_that_dies(tmp_path: Path) -> None:
-    def next_worker() -> tuple[Popen[str], int]:
-        output = select.select(list(running), [], [], READY_SECONDS)[0][0]
-        process = running.pop(output)
-        while not (found := line(process)).startswith("report "):
-            assert found, "the program has ended"
-        return process, int(found.split()[1])
+    terms: list[str] = []
+
+    def next_report() -> tuple[Popen[str], int]:
+        while True:
+            process = running[select.select(list(running), [], [], READY_SECONDS)[0][0]]
+            *words, number = line(process).split()
+            if words == ["report"]:
+                return process, int(number)
+            if words == ["leading", "in", "term"]:
+                terms.append(number)
 
     with programs(tmp_path, "abc") as start:
         running = {process.stdout: process for process in (start("leader_job.py", name) for name in "abc")}
-        leader, first = next_worker()
-        leader.kill()
-        assert next_worker()[1] > first
+        leader, first = next_report()
+        running.pop(leader.stdout).kill()
+        assert next_report()[1] > first
+        assert len(set(terms)) == len(terms) >= 2, "one node a term runs the job"
 
 
 def test_a_job_goes_to_another_worker_after_its_lease(monkeypatch: pytest.MonkeyPatch) -> None:
