@@ -4,6 +4,7 @@ import asyncio
 import concurrent.futures
 import contextlib
 import os
+import queue
 import threading
 from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
@@ -32,8 +33,7 @@ class LoopThread:
         self._must_close = asyncio.Event()
         self._is_open = False
         self._has_ended: concurrent.futures.Future[None] = concurrent.futures.Future()
-        self._lock = threading.RLock()
-        """Guards `_is_open`. It is reentrant because a signal handler may make a call."""
+        self._start_lock = threading.Lock()
 
     @property
     def is_current(self) -> bool:
@@ -42,7 +42,7 @@ class LoopThread:
 
     def start(self) -> bool:
         """Start the thread. Return False if it was started before."""
-        with self._lock:
+        with self._start_lock:
             if self.pid is not None:
                 return False
             self._loop = new_event_loop()
@@ -52,26 +52,43 @@ class LoopThread:
 
     def run(self, call: Callable[[], Coroutine[Any, Any, T]]) -> T:
         """Return the result of `await call()`. An exception of a signal handler, such as Ctrl-C, cancels it."""
-        with self._lock:
-            future = asyncio.run_coroutine_threadsafe(_outcome(call), self._loop) if self._is_open else None
-        if future is None:
-            return blocking.run(call())
+        # No lock is held here, because a signal handler may interrupt this method and wait for the thread's end.
+        tasks: list[asyncio.Task[T]] = []
+        done: queue.SimpleQueue[object] = queue.SimpleQueue()
+
+        def begin() -> None:
+            tasks.append(self._loop.create_task(call()))
+            tasks[0].add_done_callback(done.put)
+
         try:
-            outcome = future.result()
+            is_taken = self._submit(begin) and self._is_open
+            if is_taken:
+                done.get()
+            else:
+                self._has_ended.result()
         except BaseException:
-            future.cancel()
+            self._submit(lambda: [task.cancel() for task in tasks])
             raise
-        if isinstance(outcome, Exception):
-            raise outcome
-        return outcome[0]
+        if is_taken or (tasks and tasks[0].done() and not tasks[0].cancelled()):
+            return tasks[0].result()
+        # It came after `finish()`.
+        return blocking.run(call())
+
+    def _submit(self, work: Callable[[], object]) -> bool:
+        """Give work to the loop. Return False if it takes none. It surely runs only if `_is_open` holds afterwards."""
+        if not self._is_open:
+            return False
+        try:
+            self._loop.call_soon_threadsafe(work)
+        except RuntimeError:
+            return False  # The loop has just been closed.
+        return True
 
     def close(self) -> None:
         """End the thread, and wait for that. In another process than the thread's, do nothing."""
         if self.pid != os.getpid():
             return
-        with self._lock:
-            if self._is_open:
-                self._loop.call_soon_threadsafe(self._must_close.set)
+        self._submit(self._must_close.set)
         # Not join(): after Ctrl-C in it, Python before 3.13 takes the thread for ended.
         self._has_ended.result()
 
@@ -90,17 +107,8 @@ class LoopThread:
     async def _serve(self) -> None:
         await self._must_close.wait()
         await self._finish()
-        with self._lock:
-            self._is_open = False
+        self._is_open = False
         # The calls that were submitted until now become tasks.
         await asyncio.sleep(0)
         while others := asyncio.all_tasks() - {asyncio.current_task()}:
             await asyncio.wait(others)
-
-
-async def _outcome(call: Callable[[], Coroutine[Any, Any, T]]) -> tuple[T] | Exception:
-    """Return the result or the exception. A future would replace some exceptions, such as TimeoutError, by copies."""
-    try:
-        return (await call(),)
-    except Exception as error:
-        return error

@@ -80,3 +80,23 @@ def test_a_forked_child_gets_an_error_at_once_and_leaves_the_node_alone(tmp_path
             print(os.wait()[1], node.apply(Counter.add))
     """
     assert run(tmp_path, program) == [*["True"] * 5, "0 2"]
+
+
+def test_a_signal_handler_can_stop_the_node_while_a_call_is_being_submitted(tmp_path: Path) -> None:
+    program = """
+        signal.signal(signal.SIGUSR1, lambda *_: node.stop())
+        loop = node.start()._loop
+
+        class Interrupted:
+            def __getattr__(self, name, real=loop._loop):
+                loop._loop = real
+                signal.raise_signal(signal.SIGUSR1)
+                return getattr(real, name)
+
+        loop._loop = Interrupted()
+        try:
+            node.refresh()
+        except Exception as error:
+            print(type(error).__name__)
+    """
+    assert run(tmp_path, program) == ["NotDone"]
