@@ -15,7 +15,6 @@ The feature level is part of the state, too. Below EXACT_LEVEL, every entry and 
 
 import decimal
 import hashlib
-import logging
 import weakref
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from typing import Final, Generic, NoReturn, TypeVar
@@ -23,10 +22,11 @@ from typing import Final, Generic, NoReturn, TypeVar
 import msgspec
 
 from raftnode.embedded import results
-from raftnode.embedded.errors import LOGGER, is_local
+from raftnode.embedded.errors import is_local
 from raftnode.embedded.fields import reload_inexact
 from raftnode.embedded.isolation import DECIMAL_CONTEXT, OWNERS, isolated
 from raftnode.embedded.machine import Machine
+from raftnode.embedded.notices import Losses, warn
 from raftnode.embedded.signature import Signature
 from raftnode.embedded.snapshot import Dump, StateLoader, piece_chunks
 from raftnode.embedded.structure import encode
@@ -60,13 +60,14 @@ class Adapter(Generic[M]):
         level: The cluster's feature level, as far as the log is applied.
         obstacle: A leader asks it before a call may switch the cluster to a version. It returns why not, such as a
             member with an older program, or None. Without it, such a member stops when it reaches the entry.
+        keep_alive: `snapshot()` calls it while it encodes a large state, so that a leader can send its heartbeats.
     """
 
     def __init__(self, machine: M) -> None:
         if not isinstance(machine, Machine):
             raise TypeError(f"the machine must be an instance of a subclass of Machine, not {machine!r}")
         self._newest = newest = version_of(type(machine))
-        if _first_pieces(newest, machine) != _first_pieces(newest, newest.cls()):
+        if _pieces(machine) != _pieces(newest.cls()):
             title = newest.cls.__name__
             raise ValueError(f"all nodes must begin with the same state: pass a new {title}() with constant defaults")
         if OWNERS.setdefault(id(machine), self) is not self:
@@ -79,6 +80,8 @@ class Adapter(Generic[M]):
         self.id = MachineId(newest.name, newest.number, shapes, declarations)
         self.level = 1
         self.obstacle: Callable[[int], str | None] = lambda version: None
+        self.keep_alive: Callable[[], None] = lambda: None
+        self.losses = Losses()
         self._signatures = {each.method: each for each in newest.commands.values()}
         self._machine = machine
         self._version: Version | None = None
@@ -90,7 +93,6 @@ class Adapter(Generic[M]):
         self._dumps: list[weakref.ref[Dump]] = []
         """The dumps that read `_state` itself."""
         self._failure = ""
-        self._warned: set[str] = set()
         _warn_of_surroundings(newest)
 
     # The caller's side.
@@ -205,18 +207,9 @@ class Adapter(Generic[M]):
     def reload(self) -> None:
         """Make the state that of a node that has just loaded a snapshot below EXACT_LEVEL."""
         if self._version is not None and not self._version.has_own_dump:
-            isolated(self.level)(reload_inexact, self._state, self.warn_of_loss)
+            isolated(self.level)(reload_inexact, self._state, self.losses)
             self._is_shown = self._state is self._machine
             self.change_count += 1
-
-    def warn_of_loss(self, what: str, loss: str) -> None:
-        """Log once that a field or an argument loses something, because the cluster is below EXACT_LEVEL."""
-        if what not in self._warned:
-            self._warned.add(what)
-            logging.getLogger(LOGGER).warning(
-                f"{what} is not kept exactly: {loss}; the cluster keeps values as version 0.2.0 does, until the first "
-                "call after all members have started with a later version"
-            )
 
     def apply(self, index: int, command: bytes) -> bytes:
         """Run the call of log entry `index`, and return its result. It never raises for bytes that are no call.
@@ -295,9 +288,7 @@ class Adapter(Generic[M]):
     def _migrated(self, wanted: Version) -> Machine:
         """Return the state in a later version. The present state stays as it is, also if `migrate()` raises."""
         assert self._version is not None, "a machine without a version has no state to migrate"
-        state = self._version.new()
-        for piece in self._version.dump(self._state, self.level, self.warn_of_loss):
-            state.load(piece)
+        state = self._version.copy(self._state)
         for number in range(self._version.number + 1, wanted.number + 1):
             state, previous = self._versions[number].new(), state
             state.migrate(previous)
@@ -344,7 +335,7 @@ class Adapter(Generic[M]):
         header = ExactHeader if self.level >= EXACT_LEVEL else MachineHeader
         if self._version is None:
             return piece_chunks(header(self.id.name, 0, 0), ())
-        dump = Dump(self._version, self._state, self.level, self.warn_of_loss)
+        dump = Dump(self._version, self._state, self.level, self.losses, self.keep_alive)
         if dump.reads_state:
             self._dumps = [*(each for each in self._dumps if each()), weakref.ref(dump)]
         return piece_chunks(header(self.id.name, self.version, self._version.shape), dump)
@@ -383,12 +374,13 @@ class Adapter(Generic[M]):
 
 
 def _warn_of_surroundings(version: Version) -> None:
-    warn = logging.getLogger(LOGGER).warning
     for field in version.shared_defaults():
         warn(f"all instances share the mutable default of {field}, so nodes can differ: use field(default_factory=...)")
     if repr(decimal.DefaultContext) != repr(DECIMAL_CONTEXT):
         warn("commands do not use this program's decimal.DefaultContext: use decimal.localcontext() in them")
 
 
-def _first_pieces(version: Version, machine: Machine) -> list[bytes]:
-    return list(version.dump(machine, 1, lambda field, loss: None))
+def _pieces(machine: Machine) -> list[bytes]:
+    """Return a state at the lowest level, which refuses no default that version 0.2.0 accepted."""
+    pieces: list[bytes] = isolated(1)(lambda: list(machine.dump()))
+    return pieces

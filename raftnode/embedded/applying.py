@@ -75,6 +75,7 @@ class ProgramReplica(Replica):
             if kind is EntryKind.COMMAND:
                 self.machine.apply_ahead(part)
             super()._apply_part(part)
-            if kind is EntryKind.LEVEL and self.snapshots.newest is not None:
+            if kind is EntryKind.LEVEL and self.snapshots.has_any:
                 # A restart must not begin with a snapshot of the old level, which may lack what this node has.
+                self.snapshots.stop_taking()
                 self.snapshots.take_at(part[-1].index)

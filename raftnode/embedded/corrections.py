@@ -3,9 +3,10 @@
 A value travels as the bytes that version 0.2.0 writes, and a list of corrections. Most values need none.
 """
 
+import enum
 import zoneinfo
 from collections import Counter, OrderedDict, defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Sequence
 from datetime import datetime, time, timedelta, timezone, tzinfo
 from decimal import Decimal
 from functools import partial
@@ -15,11 +16,11 @@ import msgspec
 
 from raftnode.embedded.equality import Difference
 from raftnode.embedded.errors import ZoneMissing
-from raftnode.embedded.structure import Path, changed
+from raftnode.embedded.structure import Path, changed, initializer_of
 
 _FACTORIES: Final = (list, dict, set, int, float, str, Decimal, Counter)
 _TYPES: Final[dict[str, Callable[[Any], Any]]] = {
-    **{cls.__name__: cls for cls in (int, float, bytes, bytearray, set, frozenset, Counter, OrderedDict)},
+    **{cls.__name__: cls for cls in (int, float, str, bytes, bytearray, tuple, set, frozenset, Counter, OrderedDict)},
     **{f"defaultdict({cls.__name__})": partial(defaultdict, cls) for cls in _FACTORIES},
 }
 """The types that a field may hold in place of an equal value of the annotated type."""
@@ -75,7 +76,7 @@ class Retyped(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=2):
 
     def apply(self, value: object) -> object:
         """Return the value as that type."""
-        return _TYPES[self.name](value)
+        return _TYPES[self.name](value.value if isinstance(value, enum.Enum) else value)
 
 
 Correction = Zoned | Retyped
@@ -96,8 +97,10 @@ def correction_of(found: Difference, *, keeps_types: bool) -> Correction | None:
 
 
 def _is_convertible(value: object, loaded: object) -> bool:
-    families = ((int, float, Decimal), (bytes, bytearray), (set, frozenset), dict)
-    return any(isinstance(value, family) and isinstance(loaded, family) for family in families)
+    families = ((int, float, Decimal), (bytes, bytearray), (set, frozenset), tuple, dict)
+    return isinstance(loaded, enum.Enum) or any(
+        isinstance(value, family) and isinstance(loaded, family) for family in families
+    )
 
 
 def zone_of(path: Path, value: datetime | time) -> Zoned:
@@ -117,15 +120,19 @@ def zone_of(path: Path, value: datetime | time) -> Zoned:
     return Zoned(path, fold, offset, None, name if has_name and not is_default else None)
 
 
-def corrected(value: Any, corrections: Iterable[Correction]) -> Any:
+def corrected(value: Any, corrections: Sequence[Correction]) -> Any:
     """Apply corrections to a value that was just loaded. Raises ValueError if they do not fit it, or ZoneMissing."""
     try:
-        return changed(value, [(each.path, each.apply) for each in corrections], _initialize_again)
+        if times := [(each.path, each.apply) for each in corrections if type(each) is Zoned]:
+            value = changed(value, times, _initialize_again)
+        if len(times) < len(corrections):
+            value = changed(value, [(each.path, each.apply) for each in corrections if type(each) is Retyped])
     except (LookupError, TypeError, AttributeError, ArithmeticError) as error:
         raise ValueError(f"a correction does not fit its value: {error!r}") from error
+    return value
 
 
 def _initialize_again(record: object) -> None:
     """An object may derive attributes from a time, which was still in UTC when msgspec made the object."""
-    if (initialize := getattr(record, "__post_init__", None)) is not None:
-        initialize()
+    if (initialize := initializer_of(type(record))) is not None:
+        initialize(record)

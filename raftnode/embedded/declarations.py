@@ -10,20 +10,23 @@ classes nor on the version of Python.
 """
 
 import builtins
+import dis
 import enum
 import inspect
 import zlib
 from collections import Counter, OrderedDict, defaultdict
-from collections.abc import Callable, Iterable, Iterator
-from datetime import timedelta
+from collections.abc import Iterable, Iterator
+from datetime import datetime, timedelta
 from decimal import Decimal
 from typing import Any, Final, NamedTuple
+from uuid import UUID
 
 import msgspec
 from msgspec import inspect as kinds
 
 from raftnode.embedded.kinds import LIMITS, RECORDS, is_json, parts
-from raftnode.embedded.structure import children, fields_of
+from raftnode.embedded.structure import children, fields_of, initializer_of
+from raftnode.wire.calls import COMPUTED
 
 TEXT_LENGTH_MAX: Final = 60
 
@@ -122,23 +125,45 @@ def _steps(kind: kinds.Type) -> list[tuple[str, kinds.Type]]:
 
 def _default(field: kinds.Field) -> str:
     if field.default is not msgspec.NODEFAULT:
-        return text_of(field.default)
+        return COMPUTED if _looks_computed(field.default) else text_of(field.default)
     if field.default_factory is msgspec.NODEFAULT:
         return "no value"
-    # A factory like uuid4 or date.today gives another value at the next start.
-    return text_of(field.default_factory()) if _is_constant(field.default_factory) else "a computed value"
+    if not _is_constant(field.default_factory):
+        return COMPUTED
+    return text_of(field.default_factory())
 
 
-def _is_constant(function: Callable[[], object]) -> bool:
-    """Return whether a default factory surely gives the same value in every process."""
+def _looks_computed(default: object) -> bool:
+    """Return whether a default probably comes from `datetime.now()` or `uuid4()`, and so changes at each start."""
+    return (
+        bool(default.microsecond)
+        if isinstance(default, datetime)
+        else isinstance(default, UUID) and default.version == 4
+    )
+
+
+def _is_constant(function: Any, outer: tuple[object, ...] = ()) -> bool:
+    """Return whether a default factory surely gives the same value in every process, and with every Python."""
+    if function in outer:
+        return False
+    if isinstance(function, type) and (fields_of(function) is not None or hasattr(function, "_fields")):
+        record: Any = kinds.type_info(function)
+        factories = [each.default_factory for each in record.fields if each.default_factory is not msgspec.NODEFAULT]
+        return not initializer_of(function) and all(_is_constant(each, (*outer, function)) for each in factories)
     if not inspect.isfunction(function):
         return function in _CONSTANT_CLASSES
     code = function.__code__
-    if code.co_argcount or code.co_freevars or any(map(inspect.iscode, code.co_consts)):
+    # A comprehension is nested code in some versions of Python, and has local variables in others.
+    if code.co_nlocals or code.co_freevars or any(map(inspect.iscode, code.co_consts)):
         return False
     used = [function.__globals__.get(name, getattr(builtins, name, name)) for name in code.co_names]
-    members = [name for each in used if isinstance(each, enum.EnumType) for name in each.__members__]
-    return all(isinstance(each, enum.EnumType) or each in (*_CONSTANT_CLASSES, *members) for each in used)
+    enums = [each for each in used if isinstance(each, enum.EnumType)]
+    members = [name for each in enums for name in each.__members__]
+    if not all(each in (*enums, *members) or (isinstance(each, type) and _is_constant(each, outer)) for each in used):
+        return False
+    # The order of a set differs between processes.
+    has_set = set in used or frozenset in used or any(each.opname == "BUILD_SET" for each in dis.get_instructions(code))
+    return not has_set or isinstance(function(), set | frozenset)
 
 
 def text_of(value: object) -> str:
@@ -150,7 +175,8 @@ def _text(value: object) -> str:
     if isinstance(value, enum.Enum):
         return str(value.name)
     if isinstance(value, dict):
-        return "{" + ", ".join(f"{_text(key)}: {_text(item)}" for key, item in value.items()) + "}"
+        name = "" if type(value) is dict else type(value).__name__
+        return name + "{" + ", ".join(f"{_text(key)}: {_text(item)}" for key, item in value.items()) + "}"
     if fields_of(type(value)) is not None:
         return "(" + ", ".join(f"{name}={_text(item)}" for name, item in children(value).items()) + ")"
     if isinstance(value, (list, tuple, set, frozenset)):

@@ -6,7 +6,7 @@ it. Nodes and `raftnode.testing.check_machine()` both use this definition.
 """
 
 from collections import defaultdict, deque
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from datetime import datetime, time
 from decimal import Decimal
 from typing import Any, Final, NamedTuple
@@ -18,12 +18,14 @@ from raftnode.embedded.structure import (
     Step,
     attributes,
     children,
+    extras,
     is_mutable,
     place_of,
     sorted_members,
 )
 
 _COLLECTIONS: Final = (list, tuple, set, frozenset, deque)
+_OBJECTS_AT_ONCE: Final = 1024
 _BY_EQUALITY: Final = ATOMS - {float, Decimal, datetime, time}
 
 
@@ -59,10 +61,12 @@ def difference(one: object, other: object) -> str:
     return ""
 
 
-def aliases(root: Any, steps: Collection[Step] | None = None) -> dict[Path, Path]:
+def aliases(
+    root: Any, steps: Collection[Step] | None = None, keep_alive: Callable[[], None] = lambda: None
+) -> dict[Path, Path]:
     """Return each place whose mutable object is also at an earlier place, with that place.
 
-    With `steps`, it looks only into these children of `root`.
+    With `steps`, it looks only into these children of `root`. It calls `keep_alive` every few milliseconds.
     """
     found: dict[Path, Path] = {}
     seen: dict[int, Path] = {}
@@ -71,6 +75,8 @@ def aliases(root: Any, steps: Collection[Step] | None = None) -> dict[Path, Path
         if is_mutable(value) and (first := seen.setdefault(id(value), path)) is not path:
             found[path] = first
         elif inside:
+            if not len(seen) % _OBJECTS_AT_ONCE:
+                keep_alive()
             for step, child in children(value).items():
                 if type(child) not in ATOMS:
                     visit((*path, step), child)
@@ -132,7 +138,10 @@ def _in_step(one: Any, other: Any) -> tuple[Iterable[Any], Iterable[Any]]:
 
 def _is_alike(one: Any, other: Any) -> bool:
     """Return whether two containers of one type are the same, apart from their children."""
-    return not isinstance(one, defaultdict) or one.default_factory == other.default_factory
+    if isinstance(one, defaultdict) and one.default_factory != other.default_factory:
+        return False
+    # The attributes of a subclass are not among the children of a collection.
+    return not isinstance(one, (*_COLLECTIONS, dict)) or extras(one) == extras(other)
 
 
 def _is_same_leaf(one: Any, other: Any) -> bool:

@@ -15,13 +15,14 @@ import msgspec
 
 from raftnode.embedded.corrections import Correction
 from raftnode.embedded.equality import Difference, aliases, differences
+from raftnode.embedded.notices import Losses, warn
 from raftnode.embedded.structure import ABSENT, Path, changed, children, encode, place_of
 from raftnode.embedded.values import UNFIT, Codec, Packed, Use
+from raftnode.wire.calls import EXACT_LEVEL
 
 ITEMS_AT_ONCE: Final = 1024
 
-OnLoss = Callable[[str, str], None]
-"""Called with a field, and a sentence about what it loses in the format of version 0.2.0."""
+_SHARED: Final = "an object in two places"
 
 
 class Piece(msgspec.Struct, frozen=True, array_like=True):
@@ -45,44 +46,61 @@ def codecs_of(cls: type[msgspec.Struct]) -> dict[str, Codec]:
     }
 
 
-def dump_fields(machine: msgspec.Struct) -> Iterator[bytes]:
-    """Give the fields exactly as they are at this call, whatever changes later. Raises ValueError, now or later."""
-    pieces = _dump_all(machine, lambda name, codec, value, start: codec.pack(value, Use.STATE, start))
-    shared = _aliases_in(machine)
-    return chain(pieces, [encode(("", False, shared))] if shared else [])
+def dump_fields(
+    machine: msgspec.Struct, level: int, losses: Losses | None = None, keep_alive: Callable[[], None] = lambda: None
+) -> Iterator[bytes]:
+    """Give the fields as they are at this call, whatever changes later. Raises ValueError, now or later.
+
+    Below EXACT_LEVEL, it gives and refuses just what version 0.2.0 does, and notes in `losses` what that drops.
+    Until it returns, it calls `keep_alive` every few milliseconds.
+    """
+    is_exact, codecs = level >= EXACT_LEVEL, codecs_of(type(machine))
+    pack = _pack_exact if is_exact else partial(_pack_inexact, losses)
+    parts: list[Iterable[bytes]] = []
+    for name, codec in codecs.items():
+        value = getattr(machine, name)
+        if codec.is_flat:
+            parts.append(_dump(name, codec, copy.copy(value), pack))
+        else:
+            for piece in _dump(name, codec, value, pack):
+                parts.append([piece])
+                keep_alive()
+    if is_exact or (losses is not None and losses.is_new(_SHARED)):
+        shared = aliases(machine, [name for name, codec in codecs.items() if not codec.is_flat], keep_alive)
+        if shared and is_exact:
+            parts.append([encode(("", False, shared))])
+        elif shared and losses is not None:
+            places = (place_of(machine, path)[1:] for path in next(iter(shared.items())))
+            losses.note(_SHARED, f"{' and '.join(places)} are two objects after loading")
+    return chain.from_iterable(parts)
 
 
-def dump_inexact(machine: msgspec.Struct, on_loss: OnLoss) -> Iterator[bytes]:
-    """Like `dump_fields()`, but give and refuse just what version 0.2.0 does. Clusters below EXACT_LEVEL need that."""
-    pieces = _dump_all(machine, partial(_pack_inexact, on_loss))
-    for path, first in _aliases_in(machine).items():
-        on_loss(
-            f"the field {path[0]}",
-            f"it shares an object with {place_of(machine, first)[1:]}, but has a copy after loading",
-        )
-    return pieces
-
-
-def reload_inexact(machine: msgspec.Struct, on_loss: OnLoss) -> None:
+def reload_inexact(machine: msgspec.Struct, losses: Losses) -> None:
     """Make each field what it would be after a snapshot of version 0.2.0."""
     for name, codec in codecs_of(type(machine)).items():
         try:
-            data, _ = _pack_inexact(on_loss, name, codec, getattr(machine, name), 0)
-        except UNFIT:
-            continue  # No snapshot has this value, so it is the same on all nodes.
-        setattr(machine, name, codec.decode(data))
+            data, _ = _pack_inexact(losses, name, codec, getattr(machine, name), 0)
+        except (*UNFIT, RecursionError) as error:
+            warn(f"the field {name} cannot be saved ({error}), so nodes may differ in it: run raftctl cluster verify")
+        else:
+            setattr(machine, name, codec.decode(data))
 
 
-def _aliases_in(machine: msgspec.Struct) -> dict[Path, Path]:
-    return aliases(machine, [name for name, codec in codecs_of(type(machine)).items() if not codec.is_flat])
+def _pack_exact(name: str, codec: Codec, value: object, start: int) -> Packed:
+    return codec.pack(value, Use.STATE, start)
 
 
-def _pack_inexact(on_loss: OnLoss, name: str, codec: Codec, value: object, start: int) -> Packed:
-    loaded = codec.decode(encode(value))
-    if found := differences(value, loaded):
-        if loaded != value and (wrong := next(filter(_is_unequal, found), None)):
-            raise ValueError(f"the value{wrong.text(value, start)} after loading")
-        on_loss(f"the field {name}", f"the value{found[0].text(value, start)} after loading")
+def _pack_inexact(losses: Losses | None, name: str, codec: Codec, value: object, start: int) -> Packed:
+    loaded, what = codec.decode(encode(value)), f"the field {name}"
+    if loaded != value and (wrong := next(filter(_is_unequal, differences(value, loaded)), None)):
+        raise ValueError(f"the value{wrong.text(value, start)} after loading")
+    if (
+        losses is not None
+        and losses.is_new(what)
+        and not codec.is_plain(value)
+        and (found := differences(value, loaded))
+    ):
+        losses.note(what, f"the value{found[0].text(value, start)} after loading")
     return codec.encode(loaded), ()
 
 
@@ -90,20 +108,13 @@ def _is_unequal(found: Difference) -> bool:
     return found.other is not ABSENT and found.one != found.other
 
 
-def _dump_all(machine: msgspec.Struct, pack: Callable[[str, Codec, Any, int], Packed]) -> Iterator[bytes]:
-    def dump(name: str, codec: Codec, value: Any) -> Iterator[bytes]:
-        try:
-            for number, batch in enumerate(_batches(codec, value)):
-                data, corrections = pack(name, codec, batch, number * ITEMS_AT_ONCE)
-                yield encode((name, number > 0, msgspec.Raw(data), *([corrections] if corrections else [])))
-        except UNFIT as error:
-            raise ValueError(f"the field {name} does not fit its annotation: {error}") from error
-
-    parts: list[Iterable[bytes]] = []
-    for name, codec in codecs_of(type(machine)).items():
-        value = getattr(machine, name)
-        parts.append(dump(name, codec, copy.copy(value)) if codec.is_flat else list(dump(name, codec, value)))
-    return chain.from_iterable(parts)
+def _dump(name: str, codec: Codec, value: Any, pack: Callable[[str, Codec, Any, int], Packed]) -> Iterator[bytes]:
+    try:
+        for number, batch in enumerate(_batches(codec, value)):
+            data, corrections = pack(name, codec, batch, number * ITEMS_AT_ONCE)
+            yield encode((name, number > 0, msgspec.Raw(data), *([corrections] if corrections else [])))
+    except UNFIT as error:
+        raise ValueError(f"the field {name} does not fit its annotation: {error}") from error
 
 
 def _batches(codec: Codec, value: Any) -> Iterator[object]:
@@ -132,7 +143,7 @@ def _extend(container: Any, items: Iterable[Any]) -> None:
 
 
 def load_field(machine: msgspec.Struct, data: bytes) -> None:
-    """Add a piece of `dump_fields()` or `dump_inexact()` to a machine."""
+    """Add a piece of `dump_fields()` to a machine."""
     piece = _pieces.decode(data)
     if not piece.name:
         _share(machine, _aliases.decode(piece.data))

@@ -4,6 +4,7 @@ import decimal
 import weakref
 from collections.abc import Callable
 from contextvars import Context, ContextVar
+from functools import cache
 from typing import Any, Final
 
 from raftnode.wire.calls import EXACT_LEVEL
@@ -20,12 +21,18 @@ DECIMAL_CONTEXT: Final = decimal.Context(
 )
 """Python's default. It is spelled out, because a program can change `decimal.DefaultContext`."""
 
-_is_isolated: Final = ContextVar("raftnode.embedded.is_isolated", default=False)
-_TEMPLATE: Final = Context()
-_TEMPLATE.run(_is_isolated.set, True)
+_level: Final = ContextVar("raftnode.embedded.level", default=0)
+"""The feature level at which a node runs this code; 0: the program runs it."""
 
 OWNERS: Final["weakref.WeakValueDictionary[int, object]"] = weakref.WeakValueDictionary()
 """The adapter of each machine, by the machine's id(). Two adapters would run each command twice on it."""
+
+
+@cache
+def _template(level: int) -> Context:
+    context = Context()
+    context.run(_level.set, level)
+    return context
 
 
 def isolated(level: int) -> Callable[..., Any]:
@@ -33,12 +40,17 @@ def isolated(level: int) -> Callable[..., Any]:
 
     Below EXACT_LEVEL, decimal makes its context from `decimal.DefaultContext`, as in a replay of version 0.2.0.
     """
-    run = _TEMPLATE.copy().run
+    run = _template(level).copy().run
     if level >= EXACT_LEVEL:
         run(decimal.setcontext, DECIMAL_CONTEXT.copy())
     return run
 
 
+def current_level() -> int:
+    """Return the feature level at which a node runs this code. Without a node, values are kept exactly."""
+    return _level.get() or EXACT_LEVEL
+
+
 def is_off_limits(machine: object) -> bool:
     """Return whether a node has this machine, and the code that asks was not started by a node."""
-    return not _is_isolated.get() and id(machine) in OWNERS
+    return not _level.get() and id(machine) in OWNERS

@@ -11,6 +11,9 @@ from raftnode.embedded.structure import Path, Step, children, is_frozen
 Json: TypeAlias = Annotated[Any, msgspec.Meta(extra={"json": True})]
 """A JSON value: None, a bool, an int, a float, a str, or a list or a dict[str, ...] of such values."""
 
+JSON_DEPTH_MAX: Final = 100
+"""Deeper values could exhaust the stack, which would stop each node."""
+
 RECORDS: Final = (kinds.StructType, kinds.DataclassType, kinds.TypedDictType, kinds.NamedTupleType)
 LIMITS: Final = ("gt", "ge", "lt", "le", "multiple_of", "min_length", "max_length", "pattern", "tz")
 _SCALARS: Final = (
@@ -27,13 +30,14 @@ def is_json(kind: kinds.Type) -> bool:
     return isinstance(kind, kinds.Metadata) and isinstance(kind.type, kinds.AnyType) and "json" in (kind.extra or ())
 
 
-def find_not_json(kind: kinds.Type, value: Any) -> Path | None:
+def find_not_json(kind: kinds.Type, value: Any, depth: int = 1) -> Path | None:
     """Return the first place at which a loaded value has the type `Json` and is not JSON; None: there is none."""
     inner: list[tuple[Step, kinds.Type, Any]]
     if type(value) in JSON_SCALARS:
         return None
     if is_json(kind):
-        if type(value) is not list and (type(value) is not dict or any(type(key) is not str for key in value)):
+        is_object = type(value) is dict and all(type(key) is str for key in value)
+        if depth > JSON_DEPTH_MAX or not (is_object or type(value) is list):
             return ()
         inner = [(step, kind, child) for step, child in children(value).items()]
     elif isinstance(kind, kinds.Metadata | kinds.UnionType):
@@ -41,7 +45,7 @@ def find_not_json(kind: kinds.Type, value: Any) -> Path | None:
     else:
         inner = _typed_children(kind, value)
     for step, part, child in inner:
-        if (path := find_not_json(part, child)) is not None:
+        if (path := find_not_json(part, child, depth + 1 if is_json(kind) else 1)) is not None:
             return (step, *path)
     return None
 

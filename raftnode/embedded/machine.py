@@ -13,7 +13,7 @@ import msgspec
 
 from raftnode.embedded.defaults import copy_defaults
 from raftnode.embedded.fields import dump_fields, load_field
-from raftnode.embedded.isolation import is_off_limits
+from raftnode.embedded.isolation import current_level, is_off_limits
 from raftnode.embedded.signature import Signature, declared_parameters
 
 Method = TypeVar("Method", bound=Callable[..., Any])
@@ -123,7 +123,7 @@ class Machine(msgspec.Struct):
         The pieces must depend only on the state. The program does other work between two pieces. Before a command
         runs, the node reads all remaining pieces into memory, unless `frozen_copy()` gave it a copy.
         """
-        return dump_fields(self)
+        return dump_fields(self, current_level())
 
     def load(self, piece: bytes) -> None:
         """Add a piece of `dump()` to the state. The node calls it on a new machine, for each piece in order."""

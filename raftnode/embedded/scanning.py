@@ -15,8 +15,8 @@ from zoneinfo import ZoneInfo
 
 from msgspec import inspect as kinds
 
-from raftnode.embedded.kinds import JSON_SCALARS, is_json
-from raftnode.embedded.structure import ABSENT, Path, Step
+from raftnode.embedded.kinds import JSON_DEPTH_MAX, JSON_SCALARS, is_json
+from raftnode.embedded.structure import ABSENT, Path, Step, initializer_of
 
 Times = Sequence[tuple[Path, datetime | time]]
 Scanner = Callable[[Any], Times | None]
@@ -129,8 +129,11 @@ def _collection(cls: Any, checks: list[_Check]) -> Scanner:
         if simple is not None:
             return () if simple.issuperset(map(type, value)) else None
         found = _scan_all(count(), chain.from_iterable(value.items()) if cls is dict else value, cycle(checks))
-        # The positions in a set are those of the loaded members.
-        return None if found and cls in (set, frozenset) else found
+        # Keys that differ may be one moment in UTC. And the positions in a set are those of the loaded members.
+        in_keys = found and (
+            cls in (set, frozenset) or (cls is dict and any(int(path[0]) % 2 == 0 for path, _ in found))
+        )
+        return None if in_keys else found
 
     return scan
 
@@ -157,17 +160,20 @@ def _record(kind: Any, records: dict[int, Scanner]) -> Scanner:
 
     scan = {kinds.NamedTupleType: scan_tuple, kinds.TypedDictType: scan_dict}.get(type(kind), scan_object)
     slots = {name for base in cls.__mro__ for name in vars(base).get("__slots__", ())} - {"__dict__", "__weakref__"}
-    if hasattr(cls, "__post_init__") or hasattr(cls, "__attrs_post_init__") or not slots <= declared:
-        # Loading runs the program's code, or the value may have undeclared attributes.
+    may_have_more = not slots <= declared or (has_dict and isinstance(kind, kinds.NamedTupleType))
+    # msgspec skips the private fields of attrs.
+    if initializer_of(cls) or may_have_more or hasattr(cls, "__attrs_attrs__"):
         return lambda value: None
     records[id(kind)] = scan
     checks |= {field.name: _check_of(field.type, records) for field in kind.fields}
     return scan
 
 
-def _scan_json(value: Any) -> Times | None:
+def _scan_json(value: Any, depth: int = 1) -> Times | None:
     if type(value) is dict and all(type(key) is str for key in value):
         value = value.values()
     elif type(value) is not list:
         return () if type(value) in JSON_SCALARS else None
-    return () if all(type(item) in JSON_SCALARS or _scan_json(item) is not None for item in value) else None
+    if depth > JSON_DEPTH_MAX:
+        return None
+    return () if all(type(item) in JSON_SCALARS or _scan_json(item, depth + 1) is not None for item in value) else None

@@ -12,6 +12,7 @@ import msgspec
 from raftnode.embedded.corrections import Correction, corrected
 from raftnode.embedded.declarations import Declaration, declare, order_of, text_of
 from raftnode.embedded.errors import ZoneMissing
+from raftnode.embedded.kinds import is_json
 from raftnode.embedded.structure import encode
 from raftnode.embedded.values import UNFIT, Codec, Packed, Use
 from raftnode.wire.calls import first_change
@@ -135,7 +136,7 @@ class Signature:
         try:
             return codec.pack(value, Use.ARGUMENT)
         except (*UNFIT, RecursionError, ZoneMissing) as error:
-            wanted = inspect.formatannotation(codec.annotation)
+            wanted = "Json" if is_json(codec.kind) else inspect.formatannotation(codec.annotation)
             raise TypeError(f"{self._title}: {name} must be {wanted}: {error}") from None
 
 

@@ -9,9 +9,10 @@ from msgspec.structs import replace
 
 from raftnode.core.errors import SerializationError
 from raftnode.embedded.errors import SnapshotTooNew, is_local
-from raftnode.embedded.fields import OnLoss
+from raftnode.embedded.fields import dump_fields
 from raftnode.embedded.isolation import isolated
 from raftnode.embedded.machine import Machine
+from raftnode.embedded.notices import Losses
 from raftnode.embedded.structure import encode
 from raftnode.embedded.version import Version
 from raftnode.machine.errors import MachineFailed, StateNotSaved
@@ -46,17 +47,22 @@ def piece_chunks(header: MachineHeader, pieces: Iterable[bytes]) -> Generator[by
 class Dump:
     """The pieces of a state. If it `reads_state`, call `read_ahead()` before the state changes."""
 
-    def __init__(self, version: Version, state: Machine, level: int, on_loss: OnLoss) -> None:
+    def __init__(
+        self, version: Version, state: Machine, level: int, losses: Losses, keep_alive: Callable[[], None]
+    ) -> None:
         self._title = str(version.header)
         self._error: Exception | None = None
         self._pieces: Iterator[bytes] = iter(())
         self._run = run = isolated(level)
         self.reads_state = False
         try:
-            copy = run(state.frozen_copy) if version.has_own_dump else None
-            self.reads_state = version.has_own_dump and copy is None
-            first = [encode(version.declarations)] if level >= EXACT_LEVEL else []
-            self._pieces = chain(first, run(version.dump, state if copy is None else copy, level, on_loss))
+            if version.has_own_dump:
+                copy = run(state.frozen_copy)
+                self.reads_state = copy is None
+                pieces = run((state if copy is None else copy).dump)
+            else:
+                pieces = run(dump_fields, state, level, losses, keep_alive)
+            self._pieces = chain([encode(version.declarations)] if level >= EXACT_LEVEL else [], pieces)
         except Exception as error:
             self._error = error
 

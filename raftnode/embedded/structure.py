@@ -56,6 +56,12 @@ def is_frozen(cls: type) -> bool:
     return options is not None and bool(options.frozen)
 
 
+@_per_class
+def initializer_of(cls: type) -> Callable[[Any], None] | None:
+    """Return the method that msgspec calls on an object that it has loaded; None: the class has none."""
+    return getattr(cls, "__post_init__", None) or getattr(cls, "__attrs_post_init__", None)
+
+
 def is_mutable(value: object) -> bool:
     """Return whether a value itself can change. Those inside it do not count."""
     cls = type(value)
@@ -87,6 +93,11 @@ def attributes(value: object) -> dict[str, Any] | None:
     if (own := getattr(value, "__dict__", None)) and not own.keys() <= found.keys():
         found |= {name: each for name, each in own.items() if name not in ignored}
     return found
+
+
+def extras(collection: object) -> dict[str, Any]:
+    """Return the attributes of a collection. `Counter[str]()` adds one that does not count."""
+    return {name: each for name, each in getattr(collection, "__dict__", {}).items() if name != "__orig_class__"}
 
 
 def children(value: Any) -> dict[Any, Any]:
@@ -129,7 +140,7 @@ def ordered(value: Any) -> Any:
 def changed(value: Any, changes: Iterable[tuple[Path, Change]], after: Callable[[Any], None] | None = None) -> Any:
     """Return `value` with each change applied at its path. Mutable values and all objects change in place.
 
-    `after` gets each object in which something has changed. A wrong path raises LookupError or ValueError.
+    `after` gets each object in which something has changed. A wrong path raises LookupError.
     """
     own: list[Change] = []
     below: dict[Step, list[tuple[Path, Change]]] = {}
@@ -138,10 +149,9 @@ def changed(value: Any, changes: Iterable[tuple[Path, Change]], after: Callable[
             below.setdefault(path[0], []).append((path[1:], change))
         else:
             own.append(change)
-    if below and (fields := fields_of(type(value))) is not None:
+    if below and (named := attributes(value)) is not None:
         for step, inner in below.items():
-            name = fields[fields.index(str(step))]
-            _assign(value, name, changed(getattr(value, name), inner, after))
+            _assign(value, str(step), changed(named[str(step)], inner, after))
         if after is not None:
             after(value)
     elif below:

@@ -223,6 +223,7 @@ class NodeThread:
         assert isinstance(runtime, LocalRuntime)
         assert isinstance(replica, ProgramReplica)
         self._runtime, self._replica = runtime, replica
+        self._adapter.keep_alive = replica.keep_followers
         self._opened.callback(runtime.close_port)
         runtime.after_turn = self._after_turn
         # The other half of the descriptors is the program's.

@@ -55,5 +55,5 @@ def _without_corrections(adapter: Adapter[Any], data: bytes) -> bytes:
     if call is None or not call.corrections:
         return data
     for name in call.corrections:
-        adapter.warn_of_loss(f"the argument {name} of {call.command}", "a time loses its zone and its fold")
+        adapter.losses.note(f"the argument {name} of {call.command}", "a time loses its zone and its fold")
     return encode(msgspec.structs.astuple(call)[:-1])

@@ -10,9 +10,20 @@ from msgspec import inspect as kinds
 
 from raftnode.embedded.corrections import Correction, corrected, correction_of, zone_of
 from raftnode.embedded.equality import Difference, differences
-from raftnode.embedded.kinds import SETS, find_not_json, is_immutable, is_json, parts, shape_text, within
+from raftnode.embedded.kinds import (
+    JSON_DEPTH_MAX,
+    SETS,
+    find_not_json,
+    is_immutable,
+    is_json,
+    parts,
+    shape_text,
+    within,
+)
 from raftnode.embedded.scanning import scanner_of
-from raftnode.embedded.structure import ABSENT, encode, fields_of, ordered, place_of
+from raftnode.embedded.structure import ABSENT, encode, extras, fields_of, is_mutable, ordered, place_of
+
+PATH_SHOWN_MAX: Final = 20
 
 UNFIT: Final = (msgspec.MsgspecError, TypeError, ValueError, ArithmeticError)
 """What a Codec raises for a value that it cannot write, or that does not fit its type."""
@@ -30,9 +41,6 @@ class Use(enum.Enum):
     """It may become an equal value of the annotated type, and a tuple may become a list."""
     RESULT = "for the caller"
     """It may become any value of the annotated type that has all of its content, such as a str for a UUID."""
-
-
-_RESULT: Final = Use.RESULT
 
 
 class Codec:
@@ -76,13 +84,16 @@ class Codec:
         data = self.encode(value)
         if (times := self._scan(value)) is None:
             return self._pack_compared(value, data, use, first_index)
-        if use is not _RESULT:
+        if use is not Use.RESULT:
             # This checks the constraints. For a result, the caller does that.
             self.decode(data)
         return data, [zone_of(path, each) for path, each in times] if times else ()
 
     def _pack_compared(self, value: object, data: bytes, use: Use, first_index: int) -> Packed:
         loaded = self.decode(data)
+        if self._has_json and (wrong := find_not_json(self.kind, loaded)) is not None:
+            place = place_of(loaded, wrong[:PATH_SHOWN_MAX], first_index)
+            raise ValueError(f"the value{place} is not JSON with str keys, nested at most {JSON_DEPTH_MAX} deep")
         corrections = []
         if found := differences(value, loaded):
             if any(isinstance(each.one, (dict, set, frozenset)) for each in found):
@@ -90,15 +101,19 @@ class Codec:
                 data = encode(ordered(value))
                 loaded = self.decode(data)
                 found = differences(value, loaded)
-            corrections = list(filter(None, (correction_of(each, keeps_types=use is Use.STATE) for each in found)))
-        if self._has_json and (wrong := find_not_json(self.kind, loaded)) is not None:
-            raise ValueError(f"the value{place_of(loaded, wrong, first_index)} is not JSON")
+            # Commands go on while a snapshot reads the items of a flat field, so these must stay immutable.
+            fixable = [each for each in found if not (self.is_flat and each.path and is_mutable(each.one))]
+            corrections = list(filter(None, (correction_of(each, keeps_types=use is Use.STATE) for each in fixable)))
         if corrections:
             found = differences(value, corrected(loaded, corrections))
         for each in found:
             if use is Use.STATE or not _is_conversion(each, use):
                 raise ValueError(f"the value{each.text(value, first_index)} {use.value}")
         return data, corrections
+
+    def is_plain(self, value: object) -> bool:
+        """Return whether the value surely loses nothing in msgpack. It may break a constraint."""
+        return (times := self._scan(value)) is not None and not times
 
     def unpack(self, data: bytes | msgspec.Raw, corrections: Sequence[Correction] = ()) -> Any:
         """Return a packed value. Raises those in UNFIT, and ZoneMissing."""
@@ -112,13 +127,13 @@ def _is_conversion(found: Difference, use: Use) -> bool:
     if type(value) is type(loaded):
         # The zone of another library becomes one of the standard library.
         is_time = isinstance(value, (datetime, time)) and type(value.tzinfo) is not type(loaded.tzinfo)
-        return is_time and value.utcoffset() == loaded.utcoffset() is not None
+        return is_time and loaded.tzinfo is not None and value.utcoffset() == loaded.utcoffset()
     if value is ABSENT or loaded is ABSENT:
         return value is ABSENT and use is Use.RESULT
     if fields_of(type(value)) is not None:
         return use is Use.RESULT and not isinstance(value, type(loaded)) and not isinstance(loaded, (list, tuple))
     if isinstance(value, (list, tuple, set, frozenset, dict)):
-        if getattr(value, "__dict__", None) or (hasattr(loaded, "__len__") and len(value) != len(loaded)):
+        if extras(value) or (hasattr(loaded, "__len__") and len(value) != len(loaded)):
             return False
         families = ((list, tuple), (set, frozenset), dict)
         return use is Use.RESULT or any(isinstance(value, each) and isinstance(loaded, each) for each in families)

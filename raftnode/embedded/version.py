@@ -11,7 +11,8 @@ from typing import Any, Final
 import msgspec
 
 from raftnode.embedded.declarations import Declaration, declare, order_of, text_of
-from raftnode.embedded.fields import OnLoss, codecs_of, dump_inexact
+from raftnode.embedded.fields import codecs_of, dump_fields
+from raftnode.embedded.isolation import current_level
 from raftnode.embedded.kinds import RECORDS, within
 from raftnode.embedded.machine import Machine, commands_of
 from raftnode.embedded.signature import Signature, shape_of
@@ -80,13 +81,21 @@ class Version:
         """Return a machine with the first state. It shares nothing, even if a default factory gives a shared object."""
         machine = self.cls()
         if not self.has_own_dump:
-            for name, value in copy.deepcopy(children(machine)).items():
-                setattr(machine, name, value)
+            _copy_fields(machine, machine)
         return machine
 
-    def dump(self, machine: Machine, level: int, on_loss: OnLoss) -> Iterator[bytes]:
-        """Give the pieces of a state in the format of a feature level."""
-        return machine.dump() if self.has_own_dump or level >= EXACT_LEVEL else dump_inexact(machine, on_loss)
+    def copy(self, machine: Machine) -> Machine:
+        """Return a machine with the same state that shares nothing with this one."""
+        copied = self.new()
+        try:
+            for piece in machine.dump():
+                copied.load(piece)
+        except ValueError:
+            if self.has_own_dump or current_level() < EXACT_LEVEL:
+                raise
+            # No snapshot can hold this state. The next version may repair it.
+            _copy_fields(machine, copied)
+        return copied
 
     def shared_defaults(self) -> list[str]:
         """Return the fields of nested classes whose default is a mutable object, which all their instances share."""
@@ -130,7 +139,7 @@ class Version:
             return list(self.cls.__struct_fields__)
         shapes = [codec.shape for codec in codecs_of(self.cls).values()]
         try:
-            return [*shapes, *dump_inexact(self.cls(), lambda field, loss: None)]
+            return [*shapes, *dump_fields(self.cls(), 1)]
         except ValueError as error:
             raise TypeError(f"{self.cls.__name__} has a wrong default: {error}") from None
 
@@ -187,6 +196,11 @@ def _unannotated_containers(cls: type[Machine]) -> list[str]:
         if isinstance(value, MutableMapping | MutableSequence | MutableSet)
         and not (name.startswith("__") or name.isupper() or name in inspect.get_annotations(base))
     ]
+
+
+def _copy_fields(source: Machine, target: Machine) -> None:
+    for name, value in copy.deepcopy(children(source)).items():
+        setattr(target, name, value)
 
 
 def _can_change(value: object) -> bool:

@@ -259,7 +259,7 @@ class Replica:
         self._quorum_watch.leader_changed()
 
     def _has_snapshot(self) -> bool:
-        return self.snapshots.newest is not None
+        return self.snapshots.has_any
 
     def _snapshot_installed(self, index: int) -> None:
         self._levels.state_replaced()

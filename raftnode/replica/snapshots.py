@@ -147,6 +147,11 @@ class Snapshots(Part):
 
     # Taking.
 
+    @property
+    def has_any(self) -> bool:
+        """Whether this node has a snapshot, or is taking one."""
+        return self.newest is not None or self._taking is not None
+
     def begin_taking(self) -> bool:
         """Begin to take a snapshot of the applied state. Return whether a snapshot is being taken now.
 

@@ -26,6 +26,9 @@ from raftnode.wire.snapshot import decode_kv_part
 EXACT_LEVEL: Final = 3
 """The feature level from which calls, results and snapshots keep values exactly."""
 
+COMPUTED: Final = "a computed value"
+"""The declaration of a default that only running it would reveal. It matches every other default."""
+
 UPGRADE: Final = "upgrade"
 """The command that switches a cluster to the version of the call. Its only argument is the machine's name."""
 
@@ -93,8 +96,8 @@ def conflict(own: MachineId | None, other: MachineId | None, whose: str, owner: 
 def first_change(one: Mapping[str, str], other: Mapping[str, str], one_name: str, other_name: str) -> str:
     """Return the first place at which the declarations of two versions differ, with both texts; empty: none."""
     for place in {**one, **other}:
-        if one.get(place) != other.get(place):
-            left, right = one.get(place, "nothing"), other.get(place, "nothing")
+        left, right = one.get(place, "nothing"), other.get(place, "nothing")
+        if left != right and not (COMPUTED in (left, right) and place in one and place in other):
             return f"{place}: {one_name} has {left}, and {other_name} has {right}"
     return ""
 

@@ -4,7 +4,8 @@ import dataclasses
 import enum
 import re
 import uuid
-from datetime import date
+from collections import Counter
+from datetime import date, datetime
 from decimal import Decimal
 from typing import Any, NamedTuple, NotRequired, TypedDict
 
@@ -56,6 +57,8 @@ CHANGES = [
     (order(price=(Decimal, Decimal(1))), order(price=(Decimal, Decimal("1.0"))), "has Decimal('1.0')"),
     (order(tags=(list[str], made_by(list))), order(tags=(list[str], made_by(lambda: ["new"]))), "has ['new']"),
     (dict[str, Hundred | None], dict[str, FiveHundred | None], "values[][]?.price default"),
+    (order(top=(Hundred, made_by(lambda: Hundred(1)))), order(top=(Hundred, made_by(lambda: Hundred(2)))), "has [2]"),
+    (order(by=(dict[str, int], made_by(dict))), order(by=(dict[str, int], made_by(Counter))), "has Counter{}"),
     (Required, Optional, "values[].price default"),
     (renamed(net="a", gross="b"), renamed(gross="a", net="b"), "values[].net key"),
     (order(a=int), order(a=str), "values[].a: it has int, and this program has str"),
@@ -88,6 +91,15 @@ def test_what_the_release_before_wrote_has_only_the_shape_and_is_accepted() -> N
         (order(id=(uuid.UUID, made_by(uuid.uuid4))), order(id=(uuid.UUID, made_by(lambda: uuid.uuid4())))),
         (order(day=(date, made_by(date.today))), order(day=(date, made_by(lambda: date(2000, 1, 1))))),
         (int | Hundred, Hundred | int),
+        # These defaults differ between processes, or between versions of Python.
+        (
+            order(at=(datetime, datetime(2026, 1, 1, microsecond=1))),
+            order(at=(datetime, datetime(2027, 1, 1, microsecond=2))),
+        ),
+        (order(id=(uuid.UUID, uuid.uuid4())), order(id=(uuid.UUID, uuid.uuid4()))),
+        (order(all=(list[int], made_by(lambda: list({1, 2})))), order(all=(list[int], made_by(lambda: [2, 1])))),
+        (order(all=(list[int], made_by(lambda: [n for n in (1,)]))), order(all=(list[int], made_by(list)))),  # noqa: C416
+        (order(day=(date, date(2026, 1, 1))), order(day=(date, made_by(date.today)))),
     ],
 )
 def test_a_change_that_keeps_the_meaning_of_stored_values_is_accepted(before: Any, after: Any) -> None:

@@ -3,6 +3,7 @@
 import contextvars
 import dataclasses
 import decimal
+import threading
 from collections.abc import Iterator
 from decimal import Decimal
 
@@ -93,6 +94,19 @@ class Bank(Machine):
 def test_each_machine_has_its_own_copy_of_a_default() -> None:
     assert repr(Bank()) == repr(Bank()) == repr(exact(Bank).machine)
     assert repr(Bank()).count("Stats(total=1)") == 5
+
+
+def test_two_fields_with_one_default_share_its_copy_and_a_lock_is_not_copied() -> None:
+    """Programs of version 0.2.0 could rely on both."""
+
+    class Twins(Machine):
+        one: Stats = SHARED
+        other: Stats = SHARED
+        lock: object = threading.Lock()
+
+    twins = Twins()
+    assert twins.one is twins.other is not SHARED
+    assert twins.lock is Twins().lock
 
 
 def test_a_node_copies_the_shared_object_of_a_default_factory() -> None:

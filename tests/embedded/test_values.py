@@ -237,7 +237,7 @@ CONVERTED = [
     (str, Color.RED, "red"),
     (bytes, bytearray(b"a"), b"a"),
     (set[float], frozenset({1, 2.5}), {1.0, 2.5}),
-    (dict[str, int], Counter("a"), {"a": 1}),
+    (dict[str, int], Counter[str]("a"), {"a": 1}),
     (Json, {"a": (1,)}, {"a": [1]}),
     (
         datetime,
@@ -289,7 +289,7 @@ class State(Machine):
         {"price": 1, "amount": 2, "data": bytearray(b"a")},
         {"counts": moved()},
         {"counts": Counter(map(str, range(ITEMS_AT_ONCE + 1)))},
-        {"groups": defaultdict(list, a=[Item("a", SKIPPED)])},
+        {"groups": defaultdict[str, list](list, a=[Item("a", SKIPPED)])},
     ],
     ids=lambda fields: next(iter(fields)),
 )
@@ -326,7 +326,7 @@ class Meeting:
     at: datetime
 
     def __post_init__(self) -> None:
-        self.hour = self.at.hour
+        self.hour, self.end = self.at.hour, self.at + timedelta(hours=1)
 
 
 def test_an_attribute_that_is_derived_from_a_time_is_derived_in_its_zone() -> None:
@@ -412,3 +412,96 @@ def test_the_format_of_corrections_stays_as_it_is() -> None:
     *_, corrections = msgspec.msgpack.decode(exact(cls).encode(cls.put, ([REPEATED.replace(fold=1)],), {}))
     assert corrections == {"value": [[1, [0], 1, "PT3600S", "Europe/Berlin", None]]}
     assert msgspec.msgpack.decode(list(Billing().dump())[1]) == ["total", False, 0, [[2, [], "int"]]]
+
+
+def test_keys_that_are_one_moment_in_utc_are_not_saved_as_one() -> None:
+    cls = box(dict[datetime, int])
+    with pytest.raises(TypeError, match="but missing"):
+        call(exact(cls), cls.put, {SKIPPED: 1, SKIPPED.replace(hour=3): 2})
+
+
+def test_a_mutable_value_in_a_field_that_is_saved_while_commands_go_on_is_refused() -> None:
+    """A later command would change it, and then run again on a node that loads the snapshot."""
+    cls = box(bytes)
+    adapter = exact(cls)
+    call(adapter, cls.upgrade)
+    adapter.machine.values.append(bytearray(b"a"))
+    with pytest.raises(StateNotSaved, match=r"\[0\] is the bytearray"):
+        list(adapter.snapshot())
+
+
+class Point(NamedTuple):
+    x: int
+
+
+class LabeledPoint(Point):
+    pass
+
+
+@pytest.mark.parametrize(("kind", "value"), [(Color, "red"), (Right, 1), (Point, (1,))])
+def test_a_snapshot_keeps_a_plain_value_in_place_of_its_class(kind: Any, value: object) -> None:
+    cls = box(kind)
+    adapter = exact(cls)
+    call(adapter, cls.upgrade)
+    adapter.machine.values.append(value)
+    assert text(loaded(adapter.snapshot(), cls).machine.values) == text([value])
+
+
+def test_an_attribute_of_a_named_tuple_is_not_dropped() -> None:
+    cls, point = box(LabeledPoint), LabeledPoint(1)
+    point.label = "a"
+    with pytest.raises(TypeError, match="LabeledPoint"):
+        call(exact(cls), cls.put, point)
+
+
+def test_json_that_is_too_deep_is_refused_whatever_the_stack_allows() -> None:
+    cls, value = box(Json), []
+    for _ in range(300):
+        value = [value]
+    with pytest.raises(TypeError, match=r"value must be Json: .* nested at most 100"):
+        call(exact(cls), cls.put, value)
+    with pytest.raises(CommandFailed, match="nested at most 100"):
+        returning(Json, value)
+
+
+class Wrapped(Billing):
+    def dump(self):
+        return super().dump()
+
+    def load(self, piece: bytes) -> None:
+        super().load(piece)
+
+
+def test_an_own_dump_gets_the_format_of_the_level_from_the_default_one() -> None:
+    adapters = Adapter(Wrapped()), exact(Wrapped)
+    for adapter in adapters:
+        call(adapter, Wrapped.plan, NEW_YEAR)
+    assert [loaded(each.snapshot(), Wrapped).machine.due.tzinfo for each in adapters] == [UTC, BERLIN]
+
+
+def test_an_upgrade_can_repair_a_state_that_cannot_be_saved() -> None:
+    cls = box(str)
+
+    class Repaired(Machine):
+        machine_previous = cls
+        values: list[Color] = []
+
+        def migrate(self, previous: Machine) -> None:
+            self.values = previous.values
+
+    adapter = exact(Repaired)
+    adapter.apply(1, Adapter(cls()).encode(cls.upgrade, (), {}))
+    adapter._state.values.append(Color.RED)
+    call(adapter, Repaired.upgrade)
+    assert loaded(adapter.snapshot(), Repaired).machine.values[0] is Color.RED
+
+
+@pytest.mark.parametrize("level", [1, 3])
+def test_a_leader_can_send_heartbeats_while_it_encodes_a_large_field(level: int) -> None:
+    adapter, beats = Adapter(State()), []
+    adapter.raise_level(level)
+    call(adapter, State.upgrade)
+    adapter.machine.items = [*map(Item, "b" * 3 * ITEMS_AT_ONCE)]
+    adapter.keep_alive = lambda: beats.append(1)
+    adapter.snapshot()
+    assert len(beats) >= 3

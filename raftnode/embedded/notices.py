@@ -1,0 +1,30 @@
+"""The warnings about a machine, which go to the logger LOGGER."""
+
+import logging
+
+from raftnode.embedded.errors import LOGGER
+
+
+def warn(text: str) -> None:
+    """Log a warning. If the program has not set up logging, it goes to standard error."""
+    logging.getLogger(LOGGER).warning("%s", text)
+
+
+class Losses:
+    """Warns once for each field or argument that loses something, because the cluster is below EXACT_LEVEL."""
+
+    def __init__(self) -> None:
+        self._warned: set[str] = set()
+
+    def is_new(self, what: str) -> bool:
+        """Return whether a loss of `what` would be logged. Otherwise it is not worth looking for one."""
+        return what not in self._warned
+
+    def note(self, what: str, loss: str) -> None:
+        """Log what a field or an argument loses, unless that was done."""
+        if self.is_new(what):
+            self._warned.add(what)
+            warn(
+                f"{what} is not kept exactly: {loss}; the cluster keeps values as version 0.2.0 does, until the first "
+                "call after all members have started with a later version"
+            )
