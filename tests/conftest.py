@@ -35,7 +35,7 @@ settings.register_profile("seeded", derandomize=True, deadline=None, suppress_he
 settings.load_profile("seeded")
 
 SLOW = (
-    *("*_processes.py", "test_installed.py", "test_dependencies.py"),
+    *("*_processes.py", "test_installed.py", "test_installed_embedded.py", "test_dependencies.py"),
     *("test_planted_*.py", "test_linearizability.py", "test_readers.py", "test_load.py"),
 )
 """The files with tests of real programs or of the tests themselves: they take as long as all others together."""

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 HERE = Path(__file__).parent
+ROOT = HERE.parents[1]
 FILE = "interface.json"
 
 RELEASES: dict[str, dict[str, Any]] = {

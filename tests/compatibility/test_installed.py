@@ -4,26 +4,21 @@ The other tests of this folder compare with what was recorded of a release. Thes
 """
 
 import json
-import os
-import shlex
 import shutil
 import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-import tomli_w
 
 from raftnode.testing.cluster import running_node
-from raftnode.testing.nodes import watched_group
 from tests.compatibility.fields import fields
+from tests.compatibility.installed import MixedCluster, environment
 from tests.compatibility.releases import BREAKS, HERE, RELEASES
 from tests.support.load import load
-from tests.support.processes import ProcessCluster, free_ports, python_module
+from tests.support.processes import free_ports
 from tests.support.scale import DEEP
 
-ROOT = HERE.parents[1]
 SETTINGS = {
     "raft": {"election_timeout_min": "1s", "election_timeout_max": 2},
     "storage": {"segment_bytes": "64KiB", "log_cache_bytes": 1 << 20},
@@ -121,93 +116,9 @@ completion bash
 """What scripts run. `own` is "old" for the release and "new" for this version; nothing listens at `port`."""
 
 
-def program(release: Path | None, name: str) -> list[str]:
-    """Return how to run a program of an installed release; None: of this checkout."""
-    return [str(release / name)] if release else python_module(name)
-
-
-def environment(release: Path | None) -> dict[str, str]:
-    """Return an environment in which Python finds the packages of a release, or of this checkout."""
-    known = {name: value for name, value in os.environ.items() if not name.startswith(("PYTHON", "RAFT"))}
-    return known if release else known | {"PYTHONPATH": str(ROOT)}
-
-
-@pytest.fixture(scope="module", params=RELEASES)
-def release(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Install a release in a new environment; return the folder with its programs."""
-    folder = tmp_path_factory.mktemp(request.param, numbered=False)
-    commit = RELEASES[request.param]["commit"]
-    archive = subprocess.run(["git", "-C", ROOT, "archive", commit], capture_output=True)
-    if archive.returncode != 0:
-        pytest.skip(f"the source of {request.param} is not in this clone: {archive.stderr.decode().strip()}")
-    (folder / "source").mkdir()
-    subprocess.run(["tar", "--extract", "--directory", folder / "source"], input=archive.stdout, check=True)
-    subprocess.run([sys.executable, "-m", "venv", folder], check=True)
-    subprocess.run([folder / "bin" / "pip", "install", "--quiet", folder / "source"], check=True)
-    return folder / "bin"
-
-
-class MixedCluster(ProcessCluster):
-    """Three nodes that a release has formatted. Each runs with that release or with this version."""
-
-    def __init__(self, path: Path, release: Path) -> None:
-        super().__init__(path, 3, SETTINGS)
-        for name in self.names:
-            shutil.rmtree(self.data_dir(name))
-            format_node = ("format", "--cluster-file", str(self.cluster_file), "--name", name)
-            command = [*program(release, "raftnode"), *format_node]
-            subprocess.run(command, env=environment(release), check=True, capture_output=True)
-            (self.data_dir(name) / "node.toml").write_text(tomli_w.dumps(SETTINGS))
-
-    def run(self, name: str, release: Path | None) -> None:
-        """Start a node with the programs of a release."""
-        command = [*program(release, "raftnode"), "run", "--data-dir", str(self.data_dir(name))]
-        with self.log_file(name).open("ab") as log:
-            self._processes[name] = subprocess.Popen(
-                command,
-                env=environment(release),
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                process_group=watched_group(os.getpid()),
-            )
-
-    def replace(self, name: str, release: Path | None) -> None:
-        """Stop a node, start it with the programs of a release, and wait until it follows."""
-        assert self.stop(name) == 0
-        self.run(name, release)
-        self.must(None, "wait --health healthy --timeout 30s")
-
-    def lead(self, name: str) -> None:
-        """Let a node lead, when all nodes are up."""
-        self.must(None, "wait --health healthy --timeout 30s")
-        self.must(None, f"member transfer {name}")
-
-    def ask(self, release: Path | None, line: str) -> subprocess.CompletedProcess[str]:
-        """Run a command line of a release's raftctl beside the data directories, with JSON as its output."""
-        cluster = {"RAFTCTL_ENDPOINTS": ",".join(self.endpoints), "RAFTCTL_CONFIG": str(self.path / "contexts.toml")}
-        command = [*program(release, "raftctl"), *shlex.split(line)]
-        if "-o" not in command:
-            command += ["-o", "json"]
-        return subprocess.run(
-            command,
-            cwd=self.path,
-            env=environment(release) | cluster,
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            timeout=60,
-        )
-
-    def must(self, release: Path | None, line: str) -> None:
-        """Run a command line that has to succeed."""
-        done = self.ask(release, line)
-        assert done.returncode == 0, (release, line, done.stderr)
-
-
 @pytest.fixture
 def cluster(release: Path, tmp_path: Path) -> Iterator[MixedCluster]:
-    nodes = MixedCluster(tmp_path, release)
+    nodes = MixedCluster(tmp_path, release, SETTINGS)
     try:
         yield nodes
     finally:
@@ -263,7 +174,7 @@ def test_locks_work_whichever_version_leads(release: Path, cluster: MixedCluster
 
 
 def refusal_of_a_lock(cluster: MixedCluster) -> str:
-    done = cluster.ask(None, LOCK)
+    done = cluster.raftctl_of(None, LOCK)
     assert done.returncode == 125, done.stderr
     return done.stderr
 
@@ -318,8 +229,8 @@ def test_scripts_get_what_they_got(release: Path, cluster: MixedCluster) -> None
     }
     found = []
     for line in COMMANDS.strip().splitlines():
-        old = cluster.ask(release, line.format(own="old", **names))
-        new = cluster.ask(None, line.format(own="new", **names))
+        old = cluster.raftctl_of(release, line.format(own="old", **names))
+        new = cluster.raftctl_of(None, line.format(own="new", **names))
         if old.returncode != new.returncode:
             found.append(f"{line} ended with {old.returncode}")
         else:
