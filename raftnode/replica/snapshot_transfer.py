@@ -14,6 +14,7 @@ from raftnode.machine.protocol import Loader
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.storage.snapshot_file import StoredSnapshot
 from raftnode.storage.snapshots import SnapshotReceiver, SnapshotRejected, SnapshotStore, SnapshotWriter
+from raftnode.wire.calls import EXACT_LEVEL
 
 CHUNK_BYTES: Final = 512 * 1024
 """How much data one InstallSnapshot message carries."""
@@ -51,7 +52,7 @@ class SnapshotTaking:
         """How much should be written by now."""
         self.seconds = 0.0
         """How long all steps have taken."""
-        self._writer: SnapshotWriter = store.writer(index, term, configuration)
+        self._writer: SnapshotWriter = store.writer(index, term, configuration, is_exact=machine.level >= EXACT_LEVEL)
         self._chunks = machine.snapshot()
 
     @property

@@ -30,7 +30,7 @@ from raftnode.core.membership import make_configuration
 from raftnode.core.types import HardState
 from raftnode.storage.data_dir import DataDirError, NodeIdentity, StoredMachine, format_data_dir
 from raftnode.storage.filesystem import PART_SUFFIX, RealFilesystem, StrPath
-from raftnode.storage.snapshot_file import StoredSnapshot, read_chunks
+from raftnode.storage.snapshot_file import FORMAT_EXACT, StoredSnapshot, read_chunks
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.storage.wal import Wal
 
@@ -92,7 +92,7 @@ def restore_data_dir(
             origin=f"{index}-{source.term}-{source.checksum:08x}",
         )
         store = SnapshotStore(posixpath.join(part, data_files.SNAPSHOTS), fs, cluster_id=cluster_id)
-        writer = store.writer(index, source.term, configuration)
+        writer = store.writer(index, source.term, configuration, is_exact=source.format_version == FORMAT_EXACT)
         for chunk in read_chunks(source, fs):
             writer.write(chunk)
             progress(writer.size_bytes)

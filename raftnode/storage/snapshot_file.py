@@ -27,6 +27,8 @@ from raftnode.storage.filesystem import Filesystem
 from raftnode.storage.segment import LATER_ADVICE, FileDamaged
 
 FORMAT_VERSION: Final = 1
+FORMAT_EXACT: Final = 2
+"""The same layout, from feature level 3 on. The tools of 0.2.0 would call the content damaged, but report a format."""
 CHUNK_BYTES_MAX: Final = 16 * 1024 * 1024
 """The largest block: a damaged length never makes a reader ask for more memory than this."""
 
@@ -114,8 +116,11 @@ class BlockWriter:
     def __init__(self) -> None:
         self._crc = zlib.crc32(MAGIC)
 
-    def begin(self, index: int, term: int, configuration: Configuration, cluster_id: str) -> bytes:
-        head = SnapshotHead(FORMAT_VERSION, index, term, configuration.encode(), cluster_id)
+    def begin(
+        self, index: int, term: int, configuration: Configuration, cluster_id: str, *, is_exact: bool = False
+    ) -> bytes:
+        version = FORMAT_EXACT if is_exact else FORMAT_VERSION
+        head = SnapshotHead(version, index, term, configuration.encode(), cluster_id)
         return MAGIC + self.block(_head_encoder.encode(head))
 
     def block(self, payload: bytes) -> bytes:
@@ -208,8 +213,8 @@ class BlockReader:
             decode_configuration(head.configuration)
         except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError, SerializationError) as error:
             raise Malformed(len(MAGIC), f"its head is invalid: {error}") from error
-        if head.format_version != FORMAT_VERSION:
-            reason = f"it has format {head.format_version}, and this program reads {FORMAT_VERSION}"
+        if head.format_version not in (FORMAT_VERSION, FORMAT_EXACT):
+            reason = f"it has format {head.format_version}, and this program reads {FORMAT_VERSION} and {FORMAT_EXACT}"
             raise Malformed(len(MAGIC), reason, is_whole=True)
         return head
 

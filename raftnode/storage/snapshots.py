@@ -138,11 +138,16 @@ class SnapshotStore:
         newest = next((_NAME.fullmatch(posixpath.basename(path)) for path in self.paths()), None)
         return newest is not None and int(newest[1]) >= index
 
-    def writer(self, index: int, term: int, configuration: Configuration) -> "SnapshotWriter":
-        """Begin a snapshot of the state after entry `index`, in which `configuration` is committed."""
+    def writer(
+        self, index: int, term: int, configuration: Configuration, *, is_exact: bool = False
+    ) -> "SnapshotWriter":
+        """Begin a snapshot of the state after entry `index`, in which `configuration` is committed.
+
+        `is_exact`: it holds an embedded machine from feature level 3 on.
+        """
         created_at = rfc3339(self._wall_clock())
         blocks = BlockWriter()
-        begin = blocks.begin(index, term, configuration, self._cluster_id)
+        begin = blocks.begin(index, term, configuration, self._cluster_id, is_exact=is_exact)
         return SnapshotWriter(self, self._snapshot_path(index, term), blocks, begin, created_at)
 
     def receiver(

@@ -187,7 +187,7 @@ class MachineHeader(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=
 
 
 class ExactHeader(MachineHeader, frozen=True, tag="machine 2"):
-    """The first frame from EXACT_LEVEL on. Version 0.2.0 refuses it, because it would not restore the same values."""
+    """The first frame from EXACT_LEVEL on."""
 
     @property
     def level(self) -> int:

@@ -179,3 +179,18 @@ def test_a_cluster_is_upgraded_under_calls_and_then_there_is_no_way_back(
         cluster.run(name, release)
         assert cluster.wait_exit(name) != 0
         assert "run the version of raftnode that wrote it, or a newer one" in cluster.log_text(name)
+
+
+def test_the_release_refuses_a_backup_of_level_3_and_says_why(release: Path, cluster: Ledgers) -> None:
+    """An operator must not take a good backup for a damaged one."""
+    cluster.restart(None)
+    cluster.must(None, "wait --health healthy --timeout 30s")
+    cluster.work(1)
+    assert cluster.stamps() == {repr(NEW_YEAR)}
+    cluster.must(None, "snapshot save backup.snap")
+    cluster.cluster_file.write_text(cluster.cluster_file.read_text().replace("[cluster]", '[cluster]\nid = "new"'))
+    for line in ("restore -f cluster.toml --name n1 --data-dir restored", "verify", "inspect"):
+        done = cluster.raftctl_of(release, f"snapshot {line} backup.snap")
+        assert done.returncode != 0, line
+        assert re.search("version|newer", done.stderr), done.stderr
+    assert not (cluster.path / "restored").exists()

@@ -277,10 +277,10 @@ def test_a_start_on_a_full_disk_is_not_counted_and_hides_nothing(name: str) -> N
 
 def test_data_of_a_later_version_is_not_called_damaged(tmp_path: Path) -> None:
     """After a downgrade, the advice to begin with an empty directory would throw good data away."""
-    head = SnapshotHead(2, 5, 1, make_configuration([1]).encode())
+    head = SnapshotHead(3, 5, 1, make_configuration([1]).encode())
     block = msgspec.msgpack.encode(head)
     path = tmp_path / "snapshot"
     crc = block_crc(block, zlib.crc32(MAGIC))
     path.write_bytes(MAGIC + BLOCK.pack(len(block), crc) + block + bytes(100))
-    with pytest.raises(SnapshotDamaged, match=r"cannot be read at byte 8: it has format 2.* run that version again"):
+    with pytest.raises(SnapshotDamaged, match=r"cannot be read at byte 8: it has format 3.* run that version again"):
         read_head(str(path), RealFilesystem())
