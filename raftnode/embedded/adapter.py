@@ -207,7 +207,7 @@ class Adapter(Generic[M]):
     def reload(self) -> None:
         """Make the state that of a node that has just loaded a snapshot below EXACT_LEVEL."""
         if self._version is not None and not self._version.has_own_dump:
-            isolated(self.level)(reload_inexact, self._state, self.losses)
+            isolated(self.level)(reload_inexact, self._state)
             self._is_shown = self._state is self._machine
             self.change_count += 1
 

@@ -39,13 +39,18 @@ class Difference(NamedTuple):
     def text(self, root: object, first_index: int = 0) -> str:
         """Return a clause such as `["a"] is the int 1, but the float 1.0`. `root` is the first of the two values."""
         path, one, other = self
+        place = place_of(root, path, first_index)
         if isinstance(one, dict) and isinstance(other, dict) and (lost := [key for key in one if key not in other]):
-            return f"{place_of(root, path, first_index)}[{lost[0]!r:.40}] is {_shown(one[lost[0]])}, but missing"
-        return f"{place_of(root, path, first_index)} is {_shown(one)}, but {_shown(other)}"
+            why = "not declared, or equal to another key"
+            return f"{place}[{lost[0]!r:.40}] is {_shown(one[lost[0]])}, but missing ({why})"
+        return f"{place} is {_shown(one)}, but {_shown(other)}"
 
 
 def _shown(value: object) -> str:
-    return "missing" if value is ABSENT else f"the {type(value).__name__} {value!r:.120}"
+    if value is ABSENT:
+        return "missing (not declared)"
+    text, name = f"{value!r:.120}", type(value).__name__
+    return text if text.partition("(")[0].endswith(name) else f"the {name} {text}"
 
 
 def difference(one: object, other: object) -> str:

@@ -7,6 +7,7 @@ piece without a name lists them.
 
 import copy
 from collections.abc import Callable, Iterable, Iterator
+from datetime import datetime
 from functools import cache, partial
 from itertools import chain, islice
 from typing import Any, Final
@@ -75,15 +76,33 @@ def dump_fields(
     return chain.from_iterable(parts)
 
 
-def reload_inexact(machine: msgspec.Struct, losses: Losses) -> None:
-    """Make each field what it would be after a snapshot of version 0.2.0."""
+def reload_inexact(machine: msgspec.Struct) -> None:
+    """Make each field what it would be after a snapshot of version 0.2.0, and log what that changes."""
     for name, codec in codecs_of(type(machine)).items():
-        try:
-            data, _ = _pack_inexact(losses, name, codec, getattr(machine, name), 0)
-        except (*UNFIT, RecursionError) as error:
-            warn(f"the field {name} cannot be saved ({error}), so nodes may differ in it: run raftctl cluster verify")
-        else:
-            setattr(machine, name, codec.decode(data))
+        value = getattr(machine, name)
+        if (loaded := _reloaded(codec, value)) is value and codec.is_divisible and isinstance(value, list | dict):
+            # A few items are the obstacle. They came after every snapshot, but the others may not have.
+            if isinstance(value, dict):
+                loaded = dict(item for pair in value.items() for item in _reloaded(codec, dict([pair])).items())
+            else:
+                loaded = [item for each in value for item in _reloaded(codec, [each])]
+        if found := differences(value, loaded):
+            warn(
+                f"the field {name} is converted for good, as a snapshot of version 0.2.0 may have done on another "
+                f"node: the value{found[0].text(value)} from now on"
+            )
+        setattr(machine, name, loaded)
+
+
+def _reloaded(codec: Codec, value: Any) -> Any:
+    """Return a value after saving and loading; the value itself if no snapshot of version 0.2.0 can hold it."""
+    try:
+        loaded = codec.decode(encode(value))
+    except (*UNFIT, RecursionError):
+        return value
+    # A time in a repeated hour equals no time in UTC. It may come from a time that another node had in UTC.
+    others = [each for each in differences(value, loaded) if not type(each.one) is type(each.other) is datetime]
+    return value if loaded != value and any(map(_is_unequal, others)) else loaded
 
 
 def _pack_exact(name: str, codec: Codec, value: object, start: int) -> Packed:

@@ -104,7 +104,9 @@ class Signature:
             try:
                 self._signature.bind(None, *args, **kwargs)
             except TypeError as error:
-                raise TypeError(f"{self._title}: {error}") from None
+                is_limit = "timeout" in kwargs and "timeout" not in self.parameters
+                hint = "; to limit the call's time, use node.with_timeout()" if is_limit else ""
+                raise TypeError(f"{self._title}: {error}{hint}") from None
         given = (*zip(self.positional, args, strict=False), *kwargs.items())
         if self._zoned_defaults:
             given += tuple(each for each in self._zoned_defaults.items() if each[0] not in dict(given))

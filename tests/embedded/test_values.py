@@ -191,14 +191,14 @@ class Fixed(tzinfo):
 
 
 LOST = [
-    (list[Item], [Item("a"), Gift("b")], r"\[1\] is the Gift"),
-    (dict[str, Item], {"k": noted()}, r"\['k'\]\.note is the str 'fragile', but missing"),
+    (list[Item], [Item("a"), Gift("b")], r"\[1\] is Gift"),
+    (dict[str, Item], {"k": noted()}, r"\['k'\]\.note is the str 'fragile', but missing \(not declared\)"),
     (Parts, {"name": "a", "more": 1}, r"\['more'\] is the int 1, but missing"),
     (float, 2**53 + 1, "is the int"),
     (set[datetime], {REPEATED, REPEATED.astimezone(UTC)}, "is the set"),
     (Json, {"a": [b"x"]}, r"\['a'\]\[0\] is not JSON"),
     (list[Json] | None, [{1: 2}], r"\[0\] is not JSON"),
-    (Json, [Decimal(1), Item("a")], r"is the (Decimal|Item)"),
+    (Json, [Decimal(1), Item("a")], r"is (Decimal|Item)"),
 ]
 
 
@@ -402,6 +402,17 @@ def test_a_reload_makes_a_node_that_never_restarted_equal_to_one_that_did() -> N
     assert difference(live.machine, restarted.machine) == ""
 
 
+def test_a_reload_goes_on_after_an_item_that_no_snapshot_of_the_release_before_could_hold(caplog) -> None:
+    """Such an item came after every snapshot, so it is the same on all nodes. The earlier items may not be."""
+    cls = box(Item)
+    adapter = Adapter(cls())
+    call(adapter, cls.upgrade)
+    adapter.machine.values += [Item("a", NEW_YEAR.astimezone(BERLIN)), Item("b", REPEATED), Gift("c")]
+    adapter.reload()
+    assert repr(adapter.machine.values) == repr([Item("a", NEW_YEAR), Item("b", REPEATED.astimezone(UTC)), Gift("c")])
+    assert "the field values is converted for good" in caplog.text
+
+
 def test_a_snapshot_has_its_level() -> None:
     assert [loaded(each.snapshot(), Billing).level for each in (Adapter(Billing()), exact(Billing))] == [1, 3]
 
@@ -426,7 +437,7 @@ def test_a_mutable_value_in_a_field_that_is_saved_while_commands_go_on_is_refuse
     adapter = exact(cls)
     call(adapter, cls.upgrade)
     adapter.machine.values.append(bytearray(b"a"))
-    with pytest.raises(StateNotSaved, match=r"\[0\] is the bytearray"):
+    with pytest.raises(StateNotSaved, match=r"\[0\] is bytearray"):
         list(adapter.snapshot())
 
 

@@ -198,7 +198,7 @@ NO_READERS = {
     "raftnode.embedded.values:Codec.pack": "reads what it has just written",
     "raftnode.embedded.values:Codec._pack_compared": "reads what it has just written",
     "raftnode.embedded.fields:_pack_inexact": "reads what it has just written",
-    "raftnode.embedded.fields:reload_inexact": "reads what it has just written",
+    "raftnode.embedded.fields:_reloaded": "reads what it has just written",
     "raftnode.embedded.signature:Signature.__init__": "reads what it has just written",
     "raftnode.testing.machine_trials:_outcome": "reads the results of the machine under test",
     "raftnode.testing.machine_process:other_process.run": "reads what its own process answers",
