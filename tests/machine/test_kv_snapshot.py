@@ -8,6 +8,7 @@ import msgspec
 import pytest
 
 from raftnode.core.errors import SerializationError
+from raftnode.core.types import FEATURE_LEVEL
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.kv.pages import PAGE_KEYS_MAX
 from raftnode.machine.stream import CHUNK_BYTES, SLACK_BYTES
@@ -225,7 +226,7 @@ _RECORD = KeyValue(b"k", b"v", 1, 1, 1)
         _frames(KvHeader(KV_FORMAT_VERSION, 1, 1), KvBatch([KeyValue(b"k", b"v", 1, -1, 1)])),
         _frames(KvHeader(KV_FORMAT_VERSION, 1, 0), Put(b"k", b"v")),
         _frames(KvHeader(KV_FORMAT_VERSION, 1, 0, level=2)),
-        _frames(KvHeader(KV_FORMAT_LATER, 1, 0, level=3)),
+        _frames(KvHeader(KV_FORMAT_LATER, 1, 0, level=FEATURE_LEVEL + 1)),
         _frames(KvHeader(KV_FORMAT_LATER, 1, 0, level=2, clock_ms=-1)),
         _frames(KvHeader(KV_FORMAT_LATER, 1, 1, level=2, expiring=1), KvBatch([_RECORD])),
         _frames(KvHeader(KV_FORMAT_LATER, 1, 0, level=2, expiring=1), KvTimes([(b"k", 5, 0)])),

@@ -393,8 +393,8 @@ def a_revision_left_out_of_a_snapshot(patch: Patch) -> None:
 def members_left_out_of_a_snapshot(patch: Patch) -> None:
     real = SnapshotStore.writer
 
-    def writer(self: SnapshotStore, index: int, term: int, configuration: Configuration) -> Any:
-        return real(self, index, term, msgspec.structs.replace(configuration, learners=(), observers=()))
+    def writer(self: SnapshotStore, index: int, term: int, configuration: Configuration, **options: bool) -> Any:
+        return real(self, index, term, msgspec.structs.replace(configuration, learners=(), observers=()), **options)
 
     patch.setattr(SnapshotStore, "writer", writer)
 
@@ -403,8 +403,8 @@ def members_left_out_of_a_snapshot(patch: Patch) -> None:
 def a_snapshot_of_another_term(patch: Patch) -> None:
     real = SnapshotStore.writer
 
-    def writer(self: SnapshotStore, index: int, term: int, configuration: Configuration) -> Any:
-        return real(self, index, max(term - 1, 1), configuration)
+    def writer(self: SnapshotStore, index: int, term: int, configuration: Configuration, **options: bool) -> Any:
+        return real(self, index, max(term - 1, 1), configuration, **options)
 
     patch.setattr(SnapshotStore, "writer", writer)
 
@@ -413,8 +413,8 @@ def a_snapshot_of_another_term(patch: Patch) -> None:
 def a_snapshot_named_after_the_next_entry(patch: Patch) -> None:
     real = SnapshotStore.writer
 
-    def writer(self: SnapshotStore, index: int, term: int, configuration: Configuration) -> Any:
-        return real(self, index + 1, term, configuration)
+    def writer(self: SnapshotStore, index: int, term: int, configuration: Configuration, **options: bool) -> Any:
+        return real(self, index + 1, term, configuration, **options)
 
     patch.setattr(SnapshotStore, "writer", writer)
     patch.setattr(RaftNode, "compact", lambda self, index: None)
