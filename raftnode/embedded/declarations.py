@@ -1,6 +1,6 @@
 """Describes the types and defaults of a machine as texts, so that nodes can compare them and name a difference.
 
-    orders[]               record
+    orders[]               dataclass
     orders[].price         int
     orders[].price default 100
     orders[].state.OPEN    the value 1

@@ -141,11 +141,12 @@ def _batches(codec: Codec, value: Any) -> Iterator[object]:
         yield value
         return
     items = iter(value.items() if isinstance(value, dict) else value)
-    # The first batch has the type of the whole, such as Counter.
-    first = copy.copy(value)
-    first.clear()
-    _extend(first, islice(items, ITEMS_AT_ONCE))
-    yield first
+    if type(value) not in (list, dict):
+        # The first batch has the type of the whole, such as Counter.
+        first = copy.copy(value)
+        first.clear()
+        _extend(first, islice(items, ITEMS_AT_ONCE))
+        yield first
     while batch := list(islice(items, ITEMS_AT_ONCE)):
         yield dict(batch) if isinstance(value, dict) else batch
 

@@ -1,4 +1,4 @@
-"""A fast check for the usual values: those that have exactly their annotated types, which msgspec keeps.
+"""Checks quickly whether a value has exactly its annotated types, because msgspec keeps such a value.
 
 It only saves time. `Codec.pack()` loads and compares each value that a scanner does not vouch for, which takes about
 ten times as long.

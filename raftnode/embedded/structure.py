@@ -29,6 +29,9 @@ encode: Final = msgspec.msgpack.Encoder().encode
 ATOMS: Final = frozenset({type(None), bool, int, float, str, bytes, Decimal, UUID, date, datetime, time, timedelta})
 """The immutable types without children, apart from enums."""
 
+CONTAINERS: Final = (list, dict, set, bytearray, deque)
+"""The mutable containers."""
+
 ABSENT: Final = object()
 """Stands for an attribute or a key that a value lacks."""
 
@@ -65,7 +68,7 @@ def initializer_of(cls: type) -> Callable[[Any], None] | None:
 def is_mutable(value: object) -> bool:
     """Return whether a value itself can change. Those inside it do not count."""
     cls = type(value)
-    return isinstance(value, (list, dict, set, bytearray, deque)) or (fields_of(cls) is not None and not is_frozen(cls))
+    return isinstance(value, CONTAINERS) or (fields_of(cls) is not None and not is_frozen(cls))
 
 
 @_per_class
@@ -74,7 +77,7 @@ def _layout(cls: Any) -> tuple[tuple[str, ...], frozenset[str]] | None:
     slots = tuple(name for base in cls.__mro__ for name in vars(base).get("__slots__", ()) if hasattr(base, name))
     fields = fields_of(cls)
     if fields is None:
-        # An object in a machine with its own dump(), or one that __post_init__() has made.
+        # Other objects occur if a machine has its own dump(), or if __post_init__() creates them.
         is_plain_object = cls.__repr__ is object.__repr__ and bool(slots or cls.__dictoffset__)
         if not is_plain_object or issubclass(cls, enum.Enum):
             return None
@@ -96,7 +99,7 @@ def attributes(value: object) -> dict[str, Any] | None:
 
 
 def extras(collection: object) -> dict[str, Any]:
-    """Return the attributes of a collection. `Counter[str]()` adds one that does not count."""
+    """Return the attributes of a collection. `Counter[str]()` adds `__orig_class__`, which does not count."""
     return {name: each for name, each in getattr(collection, "__dict__", {}).items() if name != "__orig_class__"}
 
 

@@ -96,7 +96,7 @@ class Codec:
             raise ValueError(f"the value{place} is not JSON with str keys, nested at most {JSON_DEPTH_MAX} deep")
         corrections = []
         if found := differences(value, loaded):
-            if any(isinstance(each.one, (dict, set, frozenset)) for each in found):
+            if not self.has_sets and any(isinstance(each.one, (dict, set, frozenset)) for each in found):
                 # msgspec would write an OrderedDict, or a set in place of a list, in another order.
                 data = encode(ordered(value))
                 loaded = self.decode(data)

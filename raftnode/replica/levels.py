@@ -11,7 +11,7 @@ Until then, every node can return to the older version. Step 1 only prevents tha
 been replaced by an older version since, so a leader sends the entry only to a node that has said that it knows it.
 
 Level 2 adds commands to the key-value store. Level 3 changes how an embedded machine keeps values, so any call raises
-it. A call that also works without it goes on at the lower level while a member lacks it.
+it. If a member lacks level 3, a call without corrections runs at the lower level.
 """
 
 from collections.abc import Callable, Sequence

@@ -42,7 +42,7 @@ class Constants:
         self._modules: dict[str, dict[str, str]] = {}
 
     def reached(self) -> Iterator[Constant]:
-        """Give those that the machine's code names."""
+        """Give the constants that the machine's code names."""
         for owner, name in dict.fromkeys(self._outside.variables):
             if origin := self._origin(owner, name):
                 yield Constant(owner, name, origin, self._other_values(name, vars(owner)[name]))

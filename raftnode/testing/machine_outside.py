@@ -16,10 +16,9 @@ from types import CodeType, FunctionType, SimpleNamespace
 from typing import Any, Final, NamedTuple, get_args, get_origin, get_type_hints
 
 from raftnode.embedded.machine import Machine
-from raftnode.embedded.structure import fields_of
+from raftnode.embedded.structure import CONTAINERS, fields_of
 from raftnode.embedded.version import Version
 from raftnode.testing.machine_reads import is_library
-from raftnode.testing.machine_states import CONTAINERS
 
 ITEMS_MAX: Final = 100
 """The search enters only this many items of a container, so that a large constant table does not slow the check."""

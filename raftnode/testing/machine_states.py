@@ -1,8 +1,7 @@
 """Runs calls on a machine for `check_machine()`, and compares its state with a loaded snapshot."""
 
-from collections import deque
 from collections.abc import Callable, Iterator
-from typing import Any, Final
+from typing import Any
 
 from raftnode.core.errors import RaftError
 from raftnode.embedded.adapter import Adapter
@@ -16,8 +15,6 @@ from raftnode.wire.calls import EXACT_LEVEL
 Sequence = list[bytes]
 Trace = list[str]
 """The result and the digest of the state after each command."""
-
-CONTAINERS: Final = (list, dict, set, deque, bytearray)
 
 
 def new_adapter(cls: type[Machine]) -> Adapter[Machine]:

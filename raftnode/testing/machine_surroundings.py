@@ -114,7 +114,7 @@ def _in_locale(outside: Outside, steps: Steps) -> Steps:
 
 
 def _set_locale(name: str | None) -> None:
-    """Set this locale, or for None the first installed one that differs from the present one."""
+    """Set this locale. If `name` is None, set the first installed locale that differs from the present locale."""
     present = locale.setlocale(locale.LC_COLLATE)
     for each in [name] if name else [each for each in _LOCALES if each != present]:
         with contextlib.suppress(locale.Error):
