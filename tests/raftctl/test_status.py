@@ -774,12 +774,14 @@ def test_a_node_of_the_first_release_is_not_taken_for_one_that_was_formatted_aga
 def test_a_leader_that_only_we_cannot_reach_is_up(cluster: FakeCluster, cli: Cli, contact_ms: int, up: int) -> None:
     """A follower has heard from it since we asked. One that was last heard before may have died."""
     cluster.nodes[1].close()
-    began = time.monotonic()
+    began, asked = time.monotonic(), set()
 
     def answer(node: int, request: object) -> StatusResult | None:
         if not isinstance(request, GetStatus):
             return None
-        age = contact_ms if up == 3 else contact_ms + int((time.monotonic() - began) * 1000)
+        # The first answer names the leader however late it is asked for. Only then does a dead leader's contact age.
+        age = contact_ms + (int((time.monotonic() - began) * 1000) if up == 2 and node in asked else 0)
+        asked.add(node)
         return StatusResult(0, msgspec.structs.replace(cluster.status(node), leader_contact_ms=age))
 
     cluster.interfere = answer
