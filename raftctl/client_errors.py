@@ -21,8 +21,8 @@ from raftnode.config.errors import (
     UsageError,
 )
 from raftnode.config.text import quote
+from raftnode.wire.client import ErrorCode
 from raftnode.wire.codes import Refusal
-from raftnode.wire.common import ErrorCode
 
 LOOK: Final = "check whether it took effect before trying again"
 WHO_IS_UP: Final = "see who is up: raftctl status; wait for a leader: raftctl wait --leader"

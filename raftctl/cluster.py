@@ -14,7 +14,7 @@ from raftnode.client.fanout import Answers, Round
 from raftnode.client.guard import ClusterGuard
 from raftnode.client.transport import Deadline
 from raftnode.config.errors import CommandError
-from raftnode.wire.common import GetStatus, NodeStatus, Request, StatusResult, Written
+from raftnode.wire.client import GetStatus, NodeStatus, Request, StatusResult, Written
 
 if TYPE_CHECKING:
     from raftctl.bundle.recording import Recording

@@ -9,7 +9,7 @@ from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_text
 from raftnode import __version__
 from raftnode.config.errors import CommandError
-from raftnode.wire.version import PROTOCOL_VERSION
+from raftnode.wire.hello import PROTOCOL_VERSION
 
 
 @command("version", connects=True, timeout=1.0)

@@ -8,7 +8,7 @@ from raftctl.output.text import escape_text
 from raftctl.view.problems import Problem
 from raftnode.config.text import quote
 from raftnode.config.values import rfc3339
-from raftnode.wire.common import NodeStatus, TlsStatus
+from raftnode.wire.client import NodeStatus, TlsStatus
 
 SOON_DAYS: Final = 14
 """A cluster is degraded when a node's certificate ends within this time, if the node does not say when to renew it."""

@@ -20,7 +20,7 @@ from raftctl.view.problems import (
 from raftnode.client.fanout import Answers
 from raftnode.config.errors import NotFound, UsageError
 from raftnode.config.text import did_you_mean, nearest, quote
-from raftnode.wire.common import MemberStatus, NodeStatus, StatusResult
+from raftnode.wire.client import MemberStatus, NodeStatus, StatusResult
 from raftnode.wire.counted import counted
 from raftnode.wire.tolerance import LAGGING_ENTRIES, MemberState
 

@@ -7,7 +7,7 @@ from raftctl.output.table import aligned, column_widths
 from raftctl.output.text import escape_text
 from raftnode.config.text import name_list
 from raftnode.wire.address import cannot_connect
-from raftnode.wire.common import MemberStatus, NodeStatus
+from raftnode.wire.client import MemberStatus, NodeStatus
 from raftnode.wire.counted import counted
 from raftnode.wire.hello import DISTRUST
 from raftnode.wire.tolerance import MemberState

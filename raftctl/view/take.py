@@ -14,7 +14,7 @@ from raftnode.client.nodes import PROOF_S
 from raftnode.client.transport import Deadline
 from raftnode.config.errors import NoLeaderError, Unreachable
 from raftnode.wire.address import same_address
-from raftnode.wire.common import Failed, StatusResult
+from raftnode.wire.client import Failed, StatusResult
 from raftnode.wire.details import NodeDetails, decode_details
 from raftnode.wire.frame import FrameError
 

@@ -9,7 +9,7 @@ from typing import Final, Literal, TypeAlias
 
 from raftnode.client.errors import Refused
 from raftnode.wire.address import parse_address, split_endpoints
-from raftnode.wire.common import Consistency, ErrorCode
+from raftnode.wire.client import Consistency, ErrorCode
 from raftnode.wire.kv import VALUE_BYTES_MAX, whole_ms
 
 Text: TypeAlias = bytes | str

@@ -25,7 +25,7 @@ from raftnode.client.link import Link, connect
 from raftnode.client.long_poll import LongPoll
 from raftnode.client.sharing import Scope
 from raftnode.client.transport import TIMEOUT_S, Deadline, forks
-from raftnode.wire.common import Failed, Request
+from raftnode.wire.client import Failed, Request
 
 CALLS_MAX: Final = 1000
 """How many calls of one client can be under way at a time: enough to keep a cluster busy, and still answered soon."""

@@ -17,7 +17,7 @@ from raftnode.client.fanout import Answers, Round
 from raftnode.client.guard import ClusterGuard
 from raftnode.client.sharing import Scope
 from raftnode.client.transport import Deadline, forks
-from raftnode.wire.common import Failed, Request
+from raftnode.wire.client import Failed, Request
 
 if TYPE_CHECKING:
     from raftnode.client.long_poll import LongPoll

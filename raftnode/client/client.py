@@ -26,7 +26,7 @@ from raftnode.client.reading import SILENCE_S
 from raftnode.client.store import Store
 from raftnode.client.transactions import Condition, Operation
 from raftnode.client.transport import TIMEOUT_S
-from raftnode.wire.common import Request
+from raftnode.wire.client import Request
 from raftnode.wire.kv import Change, KeyValue, Transacted
 from raftnode.wire.kv import PutResult as Written
 

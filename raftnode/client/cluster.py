@@ -37,7 +37,7 @@ from raftnode.client.nodes import KnownNodes, StatusAnswers, leader_as_told, lea
 from raftnode.client.protocol import is_for_leader
 from raftnode.client.session import WriteSession
 from raftnode.client.transport import PAUSE_S, Deadline, Patience
-from raftnode.wire.common import (
+from raftnode.wire.client import (
     STATUS_PROBE_S,
     UNKNOWN,
     ErrorCode,

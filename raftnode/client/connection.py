@@ -16,7 +16,7 @@ from raftnode.client.errors import ConnectionFailed
 from raftnode.client.guard import ClusterGuard
 from raftnode.client.protocol import ClientProtocol
 from raftnode.client.transport import RECEIVE_BYTES, Deadline, host_and_port, os_reason, send_promptly
-from raftnode.wire.common import Failed, Request
+from raftnode.wire.client import Failed, Request
 
 if TYPE_CHECKING:
     from raftnode.client.long_poll import LongPoll

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Final
 from raftnode.client.errors import ConnectionFailed
 from raftnode.client.protocol import ClientProtocol
 from raftnode.client.transport import Deadline
-from raftnode.wire.common import GetStatus, StatusResult
+from raftnode.wire.client import GetStatus, StatusResult
 
 if TYPE_CHECKING:
     from raftnode.client.long_poll import LongPoll

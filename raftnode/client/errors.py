@@ -23,7 +23,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
-from raftnode.wire.common import UNKNOWN, ErrorCode, Failed, NodeStatus
+from raftnode.wire.client import UNKNOWN, ErrorCode, Failed, NodeStatus
 from raftnode.wire.hello import REJECT_DENIED, REJECT_TLS_CA, REJECT_TLS_PLAIN, REJECT_TLS_REQUIRED
 
 if TYPE_CHECKING:

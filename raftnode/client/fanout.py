@@ -14,7 +14,7 @@ from raftnode.client.connection import Connection, KeptConnections
 from raftnode.client.errors import ConnectionDenied, ConnectionFailed
 from raftnode.client.guard import ClusterGuard
 from raftnode.client.transport import Deadline
-from raftnode.wire.common import ErrorCode, Failed, Request
+from raftnode.wire.client import ErrorCode, Failed, Request
 
 if TYPE_CHECKING:
     from raftnode.client.trust import Trust

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from raftnode.client.errors import OutcomeUnknown
 from raftnode.wire import kv
-from raftnode.wire.common import ErrorCode
+from raftnode.wire.client import ErrorCode
 
 KeyWrite: TypeAlias = kv.BasicCommand | kv.PutExpiring
 """A command that changes one key."""

@@ -25,7 +25,7 @@ from raftnode.wire.hello import (
 
 if TYPE_CHECKING:
     from raftnode.client.trust import NodeStream, Trust
-    from raftnode.wire.common import NodeStatus
+    from raftnode.wire.client import NodeStatus
 
 REFRESH_S: Final = 1.0
 """How often a busy client asks for the members. It must know the new members before the old ones are gone."""

@@ -18,7 +18,7 @@ from raftnode.client.locking import LAST_S, REST_S, HeldKey, renew
 from raftnode.client.reading import LONG_POLL_S, SILENCE_S, ChangeReader, expect
 from raftnode.client.transport import Deadline
 from raftnode.wire import kv
-from raftnode.wire.common import ErrorCode, Read, Written
+from raftnode.wire.client import ErrorCode, Read, Written
 from raftnode.wire.slots import slot_keys
 
 if TYPE_CHECKING:

@@ -20,7 +20,7 @@ from raftnode.client.membership import gets_entries
 from raftnode.client.nodes import StatusAnswers, has_leader_and_majority
 from raftnode.client.reading import LONG_POLL_S
 from raftnode.client.transport import Deadline
-from raftnode.wire.common import GetStatus, NodeStatus
+from raftnode.wire.client import GetStatus, NodeStatus
 
 if TYPE_CHECKING:
     from raftnode.client.cluster import Dispatcher

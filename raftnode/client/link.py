@@ -20,8 +20,7 @@ from raftnode.client.long_poll import LongPoll
 from raftnode.client.protocol import ClientProtocol
 from raftnode.client.timeouts import Timeouts
 from raftnode.client.transport import Deadline, host_and_port, os_reason, send_promptly
-from raftnode.wire.client import Answer, KeepAlive
-from raftnode.wire.common import Failed, GetStatus, Request
+from raftnode.wire.client import Answer, Failed, GetStatus, KeepAlive, Request
 
 PIECE_BYTES: Final = 64 * 1024
 """How much the transport gets at once. It asks for each further piece, which shows that a large request moves."""

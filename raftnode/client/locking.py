@@ -17,8 +17,7 @@ from raftnode.client.holding import HoldTime, now
 from raftnode.client.reading import SILENCE_S, ChangeReader, expect
 from raftnode.client.transport import PAUSE_S, Deadline
 from raftnode.wire import kv
-from raftnode.wire.client import KEPT_KEYS_MAX, KeepAlive
-from raftnode.wire.common import Read
+from raftnode.wire.client import KEPT_KEYS_MAX, KeepAlive, Read
 
 if TYPE_CHECKING:
     from raftnode.client.cluster import Dispatcher

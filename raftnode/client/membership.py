@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from raftnode.wire.common import NodeStatus
+from raftnode.wire.client import NodeStatus
 
 
 class Membership(NamedTuple):

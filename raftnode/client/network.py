@@ -8,7 +8,7 @@ from raftnode.client.guard import ClusterGuard
 from raftnode.client.long_poll import LongPoll
 from raftnode.client.sharing import Scope
 from raftnode.client.transport import Deadline
-from raftnode.wire.common import Failed, Request
+from raftnode.wire.client import Failed, Request
 
 T = TypeVar("T")
 

@@ -26,7 +26,7 @@ from raftnode.client.errors import (
 from raftnode.client.fanout import HEAD_START_S, Answers, Round
 from raftnode.client.transport import Deadline
 from raftnode.wire.address import same_address
-from raftnode.wire.common import STATUS_PROBE_S, GetStatus, NodeStatus, Request, StatusResult
+from raftnode.wire.client import STATUS_PROBE_S, GetStatus, NodeStatus, Request, StatusResult
 
 if TYPE_CHECKING:
     from raftnode.client.network import ClientNetwork

@@ -24,8 +24,7 @@ from raftnode.client.store import Store
 from raftnode.client.transactions import Condition, Operation, transaction
 from raftnode.client.transport import Deadline
 from raftnode.wire import kv
-from raftnode.wire.client import GetTtl
-from raftnode.wire.common import MemberStatus, NodeStatus, Request
+from raftnode.wire.client import GetTtl, MemberStatus, NodeStatus, Request
 from raftnode.wire.kv import KeyValue, Transacted
 from raftnode.wire.kv import PutResult as Written
 

@@ -17,9 +17,7 @@ a change unknown. So the client first asks such a node for its status. It sends 
 know only if the status shows a later version.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import msgspec
 from msgspec.structs import replace
@@ -27,9 +25,11 @@ from msgspec.structs import replace
 from raftnode import __version__
 from raftnode.client.errors import UNREADABLE_ANSWER, ConnectionFailed, Refused
 from raftnode.client.guard import ClusterGuard
-from raftnode.wire.common import (
+from raftnode.wire.client import (
+    ANSWERED_BY,
     NOT_DONE,
     UNKNOWN,
+    Answer,
     Consistency,
     ErrorCode,
     Failed,
@@ -37,15 +37,12 @@ from raftnode.wire.common import (
     Read,
     Request,
     StatusResult,
-    answer_name,
-    decode_common_answer,
+    decode_answer,
     unknown_request,
 )
+from raftnode.wire.codes import Refusal
 from raftnode.wire.frame import FrameDecoder, FrameError, beginning_of, encode_frame
 from raftnode.wire.hello import RECEIVING, Welcome
-
-if TYPE_CHECKING:
-    from raftnode.wire.client import Answer
 
 LARGE_BYTES: Final = 8 * 1024
 """An incomplete answer counts as a transfer from this size on. A status may arrive in pieces too, but is smaller."""
@@ -192,7 +189,10 @@ class ClientProtocol:
                 if body == RECEIVING:
                     self.is_transferring = True
                     continue
-                answer = decode_common_answer(body) or self._take_other(body)
+                try:
+                    answer = decode_answer(body)
+                except FrameError as error:
+                    answer = self._take_unreadable(body, error)
                 if type(answer) is Failed and answer.version:
                     answer = with_own_version(answer)
                 elif type(answer) is Failed and self.welcome.level == 1:
@@ -200,7 +200,7 @@ class ClientProtocol:
                 elif type(answer) is StatusResult:
                     self._guard.learn(answer.status)
                 request = self._in_flight.pop(answer.id, None)
-                if request is not None and (type(answer).__name__ == answer_name(request) or type(answer) is Failed):
+                if request is not None and (type(answer) is ANSWERED_BY[request] or type(answer) is Failed):
                     if answer.id == self._status_id:
                         answers += self._take_status(answer)
                     else:
@@ -210,16 +210,6 @@ class ClientProtocol:
         except FrameError as error:
             raise self.failure(f"does not speak this protocol: {error}") from error
         return answers
-
-    def _take_other(self, body: bytes) -> Answer:
-        """Return an answer that is not a common one. Raises FrameError."""
-        # A caller that sent another request has loaded this already.
-        from raftnode.wire.client import decode_answer
-
-        try:
-            return decode_answer(body)
-        except FrameError as error:
-            return self._take_unreadable(body, error)
 
     def _take_unreadable(self, body: bytes, error: FrameError) -> Answer:
         """Return a failure if the node runs another version, which explains the error. Otherwise raise the error."""
@@ -284,8 +274,6 @@ def of_older_leader(failed: Failed, node: str) -> Failed:
     """Return the failure at a node of feature level 1, in the words of a newer leader if it lacks the command."""
     if failed.message not in _UNKNOWN_COMMAND:
         return failed
-    from raftnode.wire.codes import Refusal
-
     message = f"{node} runs an older version without locks: upgrade it"
     return replace(failed, code=ErrorCode.REFUSED, message=message, reason_code=Refusal.OLD_MEMBER)
 

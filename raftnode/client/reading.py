@@ -10,8 +10,7 @@ from raftnode.client.long_poll import LongPoll
 from raftnode.client.transport import PAUSE_S, Deadline
 from raftnode.core.errors import SerializationError
 from raftnode.wire import kv
-from raftnode.wire.client import Watch
-from raftnode.wire.common import ErrorCode, Read
+from raftnode.wire.client import ErrorCode, Read, Watch
 
 if TYPE_CHECKING:
     from raftnode.client.cluster import Dispatcher

@@ -4,7 +4,7 @@ from _thread import RLock
 from itertools import count
 from typing import Final
 
-from raftnode.wire.common import Write
+from raftnode.wire.client import Write
 
 WRITES_AHEAD_MAX: Final = 1024
 """How far a session's writes may be ahead of the oldest write without an answer."""

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from raftnode.client.fanout import Answers
     from raftnode.client.session import WriteSession
     from raftnode.client.transport import Deadline
-    from raftnode.wire.common import StatusResult
+    from raftnode.wire.client import StatusResult
 
 T = TypeVar("T")
 

@@ -16,7 +16,7 @@ from raftnode.client.reading import PartReader, expect
 from raftnode.client.transport import Deadline
 from raftnode.client.watching import WatchReader
 from raftnode.wire import kv
-from raftnode.wire.common import Consistency, Read, ReadResult, Request, Written
+from raftnode.wire.client import Consistency, Read, ReadResult, Request, Written
 
 if TYPE_CHECKING:
     from raftnode.client.network import ClientNetwork

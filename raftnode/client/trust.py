@@ -13,7 +13,7 @@ from typing import Final
 
 from raftnode.client.activity import log_warning
 from raftnode.client.errors import ConnectionDenied, ConnectionFailed
-from raftnode.wire.common import MemberStatus
+from raftnode.wire.client import MemberStatus
 from raftnode.wire.counted import counted
 from raftnode.wire.files import expand_home
 from raftnode.wire.hello import REJECT_TLS_CA, REJECT_TLS_NAME

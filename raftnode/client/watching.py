@@ -11,7 +11,7 @@ from raftnode.client.long_poll import LongPoll
 from raftnode.client.reading import LATE_S, ChangeReader, expect
 from raftnode.client.transport import Deadline
 from raftnode.wire import kv
-from raftnode.wire.common import Consistency, Read, ReadResult
+from raftnode.wire.client import Consistency, Read, ReadResult
 
 if TYPE_CHECKING:
     from raftnode.client.cluster import Dispatcher

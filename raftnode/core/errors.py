@@ -1,7 +1,12 @@
 """The core's errors: one tree, split by what the caller does next."""
 
-from raftnode.core.base import RaftError as RaftError
-from raftnode.core.base import SerializationError as SerializationError
+
+class RaftError(Exception):
+    """The root of every error that raftnode raises on purpose."""
+
+
+class SerializationError(RaftError):
+    """Bytes could not be decoded."""
 
 
 class NotLeader(RaftError):

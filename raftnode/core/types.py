@@ -1,12 +1,14 @@
 """The basic types of Raft: entries, the hard state, roles and the snapshot point."""
 
 import enum
-from typing import Final
+from typing import Annotated, Final, TypeAlias
 
 import msgspec
 
-from raftnode.core.base import INDEX_MAX as INDEX_MAX
-from raftnode.core.base import Number as Number
+INDEX_MAX: Final = 2**63 - 1
+
+Number: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=INDEX_MAX)]
+"""A term, an index or a count. Its range is checked when a message is decoded, not when one is made."""
 
 NodeId = int
 """A node's identity in its group: a positive integer that is never used again once its node is removed."""

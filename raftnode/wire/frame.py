@@ -9,7 +9,8 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from raftnode.core.base import Number, SerializationError
+from raftnode.core.errors import SerializationError
+from raftnode.core.types import Number
 
 FRAME_BYTES_MAX: Final = 16 * 1024 * 1024
 """The longest body that is accepted, in bytes: room for the largest value (8 MiB) and its message."""

@@ -4,12 +4,13 @@ from typing import Final
 
 import msgspec
 
-from raftnode.core.base import Number
+from raftnode.core.types import Number
 from raftnode.wire.frame import decode_as
-from raftnode.wire.version import PROTOCOL_VERSION as PROTOCOL_VERSION
+
+PROTOCOL_VERSION: Final = 1
 
 MachineTuple = tuple[str, Number, tuple[Number, ...]]
-"""The first fields of a `raftnode.wire.calls.MachineId`. Clients must start fast, so they do not load that module."""
+"""The first fields of a `raftnode.wire.calls.MachineId`."""
 
 Declarations = tuple[dict[str, str], ...]
 """The types and defaults of each version of a machine, the newest first. Version 0.2.0 gives none."""

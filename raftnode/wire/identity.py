@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 
 from raftnode.wire.address import parse_node_name
-from raftnode.wire.common import Right as Right
+from raftnode.wire.client import Right as Right
 
 ROLES: Final = {
     "monitor": Right.CONNECT | Right.STATUS,

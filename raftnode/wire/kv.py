@@ -2,8 +2,6 @@
 
 Keys and values are bytes. A revision is the log index of the entry that made the change, so revisions grow
 over the whole store and are the same on every node. Revision 0 stands for "the key does not exist".
-
-The messages that set or read one key are defined in `raftnode.wire.one_key`, and can also be imported from here.
 """
 
 from collections.abc import Callable
@@ -14,22 +12,9 @@ import msgspec
 from raftnode.core.errors import SerializationError
 from raftnode.wire.counted import counted
 from raftnode.wire.frame import decode_as
-from raftnode.wire.one_key import KEY_BYTES_MAX as KEY_BYTES_MAX
-from raftnode.wire.one_key import VALUE_BYTES_MAX as VALUE_BYTES_MAX
-from raftnode.wire.one_key import CompareAndSet as CompareAndSet
-from raftnode.wire.one_key import Delete as Delete
-from raftnode.wire.one_key import DeleteResult as DeleteResult
-from raftnode.wire.one_key import Get as Get
-from raftnode.wire.one_key import GetResult as GetResult
-from raftnode.wire.one_key import Increment as Increment
-from raftnode.wire.one_key import IncrementResult as IncrementResult
-from raftnode.wire.one_key import KeyValue as KeyValue
-from raftnode.wire.one_key import Put as Put
-from raftnode.wire.one_key import PutExpiring as PutExpiring
-from raftnode.wire.one_key import PutResult as PutResult
-from raftnode.wire.one_key import encode as encode
-from raftnode.wire.one_key import whole_ms as whole_ms
 
+KEY_BYTES_MAX: Final = 64 * 1024
+VALUE_BYTES_MAX: Final = 8 * 1024 * 1024
 LIST_ITEMS_MAX: Final = 10_000
 """The most pairs that one List or Changes answer holds; ask again from where it ended."""
 ANSWER_BYTES_MAX: Final = 8 * 1024 * 1024
@@ -58,11 +43,76 @@ TRANSACT_READ_BYTES_MAX: Final = 64 * 1024
 """The most bytes that a Transact reads, because a session remembers them."""
 
 
+class KeyValue(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """A key's present state. `version` counts its writes since it was created (1 at creation)."""
+
+    key: bytes
+    value: bytes
+    create_revision: int
+    mod_revision: int
+    version: int
+
+
 # Commands: log entries that change the machine.
+
+
+class Put(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=1):
+    """Set `key` to `value`; with `expected_revision`, only if that is the key's mod_revision (0 for an absent key)."""
+
+    key: bytes
+    value: bytes
+    expected_revision: int | None = None
+
+
+@final
+class CompareAndSet(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=2):
+    """Set `key` to `value` only if its present value is `expected` (None: the key does not exist)."""
+
+    key: bytes
+    expected: bytes | None
+    value: bytes
+
+
+class Delete(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=3):
+    """Remove `key`. With `expected_revision`, only if that is the key's mod_revision."""
+
+    key: bytes
+    expected_revision: int | None = None
+
+
+@final
+class Increment(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=4):
+    """Add `delta` to the integer at `key` (an absent key counts as 0); the value is ASCII digits, perhaps
+    after a `-`.
+
+    Neither the value nor the sum may leave the range of a signed 64-bit integer: that is a BadCommand.
+    """
+
+    key: bytes
+    delta: int = 1
 
 
 BasicCommand = Put | CompareAndSet | Delete | Increment
 """The commands of feature level 1. Each is about one key."""
+
+
+@final
+class PutExpiring(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=5):
+    """A Put that also sets the key's time to live, in milliseconds; 0: it lives until it is deleted.
+
+    The key is deleted this long after its last write or renewal, or later. Each other write keeps the time to live, and
+    starts it again.
+    """
+
+    key: bytes
+    value: bytes
+    ttl_ms: int
+    expected_revision: int | None = None
+
+
+def whole_ms(ttl: float) -> int:
+    """Return a time to live, given in seconds, as a `ttl_ms`. A very short time does not become 0, which is none."""
+    return max(1, round(ttl * 1000)) if ttl else 0
 
 
 @final
@@ -159,6 +209,12 @@ KvCommand = BasicCommand | LaterCommand
 # Queries: they read.
 
 
+class Get(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=1):
+    """Read one key."""
+
+    key: bytes
+
+
 class List(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=2):
     """Read the keys that begin with `prefix`, in byte order, from `start` on (empty: from the first).
 
@@ -196,11 +252,42 @@ KvQuery = Get | List | Changes | WithTtls
 # Results.
 
 
+class PutResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=1):
+    """The write was applied. `previous_revision` is the mod_revision before it (0: the key was absent)."""
+
+    revision: int
+    previous_revision: int = 0
+
+
+class DeleteResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=2):
+    """`deleted` is False if there was nothing to delete (not an error).
+
+    `revision` is the machine's latest.
+    """
+
+    revision: int
+    deleted: bool
+
+
+class IncrementResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=3):
+    """The integer after the increment."""
+
+    revision: int
+    value: int
+
+
 class ConflictResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=4):
     """The condition did not hold; nothing changed. `current` is the key's state (None: absent)."""
 
     reason: str
     current: KeyValue | None
+
+
+class GetResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=5):
+    """`item` is None if the key does not exist. `revision` is the machine's latest."""
+
+    item: KeyValue | None
+    revision: int
 
 
 class ListResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=6):
@@ -286,6 +373,9 @@ KvResult = (
     | Transacted
     | TtlsResult
 )
+
+encode: Final[Callable[[msgspec.Struct], bytes]] = msgspec.msgpack.Encoder().encode
+"""Return a command, query or result as bytes."""
 
 _results: msgspec.msgpack.Decoder[KvResult] = msgspec.msgpack.Decoder(KvResult)
 

@@ -6,7 +6,7 @@ KEY/1 and KEY/2 are held at a time. Then a lock never has more holders than the 
 
 from typing import Final
 
-from raftnode.wire.one_key import KEY_BYTES_MAX
+from raftnode.wire.kv import KEY_BYTES_MAX
 
 SLOTS_MAX: Final = 1000
 SLOT_KEYS_BYTES_MAX: Final = 1024 * 1024

@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-from functools import partial
 from types import SimpleNamespace
 from typing import Any
 from unittest.mock import Mock
@@ -14,13 +13,11 @@ from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.protocol import CommandRefused
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.wire.client import StatusResult, decode_answer, decode_request
-from raftnode.wire.common import decode_common_answer
 from raftnode.wire.details import Durations, NodeDetails, decode_details, encode_details
 from raftnode.wire.entries import decode_entry, decode_level
 from raftnode.wire.frame import FRAME_BYTES_MAX, HEADER_BYTES, HELLO_BYTES_MAX, FrameDecoder, FrameError
 from raftnode.wire.hello import decode_hello, decode_hello_answer
 from raftnode.wire.kv import decode_command, decode_query, decode_result
-from raftnode.wire.one_key import GetResult, decode_expected
 from raftnode.wire.peer import decode_member_context, decode_message, encode_member_context
 from tests.fuzz.corpus import corpus
 from tests.fuzz.live import LiveReplica
@@ -47,7 +44,7 @@ def wire_targets(live: LiveReplica) -> list[Target]:
         Target("frames", stream, _frames),
         Target("peer messages", made.peers, decoding(decode_message)),
         Target("requests", made.requests, decoding(decode_request)),
-        Target("answers", made.answers, decoding(decode_common_answer, decode_answer)),
+        Target("answers", made.answers, decoding(decode_answer)),
         Target("hellos", made.hellos, decoding(decode_hello, decode_hello_answer)),
         Target("entries", made.entries + made.requests, _entry),
         Target("a node's details", [encode_details(_DETAILS)], decoding(decode_details)),
@@ -64,7 +61,6 @@ _decode_entry = decoding(
     decode_command,
     decode_query,
     decode_result,
-    partial(decode_expected, expected=GetResult),
     decode_configuration,
 )
 

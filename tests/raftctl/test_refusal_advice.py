@@ -9,8 +9,8 @@ from raftnode.machine.kv.plans import check_least_ttl
 from raftnode.machine.protocol import CommandRefused
 from raftnode.replica.requests.replies import refusal, refused
 from raftnode.wire import kv
+from raftnode.wire.client import ErrorCode, Failed
 from raftnode.wire.codes import Refusal
-from raftnode.wire.common import ErrorCode, Failed
 from tests.support.printed_commands import wrong_commands
 
 

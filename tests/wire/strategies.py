@@ -11,9 +11,9 @@ from hypothesis import strategies as st
 from msgspec import inspect as mi
 
 from raftnode.core import membership, messages, types
-from raftnode.wire import client, common, details, hello, kv, one_key, peer
+from raftnode.wire import client, details, hello, kv, peer
 
-WIRE_MODULES = (hello, client, common, details, kv, one_key, peer, messages, membership, types)
+WIRE_MODULES = (hello, client, details, kv, peer, messages, membership, types)
 
 
 def structs_of(module: ModuleType) -> list[type[msgspec.Struct]]:

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from raftnode.core.errors import SerializationError
 from raftnode.core.membership import decode_configuration
-from raftnode.wire import client, common, hello, kv, peer
+from raftnode.wire import client, hello, kv, peer
 from raftnode.wire.frame import FrameDecoder, FrameError, encode_frame
 from tests.support.scale import STRUCT_EXAMPLES, WIRE_EXAMPLES
 from tests.wire.strategies import structs_of, values, wire_structs
@@ -57,7 +57,7 @@ def test_no_two_frames_share_a_tag() -> None:
 
 def test_every_request_has_an_id_first_and_so_has_every_answer() -> None:
     """An answer is matched to its request by the first field."""
-    for struct in (*structs_of(client), *structs_of(common)):
+    for struct in structs_of(client):
         if struct.__struct_config__.tag is not None:
             assert struct.__struct_fields__[0] == "id"
 

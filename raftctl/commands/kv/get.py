@@ -10,7 +10,7 @@ from raftctl.commands.kv.store import CONSISTENCY, check_complete, no_such_key, 
 from raftctl.commands.kv.values import HEX, decode_key, get_command, pair_record
 from raftctl.output.text import escape_bytes, escape_key, human_duration
 from raftnode.config.errors import NotFound, UsageError
-from raftnode.wire import one_key
+from raftnode.wire import kv
 
 if TYPE_CHECKING:
     from raftnode.wire.client import KeyTtl
@@ -67,16 +67,16 @@ def get(
 
 def _present(
     ctx: CommandContext, key: str, consistency: str, *, hex_: bool, with_time: bool
-) -> tuple[one_key.KeyValue, "KeyTtl | None"]:
+) -> tuple[kv.KeyValue, "KeyTtl | None"]:
     """Return the key as it is now, and its TTL if that is wanted and known. Raises CommandError."""
     wanted = decode_key(key, hex_=hex_)
     with ctx.cluster() as cluster:
         wanted = resolve_key(cluster, wanted, consistency, hex_=hex_)
         if with_time and (time := _read_ttl(cluster, wanted, with_value=True)) is not None:
-            result, unapplied = one_key.GetResult(time.item, time.revision), 0
+            result, unapplied = kv.GetResult(time.item, time.revision), 0
         else:
             time = None
-            result, unapplied = read(cluster, one_key.Get(wanted), one_key.GetResult, consistency)
+            result, unapplied = read(cluster, kv.Get(wanted), kv.GetResult, consistency)
     item = result.item
     check_complete(ctx, unapplied, found=item is not None)
     if item is None and consistency == "local":
@@ -90,7 +90,7 @@ def _present(
     return item, time
 
 
-def _time_of(ctx: CommandContext, item: one_key.KeyValue) -> "KeyTtl | None":
+def _time_of(ctx: CommandContext, item: kv.KeyValue) -> "KeyTtl | None":
     """Return the TTL of a write; None if it is not the key's last write. Raises CommandError."""
     with ctx.cluster() as cluster:
         time = _read_ttl(cluster, item.key, with_value=False)
@@ -109,7 +109,7 @@ def _read_ttl(cluster: Cluster, key: bytes, *, with_value: bool) -> "KeyTtl | No
         return None
 
 
-def _emit_report(ctx: CommandContext, item: one_key.KeyValue, shown: str, time: "KeyTtl | None") -> None:
+def _emit_report(ctx: CommandContext, item: kv.KeyValue, shown: str, time: "KeyTtl | None") -> None:
     # Loaded here because it takes time, and most calls print only the value.
     from raftctl.output.report import Column, Report
 

@@ -11,7 +11,7 @@ from raftnode.client.errors import Refused
 from raftnode.client.transport import Deadline
 from raftnode.config.errors import UsageError
 from raftnode.wire import kv
-from raftnode.wire.common import ErrorCode
+from raftnode.wire.client import ErrorCode
 from raftnode.wire.counted import counted
 
 L = TypeVar("L", kv.ListResult, kv.ChangesResult)

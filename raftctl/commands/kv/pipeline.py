@@ -15,7 +15,7 @@ from raftnode.client.connection import Connection
 from raftnode.client.session import WRITES_AHEAD_MAX
 from raftnode.client.transport import Deadline
 from raftnode.wire import kv
-from raftnode.wire.common import UNKNOWN, Failed, OpenSession, Request, Write, Written
+from raftnode.wire.client import UNKNOWN, Failed, OpenSession, Request, Write, Written
 
 if TYPE_CHECKING:
     from raftnode.client.long_poll import LongPoll

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import sys
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import Final, TypeVar
 
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
@@ -23,11 +23,8 @@ from raftnode.config.errors import (
     UsageError,
 )
 from raftnode.config.text import did_you_mean
-from raftnode.wire import one_key
-from raftnode.wire.common import Consistency, Read
-
-if TYPE_CHECKING:
-    from raftnode.wire import kv
+from raftnode.wire import kv
+from raftnode.wire.client import Consistency, Read
 
 R = TypeVar("R")
 
@@ -46,7 +43,7 @@ DRY_RUN = Opt("--dry-run", "Show what it would do, by a linearizable read, and w
 
 def read(cluster: Cluster, query: kv.KvQuery, expected: type[R], consistency: str) -> tuple[R, int]:
     """Return the store's answer, and how many log entries it may lack. Raises CommandError."""
-    answer = cluster.call(Read(0, one_key.encode(query), Consistency(consistency)))
+    answer = cluster.call(Read(0, kv.encode(query), Consistency(consistency)))
     return kv_result(answer.result, expected), answer.unapplied
 
 
@@ -113,8 +110,6 @@ def resolve_prefix(cluster: Cluster, prefix: bytes, consistency: str, *, hex_: b
 
 
 def _exists(cluster: Cluster, key: bytes, consistency: str, *, prefix: bool = False) -> bool:
-    from raftnode.wire import kv
-
     try:
         result, _ = read(cluster, kv.List(key, limit=1, keys_only=True), kv.ListResult, consistency)
     except NotAllowedError:
@@ -167,7 +162,7 @@ def write(ctx: CommandContext, key: bytes, change: kv.KvCommand, expected: type[
         if dry_run:
             return kv_result(evaluate(cluster, key, change), expected, key)
         try:
-            result = cluster.write(one_key.encode(change)).result
+            result = cluster.write(kv.encode(change)).result
         except KeyboardInterrupt:
             from raftnode.config.interrupts import Interrupted
 
@@ -178,20 +173,19 @@ def write(ctx: CommandContext, key: bytes, change: kv.KvCommand, expected: type[
 
 def evaluate(cluster: Cluster, key: bytes, change: kv.KvCommand) -> bytes:
     """Return the encoded result that `change` of a key would have now, and write nothing. Raises CommandError."""
-    from raftnode.wire import kv
     from raftnode.wire.client import EvaluateWrite
 
-    command = one_key.encode(change)
+    command = kv.encode(change)
     # Only 0.1.0 reports no TLS status. It would hang up if asked to evaluate a write, so this program does that.
     # It knows only basic commands.
     is_basic = isinstance(change, kv.BasicCommand)
     if not is_basic or cluster.leader_status(cluster.deadline.seconds).tls is not None:
         return cluster.call(EvaluateWrite(0, command)).result
-    found = kv_result(cluster.call(Read(0, one_key.encode(one_key.Get(key)))).result, one_key.GetResult, key)
+    found = kv_result(cluster.call(Read(0, kv.encode(kv.Get(key)))).result, kv.GetResult, key)
     return _apply(command, found)
 
 
-def _apply(command: bytes, found: one_key.GetResult) -> bytes:
+def _apply(command: bytes, found: kv.GetResult) -> bytes:
     """Apply a command to a store that has only the key that was found, at the same revision."""
     from raftnode.machine.kv.machine import KvMachine
     from raftnode.machine.kv.pages import Pages

@@ -3,17 +3,14 @@
 from __future__ import annotations
 
 import sys
-from typing import IO, TYPE_CHECKING, Any, Final, TypeVar
+from typing import IO, Any, Final, TypeVar
 
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.output.text import bytes_field, escape_bytes, escape_key
 from raftnode.config.errors import ConflictError, InternalError, UsageError
 from raftnode.config.text import quote
-from raftnode.wire import one_key
-
-if TYPE_CHECKING:
-    from raftnode.wire import kv
+from raftnode.wire import kv
 
 R = TypeVar("R")
 
@@ -41,10 +38,10 @@ def decode_key(text: str, *, hex_: bool) -> bytes:
     key = decode_text(text, hex_=hex_, what="key")
     if not key:
         raise UsageError("the key is empty", "a key has at least one byte", "give a KEY")
-    if len(key) > one_key.KEY_BYTES_MAX:
+    if len(key) > kv.KEY_BYTES_MAX:
         raise UsageError(
             f"the key has {len(key)} bytes",
-            f"the limit is {one_key.KEY_BYTES_MAX} bytes",
+            f"the limit is {kv.KEY_BYTES_MAX} bytes",
             "give a shorter one, and put the rest into the value",
             code="E_TOO_LARGE",
         )
@@ -60,11 +57,11 @@ def take_value(text: str | None, file: str | None, *, hex_: bool) -> bytes:
             "write: raftctl kv put KEY VALUE, or: raftctl kv put KEY --file -",
         )
     value = decode_text(text, hex_=hex_, what="value") if text is not None else read_file(file or "")
-    if len(value) > one_key.VALUE_BYTES_MAX:
+    if len(value) > kv.VALUE_BYTES_MAX:
         # The file is read only up to the limit.
         raise UsageError(
-            f"the value has {f'{len(value)} bytes' if file is None else f'more than {one_key.VALUE_BYTES_MAX} bytes'}",
-            f"the limit is {one_key.VALUE_BYTES_MAX} bytes",
+            f"the value has {f'{len(value)} bytes' if file is None else f'more than {kv.VALUE_BYTES_MAX} bytes'}",
+            f"the limit is {kv.VALUE_BYTES_MAX} bytes",
             "split it over several keys",
             code="E_TOO_LARGE",
         )
@@ -78,7 +75,7 @@ def standard_input() -> IO[bytes]:
     return sys.stdin.buffer
 
 
-def read_file(path: str, limit: int = one_key.VALUE_BYTES_MAX + 1) -> bytes:
+def read_file(path: str, limit: int = kv.VALUE_BYTES_MAX + 1) -> bytes:
     """Return the first `limit` bytes of a file; - is standard input. Raises UsageError."""
     try:
         if path == "-":
@@ -98,7 +95,7 @@ def key_record(key: bytes) -> dict[str, Any]:
     return bytes_field("key", key)
 
 
-def pair_record(item: one_key.KeyValue) -> dict[str, Any]:
+def pair_record(item: kv.KeyValue) -> dict[str, Any]:
     """Return a key and its state as JSON. A number that is 0 is not known."""
     return {
         **bytes_field("key", item.key),
@@ -121,12 +118,9 @@ def kv_result(data: bytes, expected: type[R], key: bytes = b"") -> R:
 
     `key` is the one that was written, which the error's next step names.
     """
-    if (found := one_key.decode_expected(data, expected)) is not None:
-        return found
-    # Loaded here because it takes time, and most results are the expected ones.
-    from raftnode.wire import kv
-
     result = kv.decode_result(data)
+    if isinstance(result, expected):
+        return result
     if isinstance(result, kv.ConflictResult):
         raise ConflictError(result.reason, current_text(result.current), f"read it again: {get_command(key)}")
     if isinstance(result, kv.BadCommand):
@@ -181,7 +175,7 @@ class ValueCells:
             self._ctx.note("some values are printed with escapes; -o jsonl and kv get --raw have them as they are")
 
 
-def current_text(current: one_key.KeyValue | None) -> str:
+def current_text(current: kv.KeyValue | None) -> str:
     """Return what a key holds now, for an error's second line."""
     if current is None:
         return "the key does not exist"

@@ -22,7 +22,7 @@ from raftnode.client.transport import Deadline
 from raftnode.client.watching import WatchReader
 from raftnode.config.errors import UsageError
 from raftnode.wire import kv
-from raftnode.wire.common import Read
+from raftnode.wire.client import Read
 
 if TYPE_CHECKING:
     from raftctl.commands.kv.watch_program import Program

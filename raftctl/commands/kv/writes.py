@@ -11,7 +11,7 @@ from raftctl.output.report import Report
 from raftctl.output.text import duration, escape_key
 from raftnode.config.errors import UsageError
 from raftnode.config.values import WHOLE_MAX
-from raftnode.wire import one_key
+from raftnode.wire import kv
 
 if TYPE_CHECKING:
     from raftnode.client.fencing import KeyWrite
@@ -52,10 +52,10 @@ def put(
     name = decode_key(key, hex_=hex_)
     content = take_value(value, file, hex_=hex_)
     name = key_to_write(ctx, name, hex_=hex_, must_exist=bool(expected_revision))
-    change: one_key.Put | one_key.PutExpiring = one_key.Put(name, content, expected_revision)
+    change: kv.Put | kv.PutExpiring = kv.Put(name, content, expected_revision)
     if ttl is not None:
-        change = one_key.PutExpiring(name, content, one_key.whole_ms(ttl), expected_revision)
-    result = _write(ctx, change, one_key.PutResult, locked=locked, dry_run=dry_run)
+        change = kv.PutExpiring(name, content, kv.whole_ms(ttl), expected_revision)
+    result = _write(ctx, change, kv.PutResult, locked=locked, dry_run=dry_run)
     _emit(ctx, "kv.put", name, result.revision, dry_run=dry_run, previous_revision=result.previous_revision)
 
 
@@ -104,7 +104,7 @@ def delete(
         raise UsageError("--all needs --prefix", "it allows an empty prefix", "add --prefix, or leave out --all")
     with ctx.cluster() as cluster:
         name = resolve_key(cluster, decode_key(key, hex_=hex_), hex_=hex_)
-    result = _write(ctx, one_key.Delete(name, expected_revision), one_key.DeleteResult, locked=locked, dry_run=dry_run)
+    result = _write(ctx, kv.Delete(name, expected_revision), kv.DeleteResult, locked=locked, dry_run=dry_run)
     if not result.deleted and not if_exists:
         raise no_such_key(ctx, name, result.revision, "give --if-exists where a missing key is fine")
     _emit(ctx, "kv.delete", name, result.revision, changes=result.deleted, dry_run=dry_run)
@@ -144,9 +144,7 @@ def cas(
     content = take_value(value, file, hex_=hex_)
     wanted = None if expected is None else decode_text(expected, hex_=hex_, what="expected value")
     name = key_to_write(ctx, name, hex_=hex_, must_exist=not absent)
-    result = _write(
-        ctx, one_key.CompareAndSet(name, wanted, content), one_key.PutResult, locked=locked, dry_run=dry_run
-    )
+    result = _write(ctx, kv.CompareAndSet(name, wanted, content), kv.PutResult, locked=locked, dry_run=dry_run)
     _emit(ctx, "kv.cas", name, result.revision, dry_run=dry_run, previous_revision=result.previous_revision)
 
 
@@ -165,7 +163,7 @@ def incr(
     Example: raftctl kv incr visits --by 5
     """
     name = key_to_write(ctx, decode_key(key, hex_=hex_), hex_=hex_)
-    result = _write(ctx, one_key.Increment(name, by), one_key.IncrementResult, locked=locked, dry_run=dry_run)
+    result = _write(ctx, kv.Increment(name, by), kv.IncrementResult, locked=locked, dry_run=dry_run)
     _emit(ctx, "kv.incr", name, result.revision, dry_run=dry_run, value=result.value)
 
 

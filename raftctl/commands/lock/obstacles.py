@@ -11,7 +11,7 @@ from raftctl.output.text import escape_key
 from raftnode.client import errors as client
 from raftnode.config.errors import CommandError
 from raftnode.config.text import printable
-from raftnode.wire.common import ErrorCode
+from raftnode.wire.client import ErrorCode
 
 OUTAGE_CODES: Final = ("E_UNREACHABLE", "E_NO_LEADER", "E_UNKNOWN")
 """These errors alternate during one outage, so they are reported as one."""
