@@ -2,7 +2,6 @@
 
 import gc
 import os
-import sys
 
 
 def main() -> None:
@@ -11,9 +10,6 @@ def main() -> None:
     # command's time. run_command() enables the collector again.
     gc.disable()
     try:
-        from raftctl.cli.light_imports import OwnModules
-
-        sys.meta_path.insert(0, OwnModules)
         from raftctl.main import main as start
 
         start()

@@ -11,7 +11,6 @@ from collections.abc import Sequence
 from raftctl.cli import registry
 from raftctl.cli.command import Command, RawValue, explain_bundle_option
 from raftctl.cli.context import run_command
-from raftctl.cli.light_imports import light_imports, load_msgspec
 from raftctl.cli.parser import (
     check_program_words,
     check_replaced,
@@ -45,9 +44,6 @@ def main() -> None:
     """Run raftctl with the process's arguments and exit."""
     use_utf8()
     open_standard_streams()
-    found = registry.find(leading_options(sys.argv[1:])[1])
-    if found is not None and found[0] in registry.IN_LOOPS:
-        load_msgspec()
     code, end = _run(sys.argv[1:])
     if code == EXIT_INTERRUPTED:
         from raftnode.config.interrupts import die_by_sigint, is_by_sigint
@@ -142,8 +138,7 @@ def _print_help(arguments: Sequence[str]) -> bool:
 
 def _run_typer(arguments: Sequence[str]) -> None:
     """Run a command line through typer. Raises CommandError."""
-    with light_imports():
-        from raftctl.cli.typer_app import run_typer
+    from raftctl.cli.typer_app import run_typer
 
     # The command runs outside of typer, which would not pass on the signal that interrupts it.
     parsed: list[tuple[Command, dict[str, RawValue]]] = []

@@ -37,7 +37,7 @@ def test_the_wire_loads_neither_an_event_loop_nor_the_rooms_above(module: str) -
 def test_the_blocking_client_loads_neither_an_event_loop_nor_the_rooms_above() -> None:
     """It is for small scripts; asyncio comes with `AsyncClient` only."""
     loaded = _loaded_by("from raftnode.client import Client; Client('127.0.0.1:1').close()")
-    assert not loaded & {"asyncio", "uvloop", "logging", "typer", "rich", "ssl", "dataclasses"}
+    assert not loaded & {"asyncio", "uvloop", "typer", "rich", "ssl", "dataclasses"}
     above = (
         "raftctl",
         "raftnode.replica",

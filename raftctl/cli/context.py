@@ -9,7 +9,6 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final
 
 from raftctl.cli.command import BUNDLE_PARAM, CONNECT_PARAMS, Arg, Command, check_bundle_option
-from raftctl.cli.light_imports import light_imports
 from raftctl.local.contexts import (
     DEFAULT_ENDPOINT,
     DEFAULT_PLACE,
@@ -103,10 +102,8 @@ class CommandContext:
     @cached_property
     def source(self) -> EndpointSource:
         """The addresses to ask first, and the cluster that they must belong to. Raises CommandError."""
-        with light_imports():
-            # A context needs tomllib, which loads datetime and compiles four regular expressions.
-            place = self.place
-            found, given = place.read(), self.common["cluster_id"]
+        place = self.place
+        found, given = place.read(), self.common["cluster_id"]
         if place.name == DEFAULT_PLACE and (missing := missing_config()):
             self.note(f"warning: RAFTCTL_CONFIG names {missing}, which does not exist; asking {DEFAULT_ENDPOINT}")
         if place.context or place.name == DEFAULT_PLACE:
@@ -215,8 +212,7 @@ class CommandContext:
         """The credentials for TLS connections to the endpoints; None: no TLS. Raises CommandError."""
         if not self.source.credentials:
             return None
-        with light_imports():
-            from raftctl.local.credentials import load_credentials
+        from raftctl.local.credentials import load_credentials
 
         trust = load_credentials(self.source.credentials, self.source.token_file)
         trust.on_expired = lambda warning: self.note(self.with_authority(warning))

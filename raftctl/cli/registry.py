@@ -1,11 +1,11 @@
 """Every command and its module, which is loaded when the command is used."""
 
 from collections.abc import Container, Sequence
+from importlib import import_module
 from types import CodeType
 from typing import Final
 
 from raftctl.cli.command import Command
-from raftctl.cli.light_imports import light_imports
 
 COMMANDS: Final = {
     "status": "status:status",
@@ -102,9 +102,7 @@ GROUPS: Final = {
 def load(path: str) -> Command:
     """Return the command `path`, such as "kv get"."""
     module, _, name = COMMANDS[path].partition(":")
-    with light_imports():
-        # importlib.import_module() would also load the module warnings.
-        found = getattr(__import__(f"raftctl.commands.{module}", fromlist=(name,)), name)
+    found = getattr(import_module(f"raftctl.commands.{module}"), name)
     assert isinstance(found, Command), f"{COMMANDS[path]} is a command"
     return found
 
@@ -123,9 +121,6 @@ def docstring(path: str) -> str:
     (function,) = (part for part in code.co_consts if isinstance(part, CodeType) and part.co_name == name)
     return str(function.co_consts[0])
 
-
-IN_LOOPS: Final = ("kv get", "kv put", "kv delete", "kv cas", "kv incr", "kv list", "kv txn", "status", "wait")
-"""The commands that ask a cluster, and that scripts run in loops."""
 
 MONITORS: Final = ("doctor", "cluster health")
 """The commands that monitors run, with --check."""

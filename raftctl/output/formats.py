@@ -5,14 +5,11 @@ earlier error leaves no output.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
+from json import dumps
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from raftctl.cli.light_imports import light_imports
 from raftctl.output.report import Json, StreamedList
 from raftnode.config.text import printable
-
-with light_imports():
-    from json import dumps
 
 if TYPE_CHECKING:
     from raftctl.output.table import TableWriter

@@ -1,14 +1,12 @@
 """Log messages and counters of a client."""
 
-from __future__ import annotations
-
-import sys
+import logging
 import time
 from typing import Final
 
 from raftnode.client.errors import ClientError, Conflict, NotDone, OutcomeUnknown
 
-LOGGER: Final = "raftnode.client"
+log: Final = logging.getLogger("raftnode.client")
 
 REPEATS_EVERY_S: Final = 1.0
 """The shortest time between two similar log messages: thousands of calls may repeat their requests at once."""
@@ -60,14 +58,14 @@ class Activity:
         self.connections += 1
         if (now := time.monotonic()) >= self._connected_at.get(address, 0.0) + REPEATS_EVERY_S:
             self._connected_at[address] = now
-            _log("connected to node %d at %s", node_id, address)
+            log.info("connected to node %d at %s", node_id, address)
 
     def answered(self, leader: str) -> None:
         """Count and log a new leader."""
         if leader != self._leader:
             if self._leader:
                 self.leader_changes += 1
-                _log("%s leads now, after %s", leader, self._leader)
+                log.info("%s leads now, after %s", leader, self._leader)
             self._leader = leader
 
     def repeats(self, reason: str) -> None:
@@ -75,17 +73,9 @@ class Activity:
         self.retries += 1
         if (now := time.monotonic()) >= self._quiet_until:
             self._quiet_until = now + REPEATS_EVERY_S
-            _log("trying again (%d times so far): %s", self.retries, reason)
+            log.info("trying again (%d times so far): %s", self.retries, reason)
 
 
 def log_warning(text: str, error: BaseException | None = None) -> None:
     """Log a warning, with the traceback of `error`. If the program has not set up logging, it goes to stderr."""
-    import logging
-
-    logging.getLogger(LOGGER).warning("%s", text, exc_info=error)
-
-
-def _log(message: str, *values: object) -> None:
-    # Loading `logging` takes longer than a short command, and a program that has not loaded it shows only warnings.
-    if (logging := sys.modules.get("logging")) is not None:
-        logging.getLogger(LOGGER).info(message, *values)
+    log.warning("%s", text, exc_info=error)

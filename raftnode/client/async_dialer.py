@@ -30,10 +30,7 @@ async def dial(dialer: Dialer, timeout: float) -> socket.socket:
         async with asyncio.timeout(timeout):
             while (connected := dialer.advance()) is None:
                 await _ready(dialer.fileno(), dialer.wait_s, writable=dialer.wants_to_write)
-            # Event loops need a `socket.socket`, not the `_socket.socket` of the dialer.
-            own = socket.socket(fileno=connected.detach())
-            own.setblocking(False)
-            return own
+            return connected
     except TimeoutError:
         raise OSError(f"no {dialer.missing} within {timeout:.3g} s") from None
 

@@ -6,8 +6,8 @@ import errno
 import os
 import select
 import time
-from _thread import TIMEOUT_MAX, allocate_lock, get_ident
 from collections.abc import Callable, Coroutine
+from threading import TIMEOUT_MAX, Lock, get_ident
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from raftnode.client import fanout
@@ -153,7 +153,7 @@ class ThreadSignal:
     """A `Signal` for a thread."""
 
     def __init__(self) -> None:
-        self._lock = allocate_lock()
+        self._lock = Lock()
         self._lock.acquire()
 
     async def wait(self, deadline: Deadline) -> None:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import _socket as socket
 import contextlib
 import errno
 import select
+import socket
 import time
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final, TypeVar, cast

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from _thread import RLock
 from collections import deque
 from collections.abc import Awaitable, Callable
+from threading import RLock
 from typing import TYPE_CHECKING, Final
 
-from raftnode.client.activity import LOGGER
+from raftnode.client.activity import log
 from raftnode.client.errors import ClientClosed, ClientError, NotAllowed, NotDone
 from raftnode.client.reading import PartReader
 from raftnode.wire import kv
@@ -154,9 +154,7 @@ class Copy:
                 if isinstance(result := self.on_change(change), Awaitable):
                     await result
             except Exception:
-                import logging
-
-                logging.getLogger(LOGGER).exception("on_change of a mirror failed for the key %r", change.key)
+                log.exception("on_change of a mirror failed for the key %r", change.key)
 
     def _take(self, result: kv.ChangesResult) -> bool:
         """Apply changes that continue this copy. Return False if the node no longer knows some of them."""

@@ -6,14 +6,13 @@ it. All lookups of a name share one thread, and neither a deadline nor the end o
 
 from __future__ import annotations
 
-# Not `socket` and `threading`: loading each takes longer than most lookups, and a tenth of a short command's time.
-import _socket as socket
 import errno
 import os
 import select
+import socket
 import time
-from _thread import RLock, start_new_thread
 from itertools import chain, zip_longest
+from threading import RLock, Thread
 from typing import Any, Final, TypeAlias
 
 HEAD_START_S: Final = 0.25
@@ -210,7 +209,7 @@ class _Resolution:
         """Begin. Raises OSError."""
         self.ended, self._end = os.pipe()
         try:
-            start_new_thread(self._run, ())
+            Thread(target=self._run, name="raftnode-resolver", daemon=True).start()
         except RuntimeError as error:
             os.close(self.ended)
             os.close(self._end)
@@ -219,9 +218,7 @@ class _Resolution:
     def _run(self) -> None:
         found: list[Target] | OSError
         try:
-            # An ASCII name is passed as bytes, because a str loads the codec for international names, which takes 2 ms.
-            name = self._host.encode() if self._host.isascii() else self._host
-            answers = socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
+            answers = socket.getaddrinfo(self._host, None, type=socket.SOCK_STREAM)
             found = [(family, target) for family, _, _, _, target in answers]
         except Exception as error:  # of any kind, because all lookups of this name wait for the result
             found = OSError(f"cannot resolve the name {self._host}: {getattr(error, 'strerror', None) or error}")

@@ -264,7 +264,6 @@ class _Driver(Generic[T]):
         self._kept = kept
         self._pipe = pipe
         self._open: dict[str, Connection] = {}
-        # Not `selectors`: loading that module takes longer than a typical round.
         self._poll = select.poll()
         self._watched: dict[int, Connection] = {}
         if pipe is not None:

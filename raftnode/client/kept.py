@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from _thread import RLock
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from threading import RLock
 from typing import TYPE_CHECKING, Self
 
 from raftnode.client.arguments import Duration, Text

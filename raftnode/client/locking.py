@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import math
-from _thread import RLock
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from heapq import heappop, heappush
 from itertools import count
+from threading import RLock
 from typing import TYPE_CHECKING, Final
 
 from raftnode.client.errors import ClientClosed, ClientError

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import math
 import weakref
-from _thread import start_new_thread
 from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, ValuesView
+from threading import Thread
 from typing import Self
 
 from raftnode.client.arguments import Duration, Text, as_bytes, check_integer, check_seconds
@@ -163,7 +163,7 @@ class _Followed:
     async def _begin(self) -> bool:
         if not self._has_begun:
             await self._copy.load()
-            start_new_thread(self._follow, ())
+            Thread(target=self._follow, name="raftnode-mirror", daemon=True).start()
             self._has_begun = True
         return True
 

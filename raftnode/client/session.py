@@ -1,7 +1,7 @@
 """Numbers the writes of a session, so that a write is applied once even if it is sent again (thesis 6.3)."""
 
-from _thread import RLock
 from itertools import count
+from threading import RLock
 from typing import Final
 
 from raftnode.wire.client import Write

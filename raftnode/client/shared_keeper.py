@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import math
 import time
-from _thread import start_new_thread
 from collections.abc import Callable, Coroutine
 from contextlib import closing
 from functools import partial
+from threading import Thread
 from typing import TYPE_CHECKING, Any, Final, Self, TypeAlias, TypeVar
 
 from raftnode.client.activity import log_warning
@@ -59,7 +59,9 @@ class SharedKeeper(Keeper):
 
     def start(self, work: Work[None]) -> object:
         """Do some work in the background."""
-        return start_new_thread(lambda: run(work()), ())
+        thread = Thread(target=lambda: run(work()), name="raftnode-lease", daemon=True)
+        thread.start()
+        return thread
 
     def start_acquiring(self, work: Work[None]) -> object:
         """Do background work that may create a key."""

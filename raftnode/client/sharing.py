@@ -9,18 +9,16 @@ time limit. So a call takes a `CallPermit`, which is replaced if the call never 
 
 from __future__ import annotations
 
-from _thread import TIMEOUT_MAX, RLock, allocate_lock
-from _weakref import ref
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable
+from threading import TIMEOUT_MAX, Lock, RLock
 from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
+from weakref import ref
 
 from raftnode.client.errors import ClientError
 from raftnode.client.transport import forks
 
 if TYPE_CHECKING:
-    from _thread import LockType
-
     from raftnode.client.fanout import Answers
     from raftnode.client.session import WriteSession
     from raftnode.client.transport import Deadline
@@ -71,8 +69,8 @@ class Turns:
     def __init__(self, count: int, signal: Callable[[], Signal]) -> None:
         self._free = [CallPermit(self) for _ in range(count)]
         self._signal = signal
-        self._waiting: OrderedDict[Signal | LockType, Deadline] = OrderedDict()
-        self._given: dict[Signal | LockType, CallPermit] = {}
+        self._waiting: OrderedDict[Signal | Lock, Deadline] = OrderedDict()
+        self._given: dict[Signal | Lock, CallPermit] = {}
         """The tokens for callers that were woken."""
         self._lock = RLock()
 
@@ -99,7 +97,7 @@ class Turns:
 
     def take_blocking(self, deadline: Deadline) -> CallPermit | None:
         """Wait for a token as `take()` does, in a thread. It needs no coroutine, and no object but a lock."""
-        lock = allocate_lock()
+        lock = Lock()
         lock.acquire()
         try:
             self._join(lock, deadline)
@@ -108,20 +106,20 @@ class Turns:
         finally:
             self._leave(lock)
 
-    def _join(self, waiter: Signal | LockType, deadline: Deadline) -> None:
+    def _join(self, waiter: Signal | Lock, deadline: Deadline) -> None:
         with self._lock:
             self._waiting[waiter] = deadline
             # A token may have become free since the caller looked.
             if self._free:
                 self._hand_out()
 
-    def _claim(self, waiter: Signal | LockType, deadline: Deadline) -> CallPermit | None:
+    def _claim(self, waiter: Signal | Lock, deadline: Deadline) -> CallPermit | None:
         # A call without time would send its request, close the connection, and have an unknown outcome.
         if waiter not in self._given or deadline.passed:
             return None
         return self._given.pop(waiter)
 
-    def _leave(self, waiter: Signal | LockType) -> None:
+    def _leave(self, waiter: Signal | Lock) -> None:
         # The token may have arrived just after the deadline.
         with self._lock:
             self._waiting.pop(waiter, None)

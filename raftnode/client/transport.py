@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import _socket as socket
 import contextlib
 import errno
 import os
+import socket
 import time
 from typing import Final
 

@@ -2,7 +2,7 @@
 
 import io
 import os
-from _thread import RLock
+from threading import RLock
 from typing import Final, TextIO
 
 PRIORITIES: Final = {"debug": "<7>", "info": "<6>", "warn": "<4>", "error": "<3>"}

@@ -33,8 +33,7 @@ class Resolver:
         self.asked: list[str] = []
         self.go = threading.Event()
 
-    def look_up(self, name: bytes, *_: object, **__: object) -> Answer:
-        host = name.decode()
+    def look_up(self, host: str, *_: object, **__: object) -> Answer:
         self.asked.append(host)
         if host not in self.names:
             self.go.wait(30)

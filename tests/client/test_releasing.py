@@ -166,12 +166,11 @@ def test_a_failed_release_is_logged(nodes: FakeCluster, client: Client, caplog: 
     assert 'the key "cron/report" could not be released' in caplog.text
 
 
-def test_a_warning_reaches_stderr_without_an_import_of_logging(nodes: FakeCluster) -> None:
+def test_a_warning_reaches_stderr_if_the_program_has_not_configured_logging(nodes: FakeCluster) -> None:
     program = """
         import sys
         from raftnode.client.activity import log_warning
         sys.stderr = sys.stdout
-        print("logging" in sys.modules)
         log_warning("the certificate has expired")
     """
-    assert run_program(nodes, program) == ["False", "the certificate has expired"]
+    assert run_program(nodes, program) == ["the certificate has expired"]

@@ -14,9 +14,8 @@ from raftnode.daemon.log import LogWriter
 NAMES = {"n1": "127.0.1.1", "n2": "10.0.0.2", "zero": "0.0.0.0", "local": "127.0.0.1"}
 
 
-def look_up(name: bytes, *_: object, **__: object) -> list[tuple[object, ...]]:
+def look_up(host: str, *_: object, **__: object) -> list[tuple[object, ...]]:
     """Stand in for the system's resolver."""
-    host = name.decode()
     if host not in NAMES:
         raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
     return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", (NAMES[host], 0))]

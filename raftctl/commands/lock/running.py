@@ -2,8 +2,8 @@
 
 import errno
 import signal
-from _thread import start_new_thread
 from collections.abc import Sequence
+from threading import Thread
 from typing import Final, NoReturn
 
 from raftctl.cli.context import CommandContext
@@ -138,7 +138,7 @@ class Runner:
                 tree = ProcessTree(self._words, environment, held.time.until)
                 keeper.add(held)
                 try:
-                    start_new_thread(run, (keeper.run(),))
+                    Thread(target=run, args=(keeper.run(),), daemon=True).start()
                 except RuntimeError as error:
                     # The limit of processes also counts threads.
                     with tree:
