@@ -30,7 +30,6 @@ class Host(Protocol):
     machine_id: MachineId | None
     """None: the key-value store."""
     runtime_type: type[Runtime]
-    replica_type: Callable[..., Replica]
     tls_directory: Path | None
     """The directory with the node's files for TLS; None: `tls` in the data directory."""
 

@@ -114,7 +114,6 @@ class Daemon:
 
     machine_id: MachineId | None = None
     runtime_type = Runtime
-    replica_type: Callable[..., Replica] = Replica
     tls_directory: Path | None = None
     _controls: Controls
 
@@ -291,7 +290,7 @@ async def _serve(
     def reload_failures() -> list[str]:
         return [*controls.failures, *watch.failures, *http.failures]
 
-    replica = host.replica_type(
+    replica = Replica(
         identity=identity,
         settings=settings,
         storage=wal,

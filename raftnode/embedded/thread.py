@@ -37,7 +37,7 @@ from raftnode.daemon.run import serve
 from raftnode.daemon.signals import handled
 from raftnode.daemon.standstill import StandstillWatch
 from raftnode.embedded.adapter import Adapter
-from raftnode.embedded.applying import ProgramMachine, ProgramReplica
+from raftnode.embedded.applying import ProgramMachine
 from raftnode.embedded.errors import LOGGER, MachineFailed
 from raftnode.embedded.local import LocalCall, LocalCalls, LocalRuntime
 from raftnode.embedded.opening import Opening
@@ -79,7 +79,7 @@ class NodeThread:
     """Runs one node, and is its `Host`. The program's loop creates it, and calls the methods of the first section."""
 
     _runtime: LocalRuntime
-    _replica: ProgramReplica
+    _replica: Replica
     _data_dir: DataDir
     status: NodeStatus
     """The node's latest status. It exists once `started` is done."""
@@ -97,7 +97,6 @@ class NodeThread:
         self._loop: asyncio.AbstractEventLoop | None = None
         self.machine: SessionMachine = ProgramMachine(adapter, self._in_program)
         self.runtime_type: type[Runtime] = LocalRuntime
-        self.replica_type: Callable[..., Replica] = ProgramReplica
         self.tls_directory = opening.credentials
         self.log = _ProgramLog(opening.name, wall_clock=time.time)
         self.settings = NodeSettings()
@@ -162,7 +161,7 @@ class NodeThread:
     @property
     def has_older_member(self) -> bool:
         """Whether a member is known to keep the cluster from the newest feature level."""
-        return self._replica.has_older_member
+        return self._replica.levels.has_older_member
 
     def has_applied(self, index: int) -> bool:
         """Return whether the machine has entry `index`."""
@@ -221,7 +220,6 @@ class NodeThread:
 
     def attach(self, runtime: Runtime, replica: Replica, on_settings: Callable[[NodeSettings], None]) -> SettingsSource:
         assert isinstance(runtime, LocalRuntime)
-        assert isinstance(replica, ProgramReplica)
         self._runtime, self._replica = runtime, replica
         self._adapter.keep_alive = replica.keep_followers
         self._opened.callback(runtime.close_port)
@@ -250,7 +248,7 @@ class NodeThread:
         """Return why the cluster must not switch to this version of the machine: a member could not go on."""
         replica = self._replica
         for member in replica.directory.others():
-            name, known = replica.directory.name_of(member), replica.machine_of(member)
+            name, known = replica.directory.name_of(member), replica.admission.machines.get(member)
             if known is not None and not known.version - len(known.shapes) < version <= known.version:
                 return f"{name} has {known}, and this call needs version {version}: start the new program there first"
             # A new cluster works with a majority, so its first call does not wait for the others.

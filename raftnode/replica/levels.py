@@ -93,7 +93,7 @@ class Levels(Part):
 
     @property
     def has_older_member(self) -> bool:
-        """Whether a member lacked the newest level when this node last connected to it."""
+        """Whether a member lacked the newest level when this node last connected to it. Any thread may ask."""
         return any(self._said.get(member, FEATURE_LEVEL) < FEATURE_LEVEL for member in self._others())
 
     @property

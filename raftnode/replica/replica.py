@@ -2,6 +2,8 @@
 
 import random
 from collections.abc import Callable, Hashable
+from itertools import groupby
+from operator import attrgetter
 from types import MappingProxyType
 from typing import Final
 
@@ -48,6 +50,9 @@ from raftnode.wire.identity import Caller
 from raftnode.wire.peer import PeerMessage, PeerRequest, PeerResponse
 
 _COMMAND: Final = EntryKind.COMMAND
+_CONFIGURATION: Final = EntryKind.CONFIGURATION
+_LEVEL: Final = EntryKind.LEVEL
+_kind_of: Final = attrgetter("kind")
 
 READIES_PER_TURN: Final = 4
 """How many times one turn takes a Ready from the core: each fsync can allow more."""
@@ -129,7 +134,7 @@ class Replica:
         self._tick_at = float("-inf")
         """When the core needs its next tick."""
 
-        self._admission = Admission(identity, known_instances, remember_instance)
+        self.admission = Admission(identity, known_instances, remember_instance)
         self.node = node = RaftNode(core_config(identity, settings), storage, clock=clock, rng=rng)
         self._timers = timers = Timers()
         self.directory = directory = Directory(identity, node, moves, keep_moves)
@@ -142,8 +147,8 @@ class Replica:
         self.keep_followers = self._heartbeats.repeat
         """Sends heartbeats if they are due. Call it during any other work that delays the next turn."""
         self.durability = durability = Durability(home, storage=storage, pauses=pauses, keep_level=keep_level)
-        self._levels = levels = Levels(
-            home, machine=machine, admission=self._admission, durability=durability, has_snapshot=self._has_snapshot
+        self.levels = levels = Levels(
+            home, machine=machine, admission=self.admission, durability=durability, has_snapshot=self._has_snapshot
         )
         self._removals = removals = Removals(home)
         self.members = AppliedMembers(identity, events, removals.committed)
@@ -179,7 +184,7 @@ class Replica:
             healer=self.healer,
             reach=reach,
             heard=heard,
-            instances=self._admission.known,
+            instances=self.admission.known,
             started_wall=wall_clock(),
             tls=tls_status,
             reload_failures=reload_failures,
@@ -238,7 +243,7 @@ class Replica:
             self.snapshots.load(newest)
         self.requests.restored(self.node.commit_index)
         self.members.restored(self.node.commit_index, self.node.last_log_index)
-        self._levels.restored(self.node.commit_index)
+        self.levels.restored(self.node.commit_index)
         self._transitions.members_changed()
         if self.node.configuration.voter_union() == (self.node.node_id,):
             # No other node can lead, so campaign at once.
@@ -262,7 +267,7 @@ class Replica:
         return self.snapshots.has_any
 
     def _snapshot_installed(self, index: int) -> None:
-        self._levels.state_replaced()
+        self.levels.state_replaced()
         self.requests.snapshot_installed(index)
 
     def configure(self, settings: NodeSettings) -> None:
@@ -296,7 +301,7 @@ class Replica:
     def check_hello(self, hello: Hello, caller: Caller | None = None, host: str = "") -> Welcome | Rejected:
         """Answer the first frame of a connection from `host`."""
         # Only a committed removal counts: an uncommitted one may be rolled back, by the very node that it removed.
-        answer = self._admission.check_hello(
+        answer = self.admission.check_hello(
             hello,
             self.members.configuration,
             self.node.configuration,
@@ -311,11 +316,11 @@ class Replica:
 
     def check_welcome(self, peer: NodeId, welcome: Welcome) -> Rejected | None:
         """Return why the node at `peer`'s address is not `peer`; None: it is."""
-        refusal = self._admission.check_welcome(peer, welcome)
+        refusal = self.admission.check_welcome(peer, welcome)
         self._evidence.note_admission(peer, refusal)
         self._refusals.note_admission(peer, refusal, self.directory.address_of(peer))
         if refusal is None:
-            self._levels.welcomed(peer, welcome)
+            self.levels.welcomed(peer, welcome)
         return refusal
 
     def name_of(self, peer: NodeId) -> str:
@@ -428,7 +433,7 @@ class Replica:
             durability.save_hard_state(ready.hard_state)
         # A leader's entries promise nothing about its own disk, so they are sent before its fsync (thesis 10.2.1). So
         # is a request to take over: otherwise a leader with a full disk could not hand over.
-        entries = self._levels.withhold(self._evidence.tell(ready.messages))
+        entries = self.levels.withhold(self._evidence.tell(ready.messages))
         messages: list[tuple[NodeId, PeerRequest]] = [*entries, *ready.timeout_now]
         if durability.hard_state_durable:
             for peer, message in messages:
@@ -498,21 +503,26 @@ class Replica:
         self.durability.note_progress()
 
     def _apply_part(self, entries: list[LogEntry]) -> None:
-        apply, members, writes = self.machine.apply, self.requests.members, self.requests.writes
+        """Apply committed entries in order, and answer the requests that wait for them."""
+        members, writes = self.requests.members, self.requests.writes
         # No request is handled while entries are applied, so these values hold for all of them.
         changing, answer = bool(members), writes.applied if writes else None
-        for entry in entries:
-            if changing:
-                members.entry_applied(entry)
-            outcome = None
-            if entry.kind is _COMMAND:
-                outcome = apply(entry.index, entry.data)
-            elif entry.kind is EntryKind.CONFIGURATION:
-                members.configuration_applied(entry, self.members.apply(entry, members.asked_by(entry)))
-            elif entry.kind is EntryKind.LEVEL:
-                self._levels.apply(entry)
-            if answer is not None:
-                answer(entry, outcome)
+        # Consecutive commands go to the machine together, because an embedded machine runs in another thread.
+        for kind, group in groupby(entries, _kind_of):
+            run = list(group)
+            outcomes = self.machine.apply_commands(run) if kind is _COMMAND else [None] * len(run)
+            for entry, outcome in zip(run, outcomes, strict=True):
+                if changing:
+                    members.entry_applied(entry)
+                if kind is _CONFIGURATION:
+                    members.configuration_applied(entry, self.members.apply(entry, members.asked_by(entry)))
+                elif kind is _LEVEL:
+                    self.levels.apply(entry)
+                if answer is not None:
+                    answer(entry, outcome)
+            if kind is _LEVEL and self.machine.snapshot_depends_on_level and self._has_snapshot():
+                # A restart must not begin with a snapshot of the old level, which may lack what this node has.
+                self.snapshots.take_at(run[-1].index)
 
 
 def core_config(identity: NodeIdentity, settings: NodeSettings) -> RaftConfig:

@@ -34,7 +34,7 @@ from typing import Final
 import msgspec
 
 from raftnode.core.errors import StorageError
-from raftnode.core.types import FEATURE_LEVEL, INDEX_MAX
+from raftnode.core.types import FEATURE_LEVEL, INDEX_MAX, LogEntry
 from raftnode.machine.protocol import SLOW_COMMAND, CommandRefused, LeveledMachine, MachineWatch, StateMachine, load_all
 from raftnode.machine.sessions.session import RESULT_OVERHEAD_BYTES, Session
 from raftnode.machine.sessions.snapshot import SessionLoader, SessionSnapshot, session_records
@@ -108,6 +108,9 @@ class SessionMachine:
     The limits are part of the machine's behavior: every node of a cluster must have the same ones.
     """
 
+    snapshot_depends_on_level = False
+    """Whether a snapshot of a lower feature level may lack a part of the state."""
+
     def __init__(
         self,
         inner: StateMachine,
@@ -177,6 +180,11 @@ class SessionMachine:
                 entries.append(encode_write(session.id, last + self._results_max + 1, last, b""))
                 surplus -= session.size_bytes
         return entries
+
+    def apply_commands(self, entries: list[LogEntry]) -> Iterable[Applied]:
+        """Apply consecutive committed commands, and yield the outcome of each. The caller must take all outcomes."""
+        for entry in entries:
+            yield self.apply(entry.index, entry.data)
 
     def apply(self, index: int, data: bytes) -> Applied:
         """Apply the committed entry `index`. It never raises for bad input."""
