@@ -1,10 +1,9 @@
-"""The connections that a node keeps to its peers, redialed after growing pauses."""
+"""The connections that a node keeps to its peers, redialed with exponential backoff."""
 
 import asyncio
 import contextlib
 import random
-from collections.abc import Callable
-from typing import Final
+from typing import Final, Protocol
 
 from raftnode.client.async_dialer import dial
 from raftnode.client.dialer import Dialer
@@ -33,29 +32,26 @@ REMOVED_PAUSE: Final = 60.0
 CONNECT_TIMEOUT: Final = 3.0
 
 
+class LinkHandler(DialedHandler, Protocol):
+    """Gets the reports of a link and of its connections."""
+
+    def dial_failed(self, peer: int, reason: str, code: str) -> None:
+        """Called after each attempt that failed: see `PeerLink.note_failure()`."""
+
+
 class PeerLink:
-    """Keeps one connection to a peer: dials, and redials after growing pauses.
+    """Keeps one connection to a peer: dials, and redials with exponential backoff.
 
     A node with credentials uses TLS. In the mode "optional", it connects without TLS if the peer says that it has none.
     Any other failed handshake does not count; otherwise an attacker who cuts connections could turn TLS off.
     """
 
-    def __init__(
-        self,
-        handler: DialedHandler,
-        peer: int,
-        address: str,
-        *,
-        hello: Callable[[int], Hello],
-        on_failure: Callable[[int, str, str], None],
-        log: LogWriter,
-        rng: random.Random,
-    ) -> None:
-        """`on_failure(peer, reason, code)` is called after each attempt that failed; see `note_failure()`."""
+    def __init__(self, handler: LinkHandler, address: str, hello: Hello, log: LogWriter, rng: random.Random) -> None:
+        """The peer is the `target_id` of `hello`."""
         self.address = address
         self.connection: Dialed | None = None
-        self._handler, self._peer = handler, peer
-        self._hello, self._on_failure = hello, on_failure
+        self._handler, self._peer = handler, hello.target_id
+        self._hello = hello
         self._log, self._rng = log, rng
         self.hosts: list[str] = ["", ""]
         """The IP addresses of the last connections to the peer and from the peer."""
@@ -172,7 +168,7 @@ class PeerLink:
         """
         if code == REJECT_REMOVED:
             self._pause = REMOVED_PAUSE
-        self._on_failure(self._peer, reason, code)
+        self._handler.dial_failed(self._peer, reason, code)
         if (code or reason) != self._failure:
             self._failure = code or reason
             self._log.line("warn", "peer.unreachable", peer=self._peer, address=self.address, reason=reason)
@@ -211,7 +207,7 @@ class PeerLink:
             security = self._handler.security
             credentials = None if is_plain and security.mode == OPTIONAL else security.credentials
             self._dialed_as = self._identity
-            self.connection = connection = Dialed(self._handler, self._peer, self._hello(self._peer), credentials)
+            self.connection = connection = Dialed(self._handler, self._peer, self._hello, credentials)
             await asyncio.get_running_loop().create_connection(lambda: connection, sock=connected)
             self.hosts[0] = connection.host
         except (OSError, ValueError) as error:

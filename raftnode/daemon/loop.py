@@ -16,6 +16,8 @@ from collections.abc import Callable, Hashable
 from operator import attrgetter
 from typing import Any, Final, Protocol
 
+from msgspec.structs import replace
+
 from raftnode.config.settings import NodeSettings
 from raftnode.core.clock import BOOT_CLOCK
 from raftnode.daemon.accepted import Accepted
@@ -75,8 +77,7 @@ class Runtime:
     def __init__(
         self,
         *,
-        node_id: int,
-        hello: Callable[[int], Hello],
+        hello: Hello,
         listen: str,
         settings: NodeSettings,
         log: LogWriter,
@@ -84,7 +85,7 @@ class Runtime:
         clock: Callable[[], float] = BOOT_CLOCK,
         security: Security | None = None,
     ) -> None:
-        """Create it before any file or socket is open. `security`: None means no TLS."""
+        """Create it before any file or socket is open. `hello` introduces it to peers. No `security` means no TLS."""
         self.log = log
         self.security = security or Security("")
         self.serving = asyncio.Event()
@@ -95,7 +96,7 @@ class Runtime:
         """Returns the cause of an error that ends the running replica."""
         self.on_stopping: Callable[[], object] = lambda: None
         """Called when the node begins to stop, before it closes its port."""
-        self._node_id = node_id
+        self._node_id = hello.node_id
         self._hello = hello
         self._listener = Listener(listen)
         self._further: list[Listener] = []
@@ -357,15 +358,8 @@ class Runtime:
                 self.copies.forget(peer)
         for peer, address in addresses.items():
             if peer not in self._links and peer != self._node_id:
-                self._links[peer] = link = PeerLink(
-                    self,
-                    peer,
-                    address,
-                    hello=self._hello,
-                    on_failure=self._peer_unreachable,
-                    log=self.log,
-                    rng=self._rng,
-                )
+                hello = replace(self._hello, target_id=peer)
+                self._links[peer] = link = PeerLink(self, address, hello, self.log, self._rng)
                 if (known := self._callers.peers.get(peer) or former.get(peer)) is not None:
                     link.data_dir, link.tls_dir = known.data_dir, known.tls_dir
                 self._callers.welcome_member(peer)
@@ -374,10 +368,6 @@ class Runtime:
         """Close the connection accepted from `peer`, if there is one."""
         if (connection := self._callers.peers.get(peer)) is not None:
             connection.close()
-
-    def _peer_unreachable(self, peer: int, reason: str, code: str) -> None:
-        if not self._stopped:
-            self._call(lambda: self._replica.peer_unreachable(peer, reason, code))
 
     # The ConnectionHandler of its connections.
 
@@ -466,6 +456,10 @@ class Runtime:
         limit = f"{places.clients_max} clients are connected, which is the limit (limits.connections)"
         connection.answer(Failed(request.id, ErrorCode.BUSY, f"{limit}: only operators are served beyond it"))
         return False
+
+    def dial_failed(self, peer: int, reason: str, code: str) -> None:
+        if not self._stopped:
+            self._call(lambda: self._replica.peer_unreachable(peer, reason, code))
 
     def dialed_secured(self, connection: Dialed) -> None:
         assert connection.tls is not None

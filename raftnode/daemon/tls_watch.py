@@ -3,7 +3,7 @@
 import asyncio
 import math
 from collections.abc import Callable, Sequence
-from typing import Final
+from typing import Final, Protocol
 
 from raftnode.config.access_file import AccessList
 from raftnode.config.cluster_file import reload_command
@@ -15,6 +15,7 @@ from raftnode.core.errors import StorageError
 from raftnode.daemon.security import OFF, REQUIRED, Security
 from raftnode.daemon.tls_files import CERTIFICATE, TlsFiles, UnusableFiles, is_inherited
 from raftnode.replica.audit import Repeats
+from raftnode.replica.events import EventValue
 from raftnode.wire.tls import CA_FILE, Certificate, Credentials, TlsError
 
 LOOK_SECONDS: Final = 5.0
@@ -30,21 +31,22 @@ DAY: Final = 86400.0
 WARNING_DAYS: Final = (0, 1, 3, 7, 14, 30)
 
 
+class TlsListener(Protocol):
+    """Gets the reports of a `TlsWatch`."""
+
+    def emit(self, type: str, **data: EventValue) -> None:
+        """Record an event."""
+
+    def security_changed(self) -> None:
+        """Check the open connections again."""
+
+
 class TlsWatch:
     """Changes a node's `Security` when its files or settings change, unless they are wrong."""
 
-    def __init__(
-        self,
-        security: Security,
-        files: TlsFiles,
-        *,
-        emit: Callable[..., None],
-        on_change: Callable[[], None],
-        clock: Callable[[], float],
-    ) -> None:
-        """`emit(type, **data)` records an event. `on_change` checks the open connections again."""
+    def __init__(self, security: Security, files: TlsFiles, listener: TlsListener, clock: Callable[[], float]) -> None:
         self._security, self._files = security, files
-        self._emit, self._on_change, self._clock = emit, on_change, clock
+        self._listener, self._clock = listener, clock
         self._mode = security.mode
         """The mode that the settings ask for."""
         self._seen: tuple[object, ...] = ()
@@ -86,7 +88,7 @@ class TlsWatch:
         self._seen = stamp
         self._looks += 1
         if self._looks % LOOKS_PER_CHECK == 0:
-            self._on_change()
+            self._listener.security_changed()
         self._tell()
 
     def configure(self, settings: NodeSettings, addresses: Sequence[str]) -> None:
@@ -109,8 +111,8 @@ class TlsWatch:
             self._load(asked=True)
         elif self._security.mode != OFF:
             self._security.turn_off()
-            self._emit("tls.reloaded", mode=OFF)
-            self._on_change()
+            self._listener.emit("tls.reloaded", mode=OFF)
+            self._listener.security_changed()
 
     def _load(self, *, asked: bool = False) -> None:
         """Load the certificates and the access list, each if it is usable, and then apply the mode.
@@ -134,9 +136,9 @@ class TlsWatch:
         security.mode = self._mode
         has_changed = self._in_force() != before
         if has_changed or (has_news and not self._failures):
-            self._emit("tls.reloaded", mode=security.mode, until=security.until, access=security.access.digest)
+            self._listener.emit("tls.reloaded", mode=security.mode, until=security.until, access=security.access.digest)
         if has_changed:
-            self._on_change()
+            self._listener.security_changed()
 
     def _end_past(self) -> None:
         """Make sure that the node no longer starts without its certificates, even if it was upgraded from 0.1.0."""
@@ -190,7 +192,7 @@ class TlsWatch:
         kind = kind or reason
         if self._failures.get(what, ("", ""))[0] != kind:
             self._failures[what] = kind, f"{reason}; {advice}"
-            self._emit("tls.reload_failed", reason=reason, mode=self._security.mode)
+            self._listener.emit("tls.reload_failed", reason=reason, mode=self._security.mode)
 
     def _tell(self) -> None:
         credentials, now = self._security.credentials, self._clock()
@@ -200,12 +202,12 @@ class TlsWatch:
                 self._warn(CA_FILE, authority, now)
         for name, until in self._security.expired_peers.items():
             if self._told.allow(("peer", name)) is not None:
-                self._emit("tls.expired_peer", peer=name, until=rfc3339(until))
+                self._listener.emit("tls.expired_peer", peer=name, until=rfc3339(until))
         self._security.expired_peers.clear()
         self._tell_useless_revocations()
         for host in sorted(self._security.plain_hosts):
             if self._told.allow(("host", host)) is not None:
-                self._emit("client.plain", host=host)
+                self._listener.emit("client.plain", host=host)
         self._security.plain_hosts.clear()
 
     def _tell_useless_revocations(self) -> None:
@@ -215,7 +217,7 @@ class TlsWatch:
         useless |= dict.fromkeys(filter(access.names, sorted(nodes)), "a node is revoked by serial number")
         self._security.spared_nodes.clear()
         for name in useless.keys() - self._useless:
-            self._emit("tls.useless_revocation", name=name, reason=useless[name])
+            self._listener.emit("tls.useless_revocation", name=name, reason=useless[name])
         self._useless = useless.keys() | {name for name in self._useless if access.names(name)}
 
     def _warn(self, file: str, certificate: Certificate, now: float) -> None:
@@ -224,7 +226,7 @@ class TlsWatch:
         reached = next((days for days in WARNING_DAYS if left <= days), None)
         if reached is not None and reached < self._warned.get(certificate, WARNING_DAYS[-1] + 1):
             self._warned[certificate] = reached
-            self._emit(
+            self._listener.emit(
                 "tls.expiring",
                 file=file,
                 serial=certificate.serial,

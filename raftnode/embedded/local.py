@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Sequence
-from typing import Any, ClassVar, Final
+from typing import Any, ClassVar, Final, Protocol
 
 import msgspec
 
@@ -32,13 +32,23 @@ class LocalCall(msgspec.Struct, eq=False, gc=False):
         return "local"
 
 
-class LocalCalls:
-    """The side of the program's loop. `submit` gives a batch to the node at `address`."""
+class LocalNode(Protocol):
+    """The program's own node, as the program's loop uses it."""
 
-    def __init__(self, address: Callable[[], str], submit: Callable[[list[LocalCall]], None]) -> None:
+    @property
+    def address(self) -> str:
+        """The node's address, for error messages."""
+
+    def submit(self, calls: list[LocalCall]) -> None:
+        """Give a batch of calls to the node's thread."""
+
+
+class LocalCalls:
+    """The side of the program's loop."""
+
+    def __init__(self, node: LocalNode) -> None:
         self._loop = asyncio.get_running_loop()
-        self._address = address
-        self._submit = submit
+        self._node = node
         self._timeouts = Timeouts(self._loop, self._silence)
         self._unsent: list[LocalCall] = []
         self._answered: list[LocalCall] = []
@@ -53,7 +63,7 @@ class LocalCalls:
         """
         if self._unanswered >= ABANDONED_MAX and self._unanswered - len(self._timeouts) >= ABANDONED_MAX:
             reason = f"this node has not answered {self._unanswered} requests: its disk may hang"
-            raise ConnectionFailed(self._address(), reason)
+            raise ConnectionFailed(self._node.address, reason)
         future = self._loop.create_future()
         if not self._unsent:
             self._loop.call_soon(self._send_all)
@@ -64,7 +74,7 @@ class LocalCalls:
 
     def _send_all(self) -> None:
         calls, self._unsent = self._unsent, []
-        self._submit(calls)
+        self._node.submit(calls)
 
     def deliver(self, calls: Sequence[LocalCall]) -> None:
         """Wake the callers of answered calls, in order."""
@@ -89,7 +99,7 @@ class LocalCalls:
         self._timeouts.expire_all()
 
     def _silence(self, deadline: Deadline) -> ConnectionFailed:
-        return ConnectionFailed(self._address(), f"{deadline.silence()} from this program's node", sent=True)
+        return ConnectionFailed(self._node.address, f"{deadline.silence()} from this program's node", sent=True)
 
 
 class LocalRuntime(Runtime):

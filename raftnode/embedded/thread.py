@@ -33,7 +33,7 @@ from raftnode.daemon.host import SettingsSource
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.loop import Runtime, new_event_loop
 from raftnode.daemon.places import connections_possible
-from raftnode.daemon.run import serve
+from raftnode.daemon.server import serve
 from raftnode.daemon.signals import handled
 from raftnode.daemon.standstill import StandstillWatch
 from raftnode.embedded.adapter import Adapter
@@ -116,7 +116,7 @@ class NodeThread:
         self._leader_term = 0
         self.state_changed, self.leader_changed = asyncio.Event(), asyncio.Event()
         """They wake their present waiters and never stay set. Both also do that when the node ends or is shut out."""
-        self.calls = LocalCalls(lambda: self.status.address, self._submit)
+        self.calls = LocalCalls(self)
         self._applied = 0
         self._readers: list[tuple[int, int, asyncio.Future[None]]] = []
         """A heap of the futures that wait for an entry to be applied."""
@@ -147,7 +147,11 @@ class NodeThread:
         """Keep a node that does not stop from changing the machine any more."""
         self._is_detached = True
 
-    def _submit(self, calls: list[LocalCall]) -> None:
+    @property
+    def address(self) -> str:
+        return self.status.address
+
+    def submit(self, calls: list[LocalCall]) -> None:
         _soon(self._loop, partial(self._runtime.local_requests, calls))
 
     def applied(self, index: int) -> "asyncio.Future[None]":

@@ -15,7 +15,8 @@ A leader applies and answers before the fsync, if the committed entries are on i
 
 A request that cannot be answered at once waits as a ticket (requests/tickets.py), unless it is a write or a read.
 
-The parts share one `Home` (`part.py`) and do not refer to the replica. These parts are not in the list above:
+The parts share one `Home` (`part.py`). They reach the outside world only through `Transport` (`part.py`), `Process`
+(`process.py`) and the storage. These parts are not in the list above:
 
     who may connect             admission.py, removals.py, reach.py
     members and addresses       members.py, membership.py, member_plan.py

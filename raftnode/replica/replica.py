@@ -2,6 +2,7 @@
 
 import random
 from collections.abc import Callable, Hashable
+from functools import partial
 from itertools import groupby
 from operator import attrgetter
 from types import MappingProxyType
@@ -9,6 +10,7 @@ from typing import Final
 
 from raftnode.config.settings import NodeSettings
 from raftnode.core.config import RaftConfig
+from raftnode.core.errors import StorageError
 from raftnode.core.membership import SnapshotMeta
 from raftnode.core.messages import AppendEntriesResponse
 from raftnode.core.node import RaftNode
@@ -29,6 +31,7 @@ from raftnode.replica.outages import QuorumWatch, Vacancy, WriteWatch
 from raftnode.replica.part import Home, Transport
 from raftnode.replica.pauses import Heartbeats, Pauses
 from raftnode.replica.peers import Peers
+from raftnode.replica.process import Process
 from raftnode.replica.reach import Reach
 from raftnode.replica.removals import Removals
 from raftnode.replica.requests.router import Router
@@ -39,12 +42,13 @@ from raftnode.replica.status import StatusReport
 from raftnode.replica.succession import Handover, Successors, Transfers
 from raftnode.replica.timers import Timers
 from raftnode.replica.transitions import Transitions
-from raftnode.storage.data_dir import NodeIdentity
-from raftnode.storage.moves import Moves
+from raftnode.storage.data_dir import DataDir, NodeIdentity
+from raftnode.storage.moves import Moves, save_moves_if_room
+from raftnode.storage.snapshot_file import StoredSnapshot
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.storage.wal import Wal
-from raftnode.wire.client import AnyRequest, TlsStatus
-from raftnode.wire.details import COUNTERS, NodeDetails
+from raftnode.wire.client import AnyRequest
+from raftnode.wire.details import COUNTERS
 from raftnode.wire.hello import Hello, Rejected, Welcome
 from raftnode.wire.identity import Caller
 from raftnode.wire.peer import PeerMessage, PeerRequest, PeerResponse
@@ -83,7 +87,7 @@ SPARE_BATCH_DELAY: Final = 0.005
 
 
 class Replica:
-    """A node: its parts, which do not refer to it, and the turn in which they work together.
+    """A node: its parts, and the turn in which they work together.
 
     Any call may raise StorageError or InvariantError. The process must then end without sending anything more.
     """
@@ -93,31 +97,19 @@ class Replica:
         *,
         identity: NodeIdentity,
         settings: NodeSettings,
+        data_dir: DataDir,
         storage: Wal,
         snapshot_store: SnapshotStore,
         machine: SessionMachine,
         transport: Transport,
         events: EventLog,
-        known_instances: dict[int, str],
-        remember_instance: Callable[[int, str], None],
+        process: Process,
         clock: Callable[[], float],
         wall_clock: Callable[[], float],
         rng: random.Random,
-        stood_still: Callable[[float], float] = lambda since: 0.0,
         moves: Moves = MappingProxyType({}),
-        keep_moves: Callable[[Moves], None] = lambda moves: None,
-        tls_status: Callable[[], TlsStatus | None] = lambda: None,
-        reload_failures: Callable[[], list[str]] = list,
-        copies: Callable[[], dict[int, list[str]]] = dict,
-        details: Callable[[int], NodeDetails] = lambda log_lines: NodeDetails(),
-        keep_level: Callable[[int], None] = lambda level: None,
     ) -> None:
-        """`stood_still` returns for how many seconds this process did not run since a time of `clock`. `moves` are new
-        addresses of members, given while this node was stopped. `keep_moves` saves those that are still needed.
-
-        `keep_level` saves the feature level that this node has promised to know. `details` describes the process of
-        this node. Its argument is the maximum number of log lines.
-        """
+        """`moves` are new addresses of members, which an operator set while this node was stopped."""
         self.settings = settings
         self.machine = machine
         self.snapshot_store = snapshot_store
@@ -130,104 +122,120 @@ class Replica:
         self._client_inbox: list[tuple[Hashable, AnyRequest]] = []
         self._responses: list[tuple[NodeId, PeerResponse]] = []
         """Responses to peers that wait until the data that they acknowledge is durable."""
-
         self._tick_at = float("-inf")
         """When the core needs its next tick."""
-
-        self.admission = Admission(identity, known_instances, remember_instance)
-        self.node = node = RaftNode(core_config(identity, settings), storage, clock=clock, rng=rng)
-        self._timers = timers = Timers()
-        self.directory = directory = Directory(identity, node, moves, keep_moves)
-        home = Home(node, settings, clock, directory, events, timers, transport, self.counters)
-        heard: dict[NodeId, float] = {}
+        self._heard: dict[NodeId, float] = {}
         """When each peer last sent anything."""
 
-        self._pauses = pauses = Pauses(home, stood_still=stood_still)
+        self.admission = Admission(identity, data_dir.known_instances(), data_dir.remember_instance)
+        self.node = RaftNode(core_config(identity, settings), storage, clock=clock, rng=rng)
+        self._timers = Timers()
+        self.directory = Directory(identity, self.node, moves, partial(save_moves_if_room, data_dir))
+        home = Home(self.node, settings, clock, self.directory, events, self._timers, transport, self.counters)
+        self._pauses = Pauses(home, stood_still=process.paused_seconds)
         self._heartbeats = Heartbeats(home)
         self.keep_followers = self._heartbeats.repeat
         """Sends heartbeats if they are due. Call it during any other work that delays the next turn."""
-        self.durability = durability = Durability(home, storage=storage, pauses=pauses, keep_level=keep_level)
-        self.levels = levels = Levels(
-            home, machine=machine, admission=self.admission, durability=durability, has_snapshot=self._has_snapshot
+        self._build_storage_parts(home, data_dir)
+        self._build_peer_parts(home)
+        self._build_client_parts(home, process, started_wall=wall_clock())
+        self._build_role_parts(home)
+
+    def _build_storage_parts(self, home: Home, data_dir: DataDir) -> None:
+        """Build the parts that write the log and the snapshots, and that find and repair damage."""
+        wal, store, machine = self._storage, self.snapshot_store, self.machine
+        self.durability = Durability(home, storage=wal, pauses=self._pauses, keep_level=data_dir.raise_level)
+        self.levels = Levels(
+            home, machine=machine, admission=self.admission, durability=self.durability, has_snapshot=self._has_snapshot
         )
-        self._removals = removals = Removals(home)
-        self.members = AppliedMembers(identity, events, removals.committed)
-        self.snapshots = snapshots = Snapshots(
-            home,
-            machine=machine,
-            members=self.members,
-            store=snapshot_store,
-            expect=storage.expect_snapshot,
-            # Lambdas, because `requests` needs `snapshots` and is therefore built later.
-            on_taken=lambda stored: self.requests.snapshots.taken(stored),
-            on_failed=lambda error: self.requests.snapshots.failed(error),
-            on_installed=self._snapshot_installed,
-        )
-        self._scrubber = Scrubber(home, wal=storage, store=snapshot_store, snapshots=snapshots)
-        self.healer = Healer(home, wal=storage, store=snapshot_store, snapshots=snapshots, scrubber=self._scrubber)
+        self._removals = Removals(home)
+        self.members = AppliedMembers(self.directory.identity, self.events, self._removals.committed)
+        self.snapshots = Snapshots(home, machine=machine, members=self.members, store=store, wal=wal, listener=self)
+        self._scrubber = Scrubber(home, wal=wal, store=store, snapshots=self.snapshots)
+        self.healer = Healer(home, wal=wal, store=store, snapshots=self.snapshots, scrubber=self._scrubber)
+
+    def _build_peer_parts(self, home: Home) -> None:
+        """Build the parts that handle the messages of other members, and that track their health."""
         self._reach = reach = Reach(home)
         self._evidence = evidence = Evidence(
-            home, durability=durability, sent_to=snapshots.sent_to, connected=reach.connected
+            home, durability=self.durability, sent_to=self.snapshots.sent_to, connected=reach.connected
         )
-        self._transfers = transfers = Transfers(home)
-        self.successors = successors = Successors(home, evidence=evidence, reach=reach)
-        self._refusals = refusals = Refusals(home)
-        self._write_watch = write_watch = WriteWatch(home, evidence=evidence, pauses=pauses)
-        self._vacancy = vacancy = Vacancy(home, heard=heard, on_ready=write_watch.leader_ready)
+        self._transfers = Transfers(home)
+        self.successors = Successors(home, evidence=evidence, reach=reach)
+        self._refusals = Refusals(home)
+        self._write_watch = WriteWatch(home, evidence=evidence, pauses=self._pauses)
+        self._vacancy = Vacancy(home, heard=self._heard, on_ready=self._write_watch.leader_ready)
         self._peers = Peers(
-            home, durability=durability, snapshots=snapshots, reach=reach, levels=levels, refusals=refusals, heard=heard
+            home,
+            durability=self.durability,
+            snapshots=self.snapshots,
+            reach=reach,
+            levels=self.levels,
+            refusals=self._refusals,
+            heard=self._heard,
         )
+
+    def _build_client_parts(self, home: Home, process: Process, started_wall: float) -> None:
+        """Build the parts that answer clients."""
         self.status = StatusReport(
             home,
-            durability=durability,
-            snapshots=snapshots,
+            machine=self.machine,
+            process=process,
+            durability=self.durability,
+            snapshots=self.snapshots,
             healer=self.healer,
-            reach=reach,
-            heard=heard,
+            reach=self._reach,
+            heard=self._heard,
             instances=self.admission.known,
-            started_wall=wall_clock(),
-            tls=tls_status,
-            reload_failures=reload_failures,
-            copies=copies,
-            level=lambda: machine.level,
+            started_wall=started_wall,
         )
-        self.requests = requests = Router(
+        self.requests = Router(
             home,
-            machine=machine,
-            durability=durability,
-            levels=levels,
+            machine=self.machine,
+            process=process,
+            durability=self.durability,
+            levels=self.levels,
             status=self.status,
-            snapshots=snapshots,
-            snapshot_store=snapshot_store,
-            evidence=evidence,
-            successors=successors,
-            transfers=transfers,
-            details=details,
-            on_unreadable=self.healer.read_failed,
+            snapshots=self.snapshots,
+            snapshot_store=self.snapshot_store,
+            healer=self.healer,
+            evidence=self._evidence,
+            successors=self.successors,
+            transfers=self._transfers,
         )
+
+    def _build_role_parts(self, home: Home) -> None:
+        """Build the parts that react to a new role or leader, and that give up the leadership."""
+        durability, evidence, reach = self.durability, self._evidence, self._reach
+        requests, successors, transfers = self.requests, self.successors, self._transfers
         handover = Handover(
             home, durability=durability, reach=reach, evidence=evidence, successors=successors, transfers=transfers
         )
         durability.on_full = handover.disk_full
         transfers.before_begin = requests.expiry.flush_clock
-        self._quorum_watch = quorum_watch = QuorumWatch(home, evidence=evidence, pauses=pauses)
+        self._quorum_watch = QuorumWatch(home, evidence=evidence, pauses=self._pauses)
         self._transitions = Transitions(
             home,
             requests=requests,
-            snapshots=snapshots,
+            snapshots=self.snapshots,
             evidence=evidence,
             reach=reach,
             handover=handover,
             relocation=Relocation(home),
             transfers=transfers,
             durability=durability,
-            quorum_watch=quorum_watch,
-            vacancy=vacancy,
-            write_watch=write_watch,
-            pauses=pauses,
+            quorum_watch=self._quorum_watch,
+            vacancy=self._vacancy,
+            write_watch=self._write_watch,
+            pauses=self._pauses,
         )
         self._shutdown = Shutdown(
-            home, requests=requests, snapshots=snapshots, healer=self.healer, successors=successors, transfers=transfers
+            home,
+            requests=requests,
+            snapshots=self.snapshots,
+            healer=self.healer,
+            successors=successors,
+            transfers=transfers,
         )
 
     # Start and stop.
@@ -266,10 +274,6 @@ class Replica:
     def _has_snapshot(self) -> bool:
         return self.snapshots.has_any
 
-    def _snapshot_installed(self, index: int) -> None:
-        self.levels.state_replaced()
-        self.requests.snapshot_installed(index)
-
     def configure(self, settings: NodeSettings) -> None:
         """Apply the settings that need no restart: those for snapshots and scrubs. Also begin a scrub."""
         self.settings = settings
@@ -295,6 +299,18 @@ class Replica:
     def shutdown_ready(self) -> bool:
         """Whether every request is answered and another node leads, or the time for that is over."""
         return self._shutdown.ready
+
+    # The SnapshotListener of `snapshots`.
+
+    def snapshot_taken(self, stored: StoredSnapshot) -> None:
+        self.requests.snapshots.taken(stored)
+
+    def snapshot_failed(self, error: StorageError) -> None:
+        self.requests.snapshots.failed(error)
+
+    def snapshot_installed(self, index: int) -> None:
+        self.levels.state_replaced()
+        self.requests.snapshot_installed(index)
 
     # Admission.
 

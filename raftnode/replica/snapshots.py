@@ -5,7 +5,7 @@ The work itself is in `snapshot_transfer.py`.
 
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Final
+from typing import Final, Protocol
 
 from msgspec.structs import replace
 
@@ -22,6 +22,7 @@ from raftnode.replica.snapshot_transfer import STEP_SECONDS, SnapshotReceiving, 
 from raftnode.storage.filesystem import NoSpaceError, OpenFilesError
 from raftnode.storage.snapshot_file import SnapshotDamaged, StoredSnapshot
 from raftnode.storage.snapshots import SnapshotStore
+from raftnode.storage.wal import Wal
 from raftnode.wire.client import SnapshotInfo
 
 RETRY_SECONDS: Final = 10.0
@@ -44,6 +45,19 @@ COSTLY_SHARE: Final = 0.05
 """If the snapshots of a large state would take more than this share of a node's time, it skips every other one."""
 
 
+class SnapshotListener(Protocol):
+    """Gets the results of taking and receiving snapshots."""
+
+    def snapshot_taken(self, stored: StoredSnapshot) -> None:
+        """Called when a snapshot of this node's state is durable."""
+
+    def snapshot_failed(self, error: StorageError) -> None:
+        """Called if a snapshot of this node's state could not be stored."""
+
+    def snapshot_installed(self, index: int) -> None:
+        """Called when the machine has the state of a leader's snapshot."""
+
+
 class Snapshots(Part):
     """The newest snapshot on disk, and the snapshots being taken, received or sent. Any call may raise StorageError."""
 
@@ -54,24 +68,15 @@ class Snapshots(Part):
         machine: SessionMachine,
         members: AppliedMembers,
         store: SnapshotStore,
-        expect: Callable[[int], None],
-        on_taken: Callable[[StoredSnapshot], None],
-        on_failed: Callable[[StorageError], None],
-        on_installed: Callable[[int], None],
+        wal: Wal,
+        listener: SnapshotListener,
     ) -> None:
-        """`expect(index)` is `Wal.expect_snapshot()`.
-
-        `on_taken(snapshot)` is called once a snapshot of this node's state is durable, `on_failed(error)` if it
-        could not be stored, and `on_installed(index)` once the machine has the state of a leader's snapshot.
-        """
         super().__init__(home)
         self._machine = machine
         self._members = members
         self._store = store
-        self._expect = expect
-        self._on_taken = on_taken
-        self._on_failed = on_failed
-        self._on_installed = on_installed
+        self._wal = wal
+        self._listener = listener
         self.on_damaged: Callable[[str, StorageError], None] = lambda path, error: None
         """Called with the path of a snapshot that cannot be read, and the error."""
         self.may_compact = True
@@ -167,7 +172,7 @@ class Snapshots(Part):
             # This node joined, and its log does not contain its own addition yet. A snapshot must name the members.
             return False
         try:
-            self._expect(index)
+            self._wal.expect_snapshot(index)
             self._taking = SnapshotTaking(
                 self._store, self._machine, index, node.term_at(index), node.configuration_at(index)
             )
@@ -245,7 +250,7 @@ class Snapshots(Part):
             self.compact()
         begins = node.log_snapshot_index + 1
         self._emit("snapshot.taken", index=stored.index, size_bytes=stored.size_bytes, log_begins=begins)
-        self._on_taken(stored)
+        self._listener.snapshot_taken(stored)
         return True
 
     def compact(self, at_least: int = 0) -> None:
@@ -273,7 +278,7 @@ class Snapshots(Part):
         self._costly_until = 0.0
         self.back_off()
         self._emit("snapshot.failed", reason=str(error))
-        self._on_failed(error)
+        self._listener.snapshot_failed(error)
 
     def back_off(self) -> None:
         """Begin no automatic snapshot for RETRY_SECONDS."""
@@ -331,7 +336,7 @@ class Snapshots(Part):
         """
         try:
             if request.done:
-                self._expect(request.last_included_index)
+                self._wal.expect_snapshot(request.last_included_index)
             return self._receiving.store(request)
         except InvalidRequest:
             self._node.abort_incoming_snapshot()
@@ -345,7 +350,7 @@ class Snapshots(Part):
         self.newest, self._newest_damaged = stored, False
         self.bytes_since = 0
         self._members.load(stored.configuration)
-        self._on_installed(stored.index)
+        self._listener.snapshot_installed(stored.index)
         self._emit("snapshot.installed", index=stored.index, size_bytes=stored.size_bytes)
 
     # Sending.

@@ -1,20 +1,22 @@
 """Builds the status of one node: one value with everything that an operator may need to know."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 
 from msgspec.structs import replace
 
 from raftnode.config.values import rfc3339
 from raftnode.core.types import NodeId
+from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.durability import Durability
 from raftnode.replica.evidence import Standing, Standings
 from raftnode.replica.healing import Healer
 from raftnode.replica.member_plan import NEVER_MS, member_statuses
 from raftnode.replica.part import Home, Part
+from raftnode.replica.process import Process
 from raftnode.replica.reach import Reach
 from raftnode.replica.snapshots import Snapshots
 from raftnode.storage.data_dir import public_instance
-from raftnode.wire.client import MemberStatus, NodeStatus, TlsStatus
+from raftnode.wire.client import MemberStatus, NodeStatus
 
 
 class StatusReport(Part):
@@ -28,6 +30,8 @@ class StatusReport(Part):
         self,
         home: Home,
         *,
+        machine: SessionMachine,
+        process: Process,
         durability: Durability,
         snapshots: Snapshots,
         healer: Healer,
@@ -35,12 +39,10 @@ class StatusReport(Part):
         heard: Mapping[NodeId, float],
         instances: Mapping[NodeId, str],
         started_wall: float,
-        tls: Callable[[], TlsStatus | None],
-        reload_failures: Callable[[], list[str]],
-        copies: Callable[[], dict[int, list[str]]],
-        level: Callable[[], int],
     ) -> None:
         super().__init__(home)
+        self._machine = machine
+        self._process = process
         self._durability = durability
         self._snapshots = snapshots
         self._healer = healer
@@ -49,10 +51,6 @@ class StatusReport(Part):
         self._instances = instances
         self._started = home.clock()
         self._started_wall = started_wall
-        self._tls = tls
-        self._reload_failures = reload_failures
-        self._copies = copies
-        self._level = level
 
     def __call__(self, standings: Standings | None = None) -> NodeStatus:
         """Return the status as it is now. `standings`: the members' states, if they were asked."""
@@ -92,12 +90,12 @@ class StatusReport(Part):
             counters=dict(self._counters),
             cannot_dial=dict(self._reach.cannot_dial),
             leader_contact_ms=None if core.leader_id is None else self._heard_ms(core.leader_id),
-            tls=self._tls(),
-            reload_failures=self._reload_failures(),
+            tls=self._process.tls_status(),
+            reload_failures=self._process.reload_failures(),
             priority=self._settings.priority,
             cannot_dial_codes=dict(self._reach.dial_codes),
-            copies=self._copies(),
-            level=self._level(),
+            copies=self._process.duplicate_nodes(),
+            level=self._machine.level,
             machine=identity.machine,
             damaged_files=self._healer.damaged_files,
         )

@@ -6,6 +6,7 @@ new ones. A node uses a new address as long as its configuration has the old one
 
 import posixpath
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Final
 
 import msgspec
@@ -14,7 +15,7 @@ from raftnode.config import data_files
 from raftnode.config.text import quote
 from raftnode.core.errors import StorageError
 from raftnode.storage.data_dir import DataDir, DataDirError
-from raftnode.storage.filesystem import RealFilesystem, read_whole, write_atomically
+from raftnode.storage.filesystem import NoSpaceError, RealFilesystem, read_whole, write_atomically
 
 FILE_NAME: Final = data_files.ADDRESSES
 
@@ -62,3 +63,9 @@ def save_moves(data_dir: DataDir, moves: Moves) -> None:
     """Replace the moves of a locked data directory. Raises StorageError."""
     path = posixpath.join(data_dir.path, FILE_NAME)
     write_atomically(RealFilesystem(), path, msgspec.json.format(msgspec.json.encode(dict(moves))) + b"\n")
+
+
+def save_moves_if_room(data_dir: DataDir, moves: Moves) -> None:
+    """Like `save_moves()`, but a full disk is no error, because the next change or the next start tries again."""
+    with suppress(NoSpaceError):
+        save_moves(data_dir, moves)

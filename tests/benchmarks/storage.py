@@ -19,8 +19,9 @@ from raftnode.core.types import NodeId
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.events import EventLog
+from raftnode.replica.process import Process
 from raftnode.replica.replica import Replica
-from raftnode.storage.data_dir import format_data_dir
+from raftnode.storage.data_dir import DataDir, format_data_dir
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.storage.wal import Wal
 from raftnode.wire import kv
@@ -72,6 +73,9 @@ def lonely_replica(folder: Path, settings: NodeSettings) -> tuple[Replica, NoPee
         capacity="voter",
         configuration=make_configuration([1]),
     )
+    data_dir = DataDir.open(folder)
+    # No other process knows this folder, so the lock is not needed.
+    data_dir.close()
     transport = NoPeers()
     replica = Replica(
         identity=identity,
@@ -81,8 +85,8 @@ def lonely_replica(folder: Path, settings: NodeSettings) -> tuple[Replica, NoPee
         machine=SessionMachine(KvMachine()),
         transport=transport,
         events=EventLog("n1", 1, 1, time.time),
-        known_instances={},
-        remember_instance=lambda node, instance: None,
+        data_dir=data_dir,
+        process=Process(),
         clock=time.monotonic,
         wall_clock=time.time,
         rng=random.Random(1),

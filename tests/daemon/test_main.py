@@ -18,8 +18,8 @@ from msgspec.structs import replace
 from raftnode.config.errors import EXIT_FALSE, EXIT_INTERNAL, EXIT_NOT_ALLOWED, EXIT_USAGE, CommandError
 from raftnode.core.membership import Configuration
 from raftnode.core.types import EntryKind, LogEntry
-from raftnode.daemon.run import open_data_dir
 from raftnode.daemon.start_check import lost_while_running
+from raftnode.daemon.startup import open_data_dir
 from raftnode.main import main
 from raftnode.storage.data_dir import DataDir, read_boots, read_identity
 from raftnode.storage.presence import DataDirLost

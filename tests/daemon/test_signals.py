@@ -11,7 +11,7 @@ import pytest
 
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.settings import NodeSettings
-from raftnode.daemon import run
+from raftnode.daemon import run, server
 from raftnode.daemon.controls import Controls
 from raftnode.daemon.notify import Supervisor
 from raftnode.daemon.signals import hand_over, handled, take_signals
@@ -42,7 +42,7 @@ def test_a_node_that_still_opens_its_log_stops_on_sigterm(
     file = tmp_path / "cluster.toml"
     file.write_text('[cluster]\nname = "one"\n[[node]]\nid = 1\nname = "n1"\naddress = "127.0.0.1:7001"\n')
     format_node(ClusterFile.load(file), "n1", tmp_path / "d")
-    monkeypatch.setattr(run, "open_storage", lambda *_: os.kill(os.getpid(), signal.SIGTERM))
+    monkeypatch.setattr(server, "open_storage", lambda *_: os.kill(os.getpid(), signal.SIGTERM))
     with pytest.raises(SystemExit) as ended:
         run.run_node(tmp_path / "d")
     assert ended.value.code == 0

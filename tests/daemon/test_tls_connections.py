@@ -3,6 +3,7 @@
 import asyncio
 import socket
 from collections.abc import Callable
+from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +15,7 @@ from raftnode.client.trust import Trust
 from raftnode.core.errors import StorageError
 from raftnode.core.messages import AppendEntriesRequest, AppendEntriesResponse
 from raftnode.daemon import accepted, links
+from raftnode.daemon.dialed import Dialed
 from raftnode.daemon.handshakes import STEPS_A_TURN, PendingHandshake
 from raftnode.daemon.security import OFF, OPTIONAL, REQUIRED, Security
 from raftnode.wire import hello
@@ -485,22 +487,23 @@ def test_plain_connections_get_tls_when_both_sides_can_speak_it(run: Run, files:
     run(main())
 
 
-def test_a_link_that_was_begun_under_other_rules_does_not_stay(run: Run, files: Files) -> None:
+def test_a_link_that_was_begun_under_other_rules_does_not_stay(
+    run: Run, files: Files, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The mode becomes required while the node dials without TLS."""
 
     async def main() -> None:
         first = files.security(1, OPTIONAL)
         async with running(1, security=first) as one, running(2, security=files.security(2, OFF)) as two:
-            say_hello, hellos = one.runtime._hello, []
+            attempts = count(1)
 
-            def hello(peer: int) -> Hello:
-                hellos.append(peer)
-                if len(hellos) == 2:
+            def dialed(*arguments: Any) -> Dialed:
+                if next(attempts) == 2:
                     first.mode = REQUIRED
                     one.runtime.security_changed()
-                return say_hello(peer)
+                return Dialed(*arguments)
 
-            one.runtime._hello = hello
+            monkeypatch.setattr(links, "Dialed", dialed)
             one.runtime.set_members({2: two.address})
             await until(lambda: one.replica.unreachable)
             assert links_with_tls(one) == []

@@ -35,15 +35,12 @@ class Running:
         if mode != "off":
             self.security.mode = mode
             self.security.credentials, self.security.access = self.files.load_credentials(), self.files.load_access()
-        self.watch = TlsWatch(
-            self.security,
-            self.files,
-            emit=lambda type, **data: self.events.append((type, data)),
-            on_change=self.check,
-            clock=lambda: self.now,
-        )
+        self.watch = TlsWatch(self.security, self.files, self, clock=lambda: self.now)
 
-    def check(self) -> None:
+    def emit(self, type: str, **data: object) -> None:
+        self.events.append((type, data))
+
+    def security_changed(self) -> None:
         self.checks += 1
 
     @property

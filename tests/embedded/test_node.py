@@ -12,6 +12,7 @@ import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -22,7 +23,7 @@ from raftnode.client.transport import Deadline
 from raftnode.config.errors import CommandError
 from raftnode.daemon.listener import Listener
 from raftnode.daemon.loop import new_event_loop
-from raftnode.daemon.run import check_machine, open_data_dir
+from raftnode.daemon.startup import check_machine, open_data_dir
 from raftnode.embedded import Machine, Node, NodeFailed, command
 from raftnode.embedded.local import LocalCall, LocalCalls
 from raftnode.storage.data_dir import FORMAT_EMBEDDED, read_identity
@@ -358,7 +359,7 @@ def test_a_stuck_node_gets_a_limited_number_of_abandoned_calls(monkeypatch: pyte
 
     async def main() -> None:
         submitted: list[LocalCall] = []
-        calls = LocalCalls(lambda: "a:1", submitted.extend)
+        calls = LocalCalls(SimpleNamespace(address="a:1", submit=submitted.extend))
         futures = [calls.send(GetStatus(0), Deadline(0)) for _ in range(3)]
         assert [error.sent for error in await asyncio.gather(*futures, return_exceptions=True)] == [True] * 3
         with pytest.raises(ConnectionFailed) as refused:

@@ -10,6 +10,7 @@ from raftnode.core.types import EntryKind, HardState, LogEntry
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine, encode_open_session, encode_write
 from raftnode.replica.events import EventLog
+from raftnode.replica.process import Process
 from raftnode.replica.replica import Replica
 from raftnode.storage import watermark
 from raftnode.storage.data_dir import DataDir, DataDirError, format_data_dir
@@ -172,8 +173,8 @@ def open_node(fs: SimulatedFilesystem) -> tuple[Replica, Wal]:
         machine=SessionMachine(KvMachine()),
         transport=_Deaf(),
         events=EventLog("n1", 1, data_dir.next_boot(), lambda: 1.7e9),
-        known_instances=data_dir.known_instances(),
-        remember_instance=data_dir.remember_instance,
+        data_dir=data_dir,
+        process=Process(),
         clock=lambda: 1.0,
         wall_clock=lambda: 1.7e9,
         rng=random.Random(1),

@@ -34,7 +34,8 @@ from raftctl.view.take import Described
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.errors import CommandError, NotFound
 from raftnode.config.values import rfc3339
-from raftnode.daemon.run import open_data_dir, run_node
+from raftnode.daemon.run import run_node
+from raftnode.daemon.startup import open_data_dir
 from raftnode.storage.data_dir import DataDir
 from raftnode.storage.event_files import EventFiles, StoredEvent
 from raftnode.storage.filesystem import RealFilesystem

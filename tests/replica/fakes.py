@@ -116,8 +116,7 @@ class Node:
         self.replica = FakeReplica(node_id)
         self.log_text = io.StringIO()
         self.runtime = Runtime(
-            node_id=node_id,
-            hello=lambda peer: Hello(PROTOCOL_VERSION, CLUSTER, node_id, f"i{node_id}", peer),
+            hello=Hello(PROTOCOL_VERSION, CLUSTER, node_id, f"i{node_id}"),
             listen="127.0.0.1:0",
             settings=settings,
             security=security or Security("demo"),

@@ -16,7 +16,7 @@ from raftnode.config.data_files import WATERMARK_BOOT
 from raftnode.config.settings import NodeSettings
 from raftnode.core.membership import make_configuration
 from raftnode.core.types import HardState
-from raftnode.daemon.run import open_storage
+from raftnode.daemon.startup import open_storage
 from raftnode.replica.durability import WATERMARK_SECONDS
 from raftnode.storage.data_dir import DataDir, older_version_ran, read_boots
 from raftnode.storage.filesystem import Filesystem, RealFilesystem, write_atomically

@@ -39,6 +39,7 @@ from raftnode.machine.sessions.session import Session
 from raftnode.machine.sessions.snapshot import SessionSnapshot
 from raftnode.replica.events import EventLog, EventValue
 from raftnode.replica.members import member_context
+from raftnode.replica.process import Process
 from raftnode.replica.replica import Replica
 from raftnode.storage.data_dir import DataDir, DataDirError, format_data_dir
 from raftnode.storage.event_files import EventFiles
@@ -282,9 +283,8 @@ class Node:
             machine=RecordingMachine(self),
             transport=transport,
             events=self._open_events(data_dir),
-            known_instances=data_dir.known_instances(),
-            remember_instance=data_dir.remember_instance,
-            keep_level=data_dir.raise_level,
+            data_dir=data_dir,
+            process=Process(),
             clock=self.clock,
             wall_clock=self.wall_clock,
             rng=random.Random(self.cluster.rng.getrandbits(32)),

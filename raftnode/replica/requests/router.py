@@ -7,15 +7,16 @@ from collections.abc import Callable, Hashable, Sized
 from typing import Any, Final
 
 from raftnode.config.values import rfc3339
-from raftnode.core.errors import StorageError
 from raftnode.core.types import NodeRole
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.access import Access
 from raftnode.replica.audit import ADMIN_REQUESTS, Audit
 from raftnode.replica.durability import Durability
-from raftnode.replica.evidence import Evidence, Standings
+from raftnode.replica.evidence import Evidence
+from raftnode.replica.healing import Healer
 from raftnode.replica.levels import Levels
 from raftnode.replica.part import Home, Part
+from raftnode.replica.process import Process
 from raftnode.replica.requests.digests import Digests
 from raftnode.replica.requests.expiry import Expiry
 from raftnode.replica.requests.held import HeldRequests, Parked, ParkedRequests
@@ -29,11 +30,12 @@ from raftnode.replica.requests.snapshots import SnapshotFiles, SnapshotRequests
 from raftnode.replica.requests.statuses import Statuses
 from raftnode.replica.requests.writes import Writes
 from raftnode.replica.snapshots import Snapshots
+from raftnode.replica.status import StatusReport
 from raftnode.replica.succession import Successors, Transfers
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.wire import client as wire
-from raftnode.wire.client import AnyRequest, CallerResult, Consistency, NodeStatus
-from raftnode.wire.details import NodeDetails, encode_details
+from raftnode.wire.client import AnyRequest, CallerResult, Consistency
+from raftnode.wire.details import encode_details
 from raftnode.wire.identity import Caller
 
 _LINEARIZABLE: Final = Consistency.LINEARIZABLE
@@ -50,21 +52,21 @@ class Router(Part):
         home: Home,
         *,
         machine: SessionMachine,
+        process: Process,
         durability: Durability,
         levels: Levels,
-        status: Callable[[Standings | None], NodeStatus],
+        status: StatusReport,
         snapshots: Snapshots,
         snapshot_store: SnapshotStore,
+        healer: Healer,
         evidence: Evidence,
         successors: Successors,
         transfers: Transfers,
-        details: Callable[[int], NodeDetails],
-        on_unreadable: Callable[[StorageError], None],
     ) -> None:
         super().__init__(home)
-        self.replies = replies = Replies(home, on_unreadable)
+        self.replies = replies = Replies(home, healer.read_failed)
         self._caller = home.transport.caller
-        self._details = details
+        self._process = process
         self._audit = audit = Audit(home)
         self._access = Access(home, machine=machine, replies=replies, audit=audit)
         self.statuses = Statuses(home, evidence=evidence, status=status, replies=replies)
@@ -87,24 +89,7 @@ class Router(Part):
             replies=replies,
             on_saved=lambda client, snapshot: audit.saved(client, self._access.name_of(client), snapshot),
         )
-        self._handlers: dict[type[AnyRequest], Callable[[Hashable, Any], None]] = {
-            wire.OpenSession: self._open_session,
-            wire.Watch: self.polls.watch,
-            wire.AwaitLock: self.locks.wait,
-            wire.GetStatus: self.statuses.get,
-            wire.GetLog: self.polls.log,
-            wire.GetEvents: self.polls.events,
-            wire.GetCaller: self._get_caller,
-            wire.GetDetails: self._get_details,
-            wire.GetLogDigest: self.digests.of_log,
-            wire.GetKeysDigest: self.digests.of_keys,
-            wire.ChangeMembers: self.members.change,
-            wire.TransferLeadership: self._leadership.transfer,
-            wire.TriggerSnapshot: self.snapshots.trigger,
-            wire.ListSnapshots: self.snapshots.name_all,
-            wire.ReadSnapshot: self.snapshots.read,
-        }
-        """The function that answers each type of request, except the frequent types: see `_dispatch()`."""
+        self._handlers = self._handler_table()
         self._parked = ParkedRequests(home, replies)
         self._early = ParkedRequests(home, replies)
         """Requests about this node's own state that arrived before it was complete."""
@@ -125,6 +110,26 @@ class Router(Part):
         )
         self._tickets = [part.alarms for part in (*self._dropped, self.members, self._parked, self._early)]
         """The requests that wait as tickets. Most turns have none, and one `any()` finds that out."""
+
+    def _handler_table(self) -> dict[type[AnyRequest], Callable[[Hashable, Any], None]]:
+        """Return the function that answers each type of request, except the frequent types: see `_dispatch()`."""
+        return {
+            wire.OpenSession: self._open_session,
+            wire.Watch: self.polls.watch,
+            wire.AwaitLock: self.locks.wait,
+            wire.GetStatus: self.statuses.get,
+            wire.GetLog: self.polls.log,
+            wire.GetEvents: self.polls.events,
+            wire.GetCaller: self._get_caller,
+            wire.GetDetails: self._get_details,
+            wire.GetLogDigest: self.digests.of_log,
+            wire.GetKeysDigest: self.digests.of_keys,
+            wire.ChangeMembers: self.members.change,
+            wire.TransferLeadership: self._leadership.transfer,
+            wire.TriggerSnapshot: self.snapshots.trigger,
+            wire.ListSnapshots: self.snapshots.name_all,
+            wire.ReadSnapshot: self.snapshots.read,
+        }
 
     def __len__(self) -> int:
         return sum(map(len, self._unanswered))
@@ -266,7 +271,7 @@ class Router(Part):
         self.replies.answer(client, caller_result(request.id, self._caller(client)))
 
     def _get_details(self, client: Hashable, request: wire.GetDetails) -> None:
-        found = encode_details(self._details(request.log_lines))
+        found = encode_details(self._process.details(request.log_lines))
         self.replies.answer(client, wire.DetailsResult(request.id, found))
 
     def _write(self, client: Hashable, request: wire.Write, by: str) -> None:

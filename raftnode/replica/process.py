@@ -1,0 +1,28 @@
+"""What a replica knows about the process that it runs in. A replica cannot find this out, because it does no I/O."""
+
+from raftnode.wire.client import TlsStatus
+from raftnode.wire.details import NodeDetails
+
+
+class Process:
+    """A process that never pauses and has no sockets, as in the simulation. The daemon overrides every method."""
+
+    def paused_seconds(self, since: float) -> float:
+        """Return for how many seconds this process did not run since a time of the replica's clock."""
+        return 0.0
+
+    def tls_status(self) -> TlsStatus | None:
+        """Return how the node protects its connections."""
+        return None
+
+    def reload_failures(self) -> list[str]:
+        """Return why settings or TLS files on disk are not in use, each with advice."""
+        return []
+
+    def duplicate_nodes(self) -> dict[int, list[str]]:
+        """Return the hosts of each member that runs more than once, by the member's id."""
+        return {}
+
+    def details(self, log_lines: int) -> NodeDetails:
+        """Describe the process and its machine, with at most this many lines of its log."""
+        return NodeDetails()
