@@ -7,6 +7,9 @@
 - PROBE: where the logs match is not known; one request at a time.
 - REPLICATE: requests follow each other without waiting, inside a window of messages and of bytes.
 - SNAPSHOT: the entries it needs were compacted; nothing but heartbeats until the snapshot is acknowledged.
+
+The window is the flow control of replication. Each acknowledgement frees the requests that it covers, so a slow member
+gets entries only as fast as it stores them, and does not delay the others.
 """
 
 import enum

@@ -1,4 +1,4 @@
-"""Linearizable reads: a barrier that a quorum confirms after the read arrived (thesis 6.4)."""
+"""The read index for linearizable reads: a barrier that a quorum confirms after the read arrived (thesis 6.4)."""
 
 from operator import attrgetter
 

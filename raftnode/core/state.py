@@ -138,7 +138,14 @@ class RaftState:
         self.refusals: dict[NodeId, str] = {}
         self.transfer_campaign = False
 
-        # Volatile, on leaders; reset by each election.
+        # Volatile, on a node that led and handed over: the voter that it expects to lead.
+        self.transfer_awaited: NodeId | None = None
+
+        self._init_leader_fields(now)
+        self._init_output()
+
+    def _init_leader_fields(self, now: float) -> None:
+        """Create the volatile fields of a leader. Each election resets them."""
         self.progress: dict[NodeId, Progress] = {}
         self.term_start_index = 0
         self.heartbeat_deadline = now
@@ -171,10 +178,8 @@ class RaftState:
         self.hedge_deadline: float | None = None
         """When to ask all members, because the voters that were asked have not confirmed the oldest read."""
 
-        # Volatile, on a node that led and handed over: the voter that it expects to lead.
-        self.transfer_awaited: NodeId | None = None
-
-        # Waiting for the next Ready.
+    def _init_output(self) -> None:
+        """Create the lists that wait for the next Ready."""
         self.transfer_outcomes: list[TransferOutcome] = []
         self.promotion_outcomes: list[PromotionOutcome] = []
         self.outgoing_entries: list[tuple[NodeId, AppendEntriesRequest]] = []

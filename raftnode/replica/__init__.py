@@ -6,9 +6,9 @@ Everything that arrives is queued. One turn (`replica.py`) handles it in the ord
     requests of clients         requests/router.py, after access.py has checked their rights
     the core                    raftnode/core
     messages without promises   are sent now
-    one write and one fsync     durability.py
+    one write and one fsync     durability.py: group commit
     messages with promises      are sent now: what they promise is durable
-    committed entries           the state machine, then the answers: requests/writes.py, reads.py, polls.py
+    committed entries           the state machine, then the answers: requests/writes.py, reads.py (read index)
     new role, leader, members   transitions.py adapts the other parts
 
 A leader applies and answers before the fsync, if the committed entries are on its disk already.
@@ -20,9 +20,11 @@ The parts share one `Home` (`part.py`). They reach the outside world only throug
 
     who may connect             admission.py, removals.py, reach.py
     members and addresses       members.py, membership.py, member_plan.py
-    who can store an entry      evidence.py: what a leader can prove about the members
-    who leads next              succession.py, shutdown.py
+    who can store an entry      evidence.py: the leader's failure detector
+    who leads next              succession.py: leadership transfer; shutdown.py
     damaged files               scrubbing.py finds them, healing.py replaces them
+    flow control of writes      requests/writes.py, inflight.py
+    watches and locks           requests/polls.py, lock_queues.py
     long turns                  pauses.py
     keys that expire            requests/expiry.py, cluster_clock.py
     members of older versions   levels.py

@@ -1,7 +1,25 @@
-"""Writes the core's changes to disk, and decides what may be sent while the disk is full.
+"""Group commit: writes all staged changes with one fsync, and decides what may be sent before and after it.
 
-A node with a full disk goes on, but promises nothing new: it can lead, follow and serve reads, but it takes no writes
-and stores no entries. Any other disk failure ends the process.
+The core only stages entries in the log's buffer. `sync()` then writes everything that is staged: the commands of all
+clients on a leader, and the entries of all requests on a follower. No timer collects a batch. Requests that arrive
+during an fsync wait in their sockets and form the next batch, so batches grow with the load, and a single write
+does not wait.
+
+    stage -> send AppendEntries -> write and fsync -> send votes and acknowledgements -> apply and answer
+
+What could lose an acknowledged write, and what prevents it:
+
+- A follower acknowledges an entry and loses power. Responses wait until after the fsync, and `may_leave()` checks each
+  against the log's stable index.
+- A leader sends entries before its own fsync (thesis 10.2.1), and loses power. The core counts the leader toward a
+  quorum only up to its stable index, so a committed entry is on a majority of disks.
+- A node forgets its term or its vote in a crash, and votes or leads twice in one term. No message of a term is sent
+  before `hard_state_durable`.
+- A later leader replaces entries in the same turn in which they were accepted. `may_leave()` drops the
+  acknowledgement for the earlier term.
+- The disk is full. The node goes on, but promises nothing new: it can lead, follow and serve reads, but it takes no
+  writes and acknowledges only entries that are on disk.
+- The disk fails in any other way. The process ends, because a second fsync may succeed although the data is lost.
 """
 
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""Decides whether each member can acknowledge an entry now, as far as its leader can prove it, and if not, why.
+"""The leader's failure detector: decides whether each member can acknowledge an entry now, and if not, why.
 
 Messages from before a question prove nothing: a voter may have sent one just before it died. So the leader sends a
 round of messages after the question, and counts only the answers to that round:
@@ -274,8 +274,10 @@ class Evidence(Part):
         """Note that data is still arriving at `peer`, so it is not stuck."""
         self._advances.pop(peer, None)
 
-    def tell(self, messages: list[tuple[NodeId, AppendEntriesRequest]]) -> list[tuple[NodeId, AppendEntriesRequest]]:
-        """Return a leader's messages. They tell a member why it is not up if it cannot detect this itself."""
+    def attach_faults(
+        self, messages: list[tuple[NodeId, AppendEntriesRequest]]
+    ) -> list[tuple[NodeId, AppendEntriesRequest]]:
+        """Return a leader's messages, with `receiver_fault` set for members that cannot detect their own fault."""
         faults = self._faults
         if not faults:
             return messages

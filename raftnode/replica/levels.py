@@ -140,10 +140,10 @@ class Levels(Part):
         others = self._others()
         return bool(others) and (self._has_snapshot() or not self._with_snapshot.isdisjoint(others))
 
-    def withhold(
+    def cut_at_unknown_level(
         self, messages: list[tuple[NodeId, AppendEntriesRequest]]
     ) -> list[tuple[NodeId, AppendEntriesRequest]]:
-        """Return a leader's messages without the levels that their receivers do not know, and what follows these.
+        """Return a leader's messages, each cut before the first LEVEL entry that its receiver does not know.
 
         A later message may begin behind such an entry. The receiver refuses it, because it lacks the entry.
         """

@@ -71,7 +71,7 @@ READY_BYTES_MAX: Final = 256 * 1024
 """How much committed data is applied before the next Ready: a node with a long log to apply stays responsive."""
 
 INFLIGHT_BYTES_MAX: Final = 12 * 1024 * 1024
-"""The most unacknowledged bytes to a member. It is below the limit at which a connection drops requests.
+"""The flow control window to a member, in bytes. It is below the limit at which a connection drops requests.
 
 Otherwise a slow link would carry the requests behind a dropped one twice, because the member refuses them.
 """
@@ -442,29 +442,36 @@ class Replica:
         return True
 
     def _act(self, ready: Ready) -> bool:
-        """Send, write, send: durability requires this order. Return whether this may have given the core more to do."""
+        """Send, write, send: `durability.py` explains this order. Return whether the core may now have more to do."""
         send, durability = self._transport.send_request, self.durability
         requests: list[tuple[NodeId, PeerRequest]] = [*ready.vote_requests, *ready.pre_vote_requests]
         if ready.hard_state is not None:
             durability.save_hard_state(ready.hard_state)
+        appends = self._evidence.attach_faults(ready.messages)
+        appends = self.levels.cut_at_unknown_level(appends)
+
         # A leader's entries promise nothing about its own disk, so they are sent before its fsync (thesis 10.2.1). So
         # is a request to take over: otherwise a leader with a full disk could not hand over.
-        entries = self.levels.withhold(self._evidence.tell(ready.messages))
-        messages: list[tuple[NodeId, PeerRequest]] = [*entries, *ready.timeout_now]
+        messages: list[tuple[NodeId, PeerRequest]] = [*appends, *ready.timeout_now]
         if durability.hard_state_durable:
             for peer, message in messages:
                 send(peer, message)
-            if entries:
-                self._heartbeats.sent(entries)
+            if appends:
+                self._heartbeats.sent(appends)
         else:
             requests[:0] = messages
+
         # A leader answers before the fsync of later entries, so that its clients and its disk work at the same time.
         has_answers = ready.committed_entries or ready.reads or self.requests.reads.wait_for_entries
         answers_first = has_answers and not self._responses and self._is_durable(ready.committed_entries)
         if answers_first:
             self._answer(ready)
+
+        # Group commit: one write and one fsync for all staged changes.
         if syncs := durability.wants_sync:
             durability.sync()
+
+        # Votes and acknowledgements are promises, so they are sent only if the fsync succeeded.
         if requests and not self._storage.has_unsynced:
             for peer, request in requests:
                 send(peer, request)
@@ -476,6 +483,7 @@ class Replica:
                 self._transport.send_response(peer, response)
         if has_answers and not answers_first:
             self._answer(ready)
+
         if ready.reads_aborted:
             self.requests.reads.aborted(ready.reads_aborted)
         if ready.transfers:

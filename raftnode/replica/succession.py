@@ -1,4 +1,4 @@
-"""Chooses the next leader, transfers the leadership to it, and decides when a leader should hand over.
+"""Leadership transfer (thesis 3.10): decides when a leader should hand over, and chooses the next leader.
 
 A leader should hand over if it is drained, if its disk is full, or if no node can connect to it. In the last case it
 still replicates over its own connections, but clients cannot reach it. If no other voter is fit to lead, it goes on

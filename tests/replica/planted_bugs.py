@@ -137,7 +137,7 @@ def any_node_may_answer_for_a_peer(patch: Patch) -> None:
 
 @noticed_by("levels::test_a_member_that_was_replaced_by_an_older_version_meanwhile_gets_no_entry_of_the_level")
 def an_older_version_gets_what_it_cannot_read(patch: Patch) -> None:
-    replace(patch, Levels.withhold, lambda self, messages: messages)
+    replace(patch, Levels.cut_at_unknown_level, lambda self, messages: messages)
 
 
 @noticed_by(

@@ -1,6 +1,7 @@
 """The writes that wait: in order, matched, and without leftovers."""
 
-from raftnode.replica.requests.writes import EntryWaiters, UncommittedBytes, Waiter
+from raftnode.replica.requests.inflight import Inflight
+from raftnode.replica.requests.writes import EntryWaiters, Waiter
 
 
 def waiters(*indexes: int) -> EntryWaiters:
@@ -46,13 +47,13 @@ def test_waiters_up_to_an_index_are_those_that_a_snapshot_covers() -> None:
 
 def test_uncommitted_bytes_go_with_the_commit_index() -> None:
     """A batch counts until its last entry is committed."""
-    found = UncommittedBytes()
+    found = Inflight()
     found.add(10, 100)
     found.add(20, 50)
-    found.committed(19)
-    assert found.size_bytes == 50
-    found.committed(20)
-    assert found.size_bytes == 0
+    found.release(19)
+    assert found.total == 50
+    found.release(20)
+    assert found.total == 0
     found.add(30, 7)
     found.clear()
-    assert found.size_bytes == 0
+    assert found.total == 0

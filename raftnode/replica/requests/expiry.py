@@ -29,7 +29,8 @@ from raftnode.machine.sessions.machine import NO_SESSION, SessionMachine, encode
 from raftnode.replica.durability import Durability
 from raftnode.replica.part import Home, Part
 from raftnode.replica.requests.cluster_clock import ClusterClock
-from raftnode.replica.requests.writes import ENTRY_OVERHEAD_BYTES, UncommittedBytes
+from raftnode.replica.requests.inflight import Inflight
+from raftnode.replica.requests.writes import ENTRY_OVERHEAD_BYTES
 from raftnode.storage.wal import LogFullError
 from raftnode.wire.client import ErrorCode, Failed, GetTtl, KeepAlive, KeptAlive, KeyTtl
 from raftnode.wire.kv import (
@@ -153,7 +154,7 @@ class Expiry(Part):
         """The entry that is to end a key, if it is not applied yet."""
         self._proposed: deque[tuple[int, list[bytes]]] = deque()
         """These entries with their keys."""
-        self._renewing = UncommittedBytes()
+        self._renewing_bytes = Inflight()
 
     @property
     def has_work(self) -> bool:
@@ -201,7 +202,7 @@ class Expiry(Part):
         self._long_begun.clear()
         self._under_way.clear()
         self._proposed.clear()
-        self._renewing.clear()
+        self._renewing_bytes.clear()
         self._machine.times.started = None
 
     def _start(self, key: bytes) -> None:
@@ -251,11 +252,11 @@ class Expiry(Part):
         """Propose the renewal of keys with a long TTL, and return the index of its last entry."""
         if self._durability.full:
             raise LogFullError("the renewal of a long TTL needs a log entry")
-        self._renewing.committed(self._node.commit_index)
-        if (waiting := self._renewing.size_bytes) >= RENEWING_BYTES_MAX:
+        self._renewing_bytes.release(self._node.commit_index)
+        if (waiting := self._renewing_bytes.total) >= RENEWING_BYTES_MAX:
             raise ProposalRejected(f"{waiting} bytes of renewals wait for a quorum already", temporary=True)
         index = max(self._propose(Renew(part)) for part in _in_entries(keys))
-        self._renewing.add(index, sum(map(len, keys)) + ENTRY_OVERHEAD_BYTES * len(keys))
+        self._renewing_bytes.add(index, sum(map(len, keys)) + ENTRY_OVERHEAD_BYTES * len(keys))
         return index
 
     def answer(self, request: KeepAlive) -> KeptAlive:

@@ -1,8 +1,17 @@
-"""Handles linearizable reads, from their arrival to their answer.
+"""Serves linearizable reads with the read index (thesis 6.4), which needs no log entry and no fsync.
 
     add() -> wait for a leader -> open_barrier() -> one barrier for all -> confirmed() -> wait for its index -> served
                    ^                                      |
                    +------------- aborted() --------------+
+
+All reads of a turn share one barrier: one call of `RaftNode.read_index()`. The core confirms the barrier with the read
+index, which is its commit index at that time. What could make a read stale, and what prevents it:
+
+- Another node has become the leader. The core confirms a barrier only when a quorum has answered a round of heartbeats
+  that began after the barrier. No clock is involved, so a paused leader is safe too.
+- A read joins a barrier whose round began before the read arrived. Barriers never grow: a later read gets a new one.
+- A new leader does not know yet which entries are committed. The core first commits an entry of its own term.
+- The machine lags behind the commit index. A confirmed read waits until its read index is applied.
 
 If leadership is lost and regained, a read gets a new barrier. Its deadline still counts from its arrival.
 """
@@ -51,7 +60,7 @@ class Reads(Part):
         self._alarm = home.timers.alarm(self.expire)
         self._closed = False
         self._confirmed: list[tuple[int, list[WaitingRead]]] = []
-        """The confirmed reads, with the log index that must be applied first."""
+        """The confirmed reads, with the read index, which must be applied first."""
         self._barriers: dict[int, list[WaitingRead]] = {}
         self._waiting: list[WaitingRead] = []
 

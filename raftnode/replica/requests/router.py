@@ -245,9 +245,9 @@ class Router(Part):
         if type(request) in ADMIN_REQUESTS:
             # An event records the client, and how the request ended.
             self.replies.follow(client, request.id, self._audit.asked(client, self._access.name_of(client), request))
-        if request.leader_only and not self._leads(client, request):
+        if request.leader_only and not self._require_leader(client, request):
             return
-        if request.needs_state and not self._is_complete(client, request):
+        if request.needs_state and not self._require_state(client, request):
             return
         if isinstance(request, wire.Write):
             self._write(client, request, self._access.name_of(client))
@@ -280,12 +280,12 @@ class Router(Part):
 
     def _read(self, client: Hashable, request: wire.Read, since: float) -> None:
         if request.consistency is Consistency.LOCAL:
-            if self._is_complete(client, request):
+            if self._require_state(client, request):
                 self.reads.serve_local(client, request)
-        elif self._leads(client, request):
+        elif self._require_leader(client, request):
             self.reads.add(client, request, since)
 
-    def _leads(self, client: Hashable, request: AnyRequest) -> bool:
+    def _require_leader(self, client: Hashable, request: AnyRequest) -> bool:
         """Return whether this node leads. If not, redirect the client, or let it wait until a leader is known."""
         node = self._node
         if node.role is NodeRole.LEADER:
@@ -296,7 +296,7 @@ class Router(Part):
             self._parked.park(client, request, "a leader", self._clock() + self._settings.no_leader_timeout)
         return False
 
-    def _is_complete(self, client: Hashable, request: AnyRequest) -> bool:
+    def _require_state(self, client: Hashable, request: AnyRequest) -> bool:
         """Return whether this node has applied the entries that `restored()` noted. If not, let the request wait."""
         if not self._complete:
             self._early.park(client, request, "this node's state")

@@ -1,10 +1,16 @@
 """Handles writes, from their arrival to the answer when their entry is applied.
 
-The writes of one turn become one batch of proposals. The answer is done, not done, or unknown. It is "not done" only if
-the entry can never take effect.
+The writes of one turn become one batch of proposals, which the group commit of `durability.py` stores with one fsync.
+The answer is done, not done, or unknown. It is "not done" only if the entry can never take effect.
+
+Flow control happens before a write is proposed, because every node must apply an entry once it is committed. A write is
+answered BUSY if one of these limits is reached:
+
+    bytes that are not committed        UNCOMMITTED_BYTES_MAX, because without a quorum the log would grow forever
+    slow commands that are not applied  SLOW_COMMANDS_MAX
+    results that sessions remember      7/8 of the machine's limit, at which every node discards whole sessions
 """
 
-from collections import deque
 from collections.abc import Hashable
 from itertools import count, repeat
 from operator import attrgetter
@@ -28,6 +34,7 @@ from raftnode.machine.sessions.machine import (
 from raftnode.replica.durability import Durability
 from raftnode.replica.levels import Levels
 from raftnode.replica.part import Home, Part
+from raftnode.replica.requests.inflight import Inflight
 from raftnode.replica.requests.replies import Replies, refusal
 from raftnode.replica.requests.retries import WRITE_BYTES_MIN, ProposedWrites, WriteId
 from raftnode.wire import client as wire
@@ -119,32 +126,6 @@ class EntryWaiters:
         return next(iter(self._by_index.values()), None)
 
 
-class UncommittedBytes:
-    """Counts the bytes that a leader has appended but not committed, for each batch by the index of its last entry.
-
-    They are counted apart from the waiters, because an entry stays in the log when its client gives up.
-    """
-
-    def __init__(self) -> None:
-        self._batches: deque[tuple[int, int]] = deque()
-        self.size_bytes = 0
-
-    def add(self, last_index: int, size_bytes: int) -> None:
-        """Count a batch that was appended after all others."""
-        self._batches.append((last_index, size_bytes))
-        self.size_bytes += size_bytes
-
-    def committed(self, index: int) -> None:
-        """Stop counting batches that end at or before the commit index."""
-        while self._batches and self._batches[0][0] <= index:
-            self.size_bytes -= self._batches.popleft()[1]
-
-    def clear(self) -> None:
-        """Forget all: this node no longer leads."""
-        self._batches.clear()
-        self.size_bytes = 0
-
-
 class Writes(Part):
     """The writes of a leader that are not answered yet. The router gives it writes only while this node leads."""
 
@@ -158,18 +139,18 @@ class Writes(Part):
         self._replies = replies
         self._alarm = home.timers.alarm(self.expire)
         self._waiters = EntryWaiters()
-        self._uncommitted = UncommittedBytes()
+        self._uncommitted_bytes = Inflight()
         self._batch: list[tuple[Hashable, int, bytes]] = []
         self._batch_bytes = 0
         self._proposed = ProposedWrites()
         self._batch_positions: dict[WriteId, int] = {}
         """Where the writes for `_proposed` are in the batch."""
-        self._expected = UncommittedBytes()
+        self._unapplied_result_bytes = Inflight()
         """The large results that sessions must remember when the proposed entries are applied."""
         self._batch_result_bytes = 0
-        self._slow = UncommittedBytes()
-        """Counts the slow commands that are proposed but not applied."""
-        self._batch_slow = 0
+        self._slow_commands = Inflight()
+        """The number of slow commands that are proposed but not applied."""
+        self._batch_slow_commands = 0
         self._forgotten_at = 0
         """The log index that must be applied before the next search for old results."""
 
@@ -189,15 +170,15 @@ class Writes(Part):
                 request.session, request.sequence, request.acknowledged, request.command
             )
         except LevelNeeded as error:
-            if not self._has_room(client, request.id) or not self._has_level(client, request.id, error, by):
+            if not self._admit_entry(client, request.id) or not self._ensure_level(client, request.id, error, by):
                 return
             result_bytes = error.result_bytes
         except CommandRefused as error:
             self._replies.answer(client, refusal(request.id, error))
             return
-        if result_bytes and not self._may_afford(client, request.id, result_bytes):
+        if result_bytes and not self._reserve(client, request.id, result_bytes):
             return
-        if self._has_room(client, request.id):
+        if self._admit_entry(client, request.id):
             data = encode_write(request.session, request.sequence, request.acknowledged, request.command, by)
             if write_id is not None:
                 self._batch_positions.setdefault(write_id, len(self._batch))
@@ -214,7 +195,7 @@ class Writes(Part):
 
     def open_session(self, client: Hashable, request: wire.OpenSession, by: str = "") -> None:
         """Take the opening of a session for the caller `by` into this turn's batch, or answer why not."""
-        if self._has_room(client, request.id):
+        if self._admit_entry(client, request.id):
             self._add_to_batch(client, request.id, encode_open_session(by))
 
     def may_evaluate(self, client: Hashable, request: wire.EvaluateWrite) -> bool:
@@ -230,7 +211,7 @@ class Writes(Part):
             return False
         return True
 
-    def _has_level(self, client: Hashable, request_id: int, needed: LevelNeeded, by: str) -> bool:
+    def _ensure_level(self, client: Hashable, request_id: int, needed: LevelNeeded, by: str) -> bool:
         """Raise the feature level if possible. Return whether the write may follow. If not, answer the client why."""
         try:
             obstacle = self._levels.raise_to(needed, by)
@@ -249,36 +230,36 @@ class Writes(Part):
         else:
             self._replies.refuse(client, request_id, code, reason)
 
-    def _has_room(self, client: Hashable, request_id: int) -> bool:
+    def _admit_entry(self, client: Hashable, request_id: int) -> bool:
         """Return whether one more entry may wait for a quorum. If not, answer the client NO_SPACE or BUSY."""
         if self._durability.full:
             self._replies.fail_no_space(client, request_id)
             return False
-        if self._uncommitted.size_bytes + self._batch_bytes >= UNCOMMITTED_BYTES_MAX:
-            self._uncommitted.committed(self._node.commit_index)
-            waiting = self._uncommitted.size_bytes + self._batch_bytes
+        if self._uncommitted_bytes.total + self._batch_bytes >= UNCOMMITTED_BYTES_MAX:
+            self._uncommitted_bytes.release(self._node.commit_index)
+            waiting = self._uncommitted_bytes.total + self._batch_bytes
             if waiting >= UNCOMMITTED_BYTES_MAX:
                 message = f"{waiting} bytes of writes wait for a quorum already"
                 self._replies.fail(client, request_id, ErrorCode.BUSY, message)
                 return False
         return True
 
-    def _may_afford(self, client: Hashable, request_id: int, result_bytes: int) -> bool:
-        """Return whether a write with this result of `check_write()` may follow now. If not, answer the client BUSY."""
+    def _reserve(self, client: Hashable, request_id: int, result_bytes: int) -> bool:
+        """Count a slow command or a large result of `check_write()`. At a limit, answer BUSY and return False."""
         if result_bytes != SLOW_COMMAND:
-            return result_bytes < LARGE_RESULT_BYTES or self._may_remember(client, request_id, result_bytes)
-        self._slow.committed(self._node.last_applied)
-        if self._slow.size_bytes + self._batch_slow >= SLOW_COMMANDS_MAX:
+            return result_bytes < LARGE_RESULT_BYTES or self._reserve_result(client, request_id, result_bytes)
+        self._slow_commands.release(self._node.last_applied)
+        if self._slow_commands.total + self._batch_slow_commands >= SLOW_COMMANDS_MAX:
             message = f"{SLOW_COMMANDS_MAX} commands that change many keys are under way already"
             self._replies.fail(client, request_id, ErrorCode.BUSY, message)
             return False
-        self._batch_slow += 1
+        self._batch_slow_commands += 1
         return True
 
-    def _may_remember(self, client: Hashable, request_id: int, result_bytes: int) -> bool:
-        """Return whether sessions can remember this many more bytes. If not, answer the client BUSY."""
-        self._expected.committed(self._node.last_applied)
-        remembered = self._machine.result_bytes + self._expected.size_bytes + self._batch_result_bytes
+    def _reserve_result(self, client: Hashable, request_id: int, result_bytes: int) -> bool:
+        """Count a result that a session must remember. At the limit, answer BUSY and return False."""
+        self._unapplied_result_bytes.release(self._node.last_applied)
+        remembered = self._machine.result_bytes + self._unapplied_result_bytes.total + self._batch_result_bytes
         # An eighth is reserved for small results, which are counted only when they exist.
         if remembered + result_bytes > self._machine.result_bytes_max * 7 // 8:
             message = f"sessions remember {remembered} bytes of results that their clients have not acknowledged"
@@ -309,7 +290,7 @@ class Writes(Part):
             self._forget_old_results()
         batch, self._batch = self._batch, []
         result_bytes, self._batch_result_bytes = self._batch_result_bytes, 0
-        slow, self._batch_slow = self._batch_slow, 0
+        slow, self._batch_slow_commands = self._batch_slow_commands, 0
         if not batch:
             return
         size, self._batch_bytes = self._batch_bytes, 0
@@ -326,12 +307,12 @@ class Writes(Part):
             self._proposed.add(self._batch_positions, first, node.last_applied)
             self._batch_positions.clear()
         end = first + len(batch)
-        self._uncommitted.committed(node.commit_index)
-        self._uncommitted.add(end - 1, size)
+        self._uncommitted_bytes.release(node.commit_index)
+        self._uncommitted_bytes.add(end - 1, size)
         if result_bytes:
-            self._expected.add(end - 1, result_bytes)
+            self._unapplied_result_bytes.add(end - 1, result_bytes)
         if slow:
-            self._slow.add(end - 1, slow)
+            self._slow_commands.add(end - 1, slow)
         term, deadline = node.current_term, self._clock() + self._settings.request_timeout
         self._alarm.set(deadline)
         for replaced in waiters.pop_each(range(first, end)):
@@ -381,10 +362,10 @@ class Writes(Part):
 
     def leadership_lost(self, deadline: float) -> None:
         """Shorten the deadlines of requests whose entries the next leader may overwrite."""
-        self._uncommitted.clear()
+        self._uncommitted_bytes.clear()
         self._proposed.clear()
-        self._expected.clear()
-        self._slow.clear()
+        self._unapplied_result_bytes.clear()
+        self._slow_commands.clear()
         self._forgotten_at = 0
         if self._waiters:
             self._waiters.cap_deadlines(deadline)
