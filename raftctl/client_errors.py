@@ -6,6 +6,7 @@ from typing import Final
 
 from raftnode import __version__
 from raftnode.client import errors as client
+from raftnode.client.fanout import Answers
 from raftnode.config.denials import connection_denied
 from raftnode.config.errors import (
     CommandError,
@@ -107,7 +108,6 @@ def explain(error: client.ClientError, address: str = "") -> CommandError:
 def _no_leader(error: client.NoLeader) -> NoLeaderError:
     """Return the error that says why no leader took a request: the reason that a node gave, and who is not up."""
     from raftctl.view.cluster_view import view_of
-    from raftnode.client.fanout import Answers
 
     view = view_of(error.statuses, Answers(error.failures.values()))
     # The answer may be as old as the request.

@@ -36,6 +36,8 @@ from raftnode.config.errors import (
     UsageError,
     settle_code,
 )
+from raftnode.config.interrupts import die_by_sigint, is_by_sigint
+from raftnode.config.journal import at_level
 from raftnode.config.streams import ReaderGone, closed_output, open_standard_streams, use_utf8
 from raftnode.config.text import quote
 
@@ -45,11 +47,8 @@ def main() -> None:
     use_utf8()
     open_standard_streams()
     code, end = _run(sys.argv[1:])
-    if code == EXIT_INTERRUPTED:
-        from raftnode.config.interrupts import die_by_sigint, is_by_sigint
-
-        if is_by_sigint(end):
-            die_by_sigint()
+    if code == EXIT_INTERRUPTED and is_by_sigint(end):
+        die_by_sigint()
     sys.stderr.flush()
     # Everything is written and closed. Shutting the interpreter down would take another 9 ms.
     os._exit(code)
@@ -211,8 +210,6 @@ def _not_run(error: CommandError) -> CommandError:
 
 def report(error: CommandError, *, as_json: bool) -> int:
     """Write an error to standard error and return its exit code."""
-    from raftnode.config.journal import at_level
-
     settle_code(error)
     if as_json:
         from raftctl.output.formats import json_text

@@ -12,6 +12,8 @@ from typer.exceptions import TyperException
 
 import raftnode
 from raftnode.config import data_files
+from raftnode.config.access_file import ACCESS_FILE, AccessList
+from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.errors import EXIT_INTERRUPTED, CommandError, UsageError
 from raftnode.config.journal import at_level
 from raftnode.config.paths import exists
@@ -19,8 +21,12 @@ from raftnode.config.settings import SETTINGS, NodeSettings, SettingsError, read
 from raftnode.config.text import printable, quote
 from raftnode.config.tls_path import recorded_tls_dir, tls_dir_of
 from raftnode.config.values import parse_positive_duration
+from raftnode.storage.data_dir import read_identity
+from raftnode.storage.format import format_node
+from raftnode.storage.ownership import denials_explained
 from raftnode.wire.address import parse_address, parse_member_address, parse_node_name, split_endpoints
 from raftnode.wire.files import expand_home
+from raftnode.wire.identity import NODE
 
 T = TypeVar("T")
 
@@ -87,9 +93,7 @@ def format_command(
 
     Example: raftnode format --cluster-file cluster.toml --name n1 --data-dir /var/lib/raftnode
     """
-    from raftnode.config.cluster_file import ClusterFile
     from raftnode.daemon.start_check import check_first_start
-    from raftnode.storage.format import format_node
 
     path, identity, changed = format_node(ClusterFile.load(cluster_file), name, data_dir, check_first_start)
     node = f"node {identity.node_id} ({identity.node_name}) of cluster {identity.cluster_name}"
@@ -138,7 +142,6 @@ def join(
     Example: raftnode join --cluster 10.0.0.1:7001,10.0.0.2:7001 --name n4 --address 10.0.0.4:7001
     --data-dir /var/lib/raftnode
     """
-    from raftnode.config.access_file import ACCESS_FILE, AccessList
     from raftnode.daemon.join import JoinRequest, join
 
     endpoints = split_endpoints([cluster])
@@ -187,8 +190,6 @@ def config_check(
     """
     if (config is None) == (data_dir is None):
         raise typer.BadParameter("give either --config or --data-dir", param_hint="--config")
-    from raftnode.storage.ownership import denials_explained
-
     path = config or Path(str(data_dir)) / data_files.SETTINGS
     with denials_explained(str(data_dir or "")):
         values = read_values(path, missing_ok=config is None)
@@ -233,15 +234,11 @@ def config_reload(data_dir: DataDirOption, timeout: TimeoutOption = "30s") -> No
 
 
 def _has_unknown_tls(data_dir: Path) -> bool:
-    from raftnode.storage.data_dir import read_identity
-
     return read_identity(data_dir).machine is not None and recorded_tls_dir(data_dir) is None
 
 
 def _access_warning(data_dir: Path) -> str:
     """Return which revocations in access.toml have no effect. `check_security()` refuses a broken file that is used."""
-    from raftnode.config.access_file import ACCESS_FILE, AccessList
-
     try:
         return AccessList.load(tls_dir_of(data_dir) / ACCESS_FILE).warning
     except SettingsError:
@@ -250,7 +247,6 @@ def _access_warning(data_dir: Path) -> str:
 
 def _say_certificate_is_missing(name: str, own: Path, credentials: Path, *, is_embedded: bool) -> None:
     """Say how to install the node's certificate: joining does not copy the credentials that it used."""
-    from raftnode.wire.identity import NODE
     from raftnode.wire.tls import Credentials
 
     owner = Credentials(credentials).owner

@@ -27,6 +27,7 @@ from raftctl.local.contexts import (
 from raftctl.output.output import Output, note, wipe_progress
 from raftnode.config.errors import CommandError, UsageError, access_error
 from raftnode.config.text import quote
+from raftnode.config.values import format_duration
 
 if TYPE_CHECKING:
     from raftctl.bundle.recording import Recording
@@ -294,8 +295,6 @@ class CommandContext:
 
     def again(self, **changes: Any) -> str:
         """Return this command for pasting, with some values changed. `to_paste` adds the cluster's options."""
-        from raftnode.config.values import format_duration
-
         options: list[str] = []
         arguments: list[str] = []
         program: list[str] = []

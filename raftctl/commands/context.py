@@ -20,6 +20,8 @@ from raftctl.local.contexts import (
 )
 from raftctl.output.report import Column, Json, Report, list_report
 from raftctl.output.text import escape_text
+from raftctl.view.cluster_view import find_one_member
+from raftctl.view.take import ROUND_S, take_details, take_view
 from raftnode.config.errors import CommandError, NotFound, UsageError
 from raftnode.config.text import quote
 
@@ -294,9 +296,6 @@ def effective(
 
     Example: raftctl config effective n1
     """
-    from raftctl.view.cluster_view import find_one_member
-    from raftctl.view.take import ROUND_S, take_details, take_view
-
     with ctx.cluster() as cluster:
         view = take_view(cluster, ROUND_S)
         answering = sorted((m for m in view.members if m.status is not None), key=lambda m: m.role != "leader")

@@ -10,8 +10,11 @@ from raftctl.cli.context import CommandContext
 from raftctl.cli.options import CHECK
 from raftctl.cluster import Cluster
 from raftctl.diagnosis.diagnose import ask_cluster, diagnose, run_check
+from raftctl.diagnosis.directories import diagnose_directories
 from raftctl.diagnosis.findings import Facts, Finding, Severity, count_findings, findings_report, worst
 from raftctl.diagnosis.gather import gather
+from raftctl.diagnosis.running import ask_occupant, ask_running_node
+from raftctl.inspect.node_directory import read_node_directory
 from raftctl.local.cluster_files import load_compared_file
 from raftctl.output.output import note
 from raftctl.output.pasting import terminal_width, wrap
@@ -76,10 +79,6 @@ def doctor(
             raise UsageError(
                 "--check and --data-dir exclude each other", "a monitor watches the cluster", "leave one out"
             )
-        from raftctl.diagnosis.directories import diagnose_directories
-        from raftctl.diagnosis.running import ask_occupant, ask_running_node
-        from raftctl.inspect.node_directory import read_node_directory
-
         directories = [read_node_directory(path) for path in dict.fromkeys(data_dir)]
         running = {d.content.data_dir: node for d in directories if (node := ask_running_node(d)) is not None}
         occupants = {d.content.data_dir: node for d in directories if (node := ask_occupant(d)) is not None}

@@ -7,6 +7,7 @@ from raftctl.cli.context import CommandContext
 from raftctl.output.report import Report
 from raftctl.view.cluster_view import find_one_member
 from raftctl.view.take import ROUND_S, take_details, take_view
+from raftnode.metrics import NodeFigures, NodeMetrics, metrics_text
 
 
 @command("metrics", connects=True, from_bundle=True)
@@ -17,8 +18,6 @@ def metrics(ctx: CommandContext, node: Annotated[str | None, Arg("MEMBER", "Only
 
     Example: raftctl metrics n1
     """
-    from raftnode.metrics import NodeFigures, NodeMetrics, metrics_text
-
     with ctx.cluster() as cluster:
         view = take_view(cluster, ROUND_S)
         members = view.members if node is None else (find_one_member(view, node),)

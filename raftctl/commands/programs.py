@@ -4,6 +4,7 @@ import contextlib
 import errno
 import os
 from collections.abc import Iterator
+from shutil import which
 from typing import Final
 
 from raftnode.config.errors import CannotRunError, NoProgramError
@@ -39,8 +40,6 @@ def explained(program: str, *, exists: bool = False) -> Iterator[None]:
 
 def _first_line(program: str) -> bytes:
     """Return the first line of a program; nothing if it cannot be read."""
-    from shutil import which
-
     try:
         with open(which(program) or program, "rb") as file:
             return file.readline(4096)

@@ -4,6 +4,7 @@ from typing import Annotated
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
+from raftctl.commands.live import draw_live
 from raftctl.commands.patience import repeat
 from raftctl.output.text import positive_duration
 from raftctl.view.top import Sampler, top_report
@@ -49,8 +50,6 @@ def top(
     """
     screen = None if count else ctx.output.screen()
     if screen is not None:
-        from raftctl.commands.live import draw_live
-
         draw_live(ctx, screen, every)
         return
     with ctx.cluster() as cluster:

@@ -1,6 +1,7 @@
 """raftctl whoami: this client's name and rights."""
 
 import time
+from datetime import datetime
 
 from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
@@ -49,8 +50,6 @@ def whoami(ctx: CommandContext) -> None:
 
 def describe(identity: Identity, caller: CallerResult, rights: list[str], now: float) -> str:
     """Return the caller in one line: `alice of prod, by certificate 7EAC.. until 2027-02-23 (90 days), may: read`."""
-    from datetime import datetime
-
     proof = f"{caller.by} {caller.serial[:4]}.." if caller.serial else caller.by
     if caller.until:
         left = datetime.fromisoformat(caller.until).timestamp() - now

@@ -9,6 +9,7 @@ import os
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple, Self, TypeVar
 
 from raftctl.cli import registry
@@ -18,6 +19,7 @@ from raftctl.cli.parser import fill_bare, leading_options, sort_words
 from raftctl.local.contexts import config_path, load_contexts
 from raftctl.output.text import duration
 from raftnode.config.errors import CommandError
+from raftnode.config.event_types import EVENT_PATTERNS
 
 if TYPE_CHECKING:
     from raftnode.wire.client import Request
@@ -78,8 +80,6 @@ def _contexts(_line: Line, _begun: str) -> Iterable[str]:
 
 def _nodes(line: Line, _begun: str) -> Iterable[str]:
     """Return the nodes of the cluster file that the line names."""
-    from pathlib import Path
-
     from raftnode.config.cluster_file import ClusterFile
 
     path = line.text("cluster_file")
@@ -94,8 +94,6 @@ def _holders(line: Line, _begun: str) -> Iterable[str]:
 
 
 def _event_types(_line: Line, _begun: str) -> Iterable[str]:
-    from raftnode.config.event_types import EVENT_PATTERNS
-
     return EVENT_PATTERNS
 
 

@@ -5,9 +5,10 @@ Each kind of finding is one function in `CHECKS`, which derives it from the fact
 
 from collections.abc import Callable, Iterator, Sequence
 from itertools import chain
-from typing import TYPE_CHECKING, Final, NoReturn
+from typing import Final, NoReturn
 
 from raftctl.cli.context import CommandContext
+from raftctl.cluster import Cluster
 from raftctl.diagnosis import damage, members, nodes, record, settings, votes
 from raftctl.diagnosis.findings import Facts, Finding, Severity, by_urgency, count_findings, for_program, worst
 from raftctl.view.cluster_view import HEALTHY, View
@@ -25,10 +26,6 @@ from raftnode.config.errors import (
 )
 from raftnode.config.text import printable
 from raftnode.wire.counted import counted
-
-if TYPE_CHECKING:
-    from raftctl.cluster import Cluster
-
 
 Check = Callable[[Facts], Iterator[Finding]]
 

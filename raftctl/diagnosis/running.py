@@ -41,6 +41,8 @@ from raftnode.config.errors import CommandError, system_error
 from raftnode.config.text import quote
 from raftnode.config.tls_path import tls_dir_of
 from raftnode.config.values import parse_duration
+from raftnode.storage.data_dir import DataDirError
+from raftnode.storage.moves import read_moves
 from raftnode.wire.address import cannot_connect, normal_address, parse_address, same_address
 from raftnode.wire.client import GetDetails, GetStatus, MemberState, MemberStatus, NodeStatus
 from raftnode.wire.codes import dial_refusal
@@ -220,9 +222,6 @@ def _decode(details: bytes) -> NodeDetails | None:
 
 
 def _known_address(process: NodeProcess) -> str:
-    from raftnode.storage.data_dir import DataDirError
-    from raftnode.storage.moves import read_moves
-
     try:
         move = read_moves(process.data_dir).get(process.node_id)
     except DataDirError:

@@ -10,10 +10,24 @@ from dataclasses import dataclass
 from typing import Any, Final, TypeVar
 
 from raftctl.cli.command import Opt
+from raftctl.inspect.log_entries import call_of
 from raftnode import __version__
 from raftnode.config.errors import CommandError, ConditionFalse, NotFound, RefusedError, UsageError
 from raftnode.config.text import quote
+from raftnode.machine.kv.machine import KvMachine
+from raftnode.machine.sessions.machine import SessionMachine
+from raftnode.storage.filesystem import MissingFileError, NoSpaceError, RealFilesystem
+from raftnode.storage.inspect import DataDirError, DataDirReader, SnapshotDamaged, StorageError, WalDamaged
+from raftnode.storage.ownership import denials_explained
+from raftnode.storage.replay import find_extent, replay
+from raftnode.storage.snapshot_file import read_chunks
+from raftnode.wire.calls import describe_call, read_call
 from raftnode.wire.client import LogEntryView
+from raftnode.wire.describe import describe_entries
+from raftnode.wire.entries import describe_data
+from raftnode.wire.frame import FrameError
+from raftnode.wire.kv import describe_command
+from raftnode.wire.peer import MemberContext, decode_member_context
 
 DATA_DIR: Final = Opt("--data-dir", "Read this data directory instead of asking a node; it may be in use.", "DIR")
 
@@ -62,11 +76,6 @@ class OfflineLog:
 def open_log(data_dir: str) -> Iterator[OfflineLog]:
     """Read a data directory's log. Raises UsageError if it is not a data directory."""
     with storage_errors():
-        from raftnode.storage.inspect import DataDirReader
-        from raftnode.wire.calls import describe_call, read_call
-        from raftnode.wire.describe import describe_entries
-        from raftnode.wire.entries import describe_data
-        from raftnode.wire.kv import describe_command
 
         def describe(data: bytes) -> str:
             return describe_data(data, lambda each: describe_call(each) if read_call(each) else describe_command(each))
@@ -116,10 +125,6 @@ def _committed_to(look: Any) -> int:
 @contextmanager
 def storage_errors() -> Iterator[None]:
     """Turn errors of raftnode.storage into errors for the user."""
-    from raftnode.storage.filesystem import NoSpaceError
-    from raftnode.storage.inspect import DataDirError, SnapshotDamaged, StorageError, WalDamaged
-    from raftnode.storage.ownership import denials_explained
-
     with denials_explained():
         try:
             yield
@@ -144,9 +149,6 @@ def storage_errors() -> Iterator[None]:
 
 def chunks_of(stored: Any) -> Iterator[bytes]:
     """Give the checked chunks of a StoredSnapshot. Raises StorageError."""
-    from raftnode.storage.filesystem import RealFilesystem
-    from raftnode.storage.snapshot_file import read_chunks
-
     return read_chunks(stored, RealFilesystem())
 
 
@@ -172,8 +174,6 @@ def of_later_version(what: str, reason: str) -> ConditionFalse:
 
 def members_record(configuration: Any) -> dict[str, Any]:
     """Return a Configuration as JSON, with each member's name and address."""
-    from raftnode.wire.frame import FrameError
-    from raftnode.wire.peer import MemberContext, decode_member_context
 
     def member(node: int) -> dict[str, Any]:
         try:
@@ -218,8 +218,6 @@ def read_again(read: Callable[[], T], holds: Callable[[T], bool] = lambda found:
     This is also done if the result does not satisfy `holds`, because files may have been removed. The last result
     always counts.
     """
-    from raftnode.storage.filesystem import MissingFileError
-
     for _ in range(LOOKS - 1):
         try:
             found = read()
@@ -247,11 +245,6 @@ def rebuild(
 
 
 def _rebuild(data_dir: str, uncommitted: bool, damaged: bool, progress: Callable[[int, int], None]) -> Rebuilt:
-    from raftnode.machine.kv.machine import KvMachine
-    from raftnode.machine.sessions.machine import SessionMachine
-    from raftnode.storage.inspect import DataDirReader
-    from raftnode.storage.replay import find_extent, replay
-
     with DataDirReader(data_dir) as reader:
         found = reader.verify()
         damage = tuple(map(str, found.damage))
@@ -301,8 +294,6 @@ def _rebuild(data_dir: str, uncommitted: bool, damaged: bool, progress: Callable
 
 def _check_has_keys(reader: Any, identity: Any, base: Any, to: int) -> None:
     """Refuse the directory of an embedded machine, because the key-value store would ignore its commands."""
-    from raftctl.inspect.log_entries import call_of
-
     if identity is not None:
         is_embedded = identity.machine is not None
     else:

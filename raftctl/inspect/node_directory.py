@@ -15,6 +15,11 @@ from raftnode.config.errors import CommandError, ConflictError, UsageError
 from raftnode.config.paths import exists, is_directory
 from raftnode.config.settings import NodeSettings, SettingsError, read_values
 from raftnode.config.tls_path import tls_dir_of
+from raftnode.storage.data_dir import read_identity
+from raftnode.storage.event_files import EventFiles
+from raftnode.storage.filesystem import RealFilesystem
+from raftnode.storage.inspect import DataDirError, DataDirReader, StorageError
+from raftnode.storage.ownership import chown_command, denials_explained, describe_foreign, foreign_file
 from raftnode.wire.files import open_regular
 
 if TYPE_CHECKING:
@@ -44,9 +49,6 @@ class NodeProcess:
 
 def find_process(data_dir: str) -> NodeProcess | None:
     """Return the process on a data directory; None if it is not a data directory, or is unreadable. Locks nothing."""
-    from raftnode.storage.data_dir import read_identity
-    from raftnode.storage.inspect import DataDirError, StorageError
-
     try:
         identity = read_identity(data_dir)
     except (DataDirError, StorageError):
@@ -76,8 +78,6 @@ def read_settings(data_dir: str) -> NodeSettings:
 
 
 def _find_damage(data_dir: str) -> str:
-    from raftnode.storage.inspect import DataDirError, DataDirReader, StorageError
-
     try:
         with DataDirReader(data_dir) as reader:
             return "; ".join(map(str, reader.damage))
@@ -182,7 +182,6 @@ def _check_readable(data_dir: str) -> None:
 def _find_obstacle(data_dir: str, *, with_ports: bool) -> CommandError | None:
     """Return why a node could not start, in the words of `raftnode run`. `with_ports`: try its ports and lock."""
     from raftnode.daemon.start_check import check_security, check_start
-    from raftnode.storage.ownership import denials_explained
 
     try:
         with denials_explained(data_dir):
@@ -203,8 +202,6 @@ def _find_obstacle(data_dir: str, *, with_ports: bool) -> CommandError | None:
 
 
 def _find_foreign(data_dir: str) -> tuple[str, str] | None:
-    from raftnode.storage.ownership import chown_command, describe_foreign, foreign_file
-
     try:
         found = foreign_file(data_dir)
         return (describe_foreign(data_dir, found), chown_command(data_dir)) if found else None
@@ -233,9 +230,6 @@ def _read_certificate(directory: Path, access: AccessList) -> "tuple[Certificate
 
 def _read_last_run(data_dir: str) -> tuple[str, str]:
     """Return why the node's last run failed, and why the node was removed. Each is empty if it did not happen."""
-    from raftnode.storage.event_files import EventFiles
-    from raftnode.storage.filesystem import RealFilesystem
-
     directory = os.path.join(data_dir, data_files.EVENTS)
     if not os.path.isdir(directory):
         return "", ""

@@ -12,6 +12,9 @@ from typing import Any, Final, NamedTuple
 from raftctl.inspect.data_dir import chunks_of, members_record, read_again
 from raftctl.inspect.snapshot_contents import read_ttls
 from raftnode.config.errors import UsageError, permission_denied
+from raftnode.storage.data_dir import origin_of, read_instances
+from raftnode.storage.inspect import DataDirError, DataDirReader, StorageError
+from raftnode.storage.replay import find_extent, replay
 from raftnode.wire import kv
 from raftnode.wire.entries import WriteEntry, decode_entry
 from raftnode.wire.frame import FrameError
@@ -67,8 +70,6 @@ def read_survivor(data_dir: str) -> Survivor:
 
     Raises StorageError or DataDirError if permission is denied, because this may be the best directory.
     """
-    from raftnode.storage.inspect import DataDirError, StorageError
-
     try:
         return read_again(lambda: _read(data_dir), lambda survivor: survivor.usable)
     except (DataDirError, StorageError) as error:
@@ -78,10 +79,6 @@ def read_survivor(data_dir: str) -> Survivor:
 
 
 def _read(data_dir: str) -> Survivor:
-    from raftnode.storage.data_dir import origin_of
-    from raftnode.storage.inspect import DataDirReader
-    from raftnode.storage.replay import find_extent, replay
-
     with DataDirReader(data_dir) as reader:
         found = reader.verify()
         reasons = tuple(map(str, found.damage))
@@ -136,9 +133,6 @@ def _ttls(reader: Any, extent: Any) -> set[int]:
 
 
 def _known_instances(data_dir: str) -> dict[int, str]:
-    from raftnode.storage.data_dir import read_instances
-    from raftnode.storage.inspect import DataDirError
-
     try:
         return read_instances(data_dir)
     except DataDirError as error:

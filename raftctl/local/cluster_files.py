@@ -20,6 +20,11 @@ from raftnode.config.lost_data import ASK_S, LostData, lost_data, no_data_advice
 from raftnode.config.paths import exists, is_directory
 from raftnode.config.settings import NodeSettings, SettingsError
 from raftnode.config.tls_path import tls_dir_of
+from raftnode.storage.data_dir import DataDirError, read_identity
+from raftnode.storage.format import existing_identity
+from raftnode.storage.inspect import StorageError
+from raftnode.storage.moves import read_moves
+from raftnode.storage.witnesses import cluster_beside, is_without_data, witnesses_here
 from raftnode.wire.address import parse_address, parse_member_address
 from raftnode.wire.client import GetStatus
 from raftnode.wire.files import expand_home
@@ -95,8 +100,6 @@ def nodes_here(file: ClusterFile, nodes: Sequence[ClusterNode]) -> tuple[Cluster
     """
     if file.is_on_one_machine:
         return tuple(nodes)
-    from raftnode.storage.format import existing_identity
-
     owners = {path: existing_identity(Path(path)) for path in {node.data_path for node in nodes}}
     return tuple(n for n in nodes if (owner := owners[n.data_path]) is not None and owner.node_name == n.name)
 
@@ -117,8 +120,6 @@ def made_for_other_machines(file: ClusterFile) -> tuple[ClusterNode, ...]:
 
 def answering_for(nodes: Sequence[ClusterNode], deadline: Deadline, trust: Trust | None) -> list[ClusterNode]:
     """Return the nodes at whose addresses a process answers with the identity that their data directories here have."""
-    from raftnode.storage.format import existing_identity
-
     answers = ask_all([n.address for n in nodes], GetStatus(0), deadline.capped(ASK_S), trust=trust).answers
     found = {address: (a.status.cluster_id, a.status.node_id) for address, a in answers.items()}
     owners = ((n, existing_identity(Path(n.data_path))) for n in nodes if n.address in found)
@@ -127,10 +128,6 @@ def answering_for(nodes: Sequence[ClusterNode], deadline: Deadline, trust: Trust
 
 def listening_address(node: ClusterNode) -> str:
     """Return the address of a node on this machine, which may have moved since the cluster file was written."""
-    from raftnode.storage.data_dir import DataDirError
-    from raftnode.storage.format import existing_identity
-    from raftnode.storage.moves import read_moves
-
     assert node.data_dir is not None, "a node that is started has a data directory"
     try:
         identity = existing_identity(node.data_dir)
@@ -185,9 +182,6 @@ def holder_of(data_dir: str) -> tuple[str, str] | None:
 
     NOBODY: it is not a data directory. None: permission was denied.
     """
-    from raftnode.storage.data_dir import read_identity
-    from raftnode.storage.inspect import DataDirError, StorageError
-
     if os.path.isdir(data_dir) and not os.access(data_dir, os.R_OK | os.X_OK):
         return None
     try:
@@ -199,8 +193,6 @@ def holder_of(data_dir: str) -> tuple[str, str] | None:
 
 def find_lost_data(cluster: ClusterFile, node: ClusterNode, path: Path | None = None) -> LostData:
     """Return what is left of the cluster of `node`, whose data directory is `path`, or the one in the cluster file."""
-    from raftnode.storage.witnesses import witnesses_here
-
     trust = _usable_credentials(cluster)
     asked = ask_all([voter.address for voter in cluster.voters], GetStatus(0), Deadline(ASK_S), trust=trust)
     path = path or node.data_dir
@@ -226,8 +218,6 @@ def _usable_credentials(file: ClusterFile) -> Trust | None:
 
 def explain_missing_data(path: Path) -> tuple[str, str] | None:
     """If this directory is missing or empty, return why no node can start there, and what to do."""
-    from raftnode.storage.witnesses import cluster_beside, is_without_data
-
     if not is_without_data(path) or (exists(path) and not is_directory(path)):
         return None
     found = cluster_beside(path)

@@ -37,6 +37,8 @@ from raftnode.config.errors import (
     UsageError,
 )
 from raftnode.config.text import quote
+from raftnode.storage.directory import pass_to_owner
+from raftnode.storage.ownership import denials_explained
 from raftnode.wire.client import GetStatus, NodeStatus
 
 LOG_FILE: Final = "raftnode.log"
@@ -62,8 +64,6 @@ def lock_held(data_dir: str) -> bool:
     except FileNotFoundError:
         return False
     except OSError as error:
-        from raftnode.storage.ownership import denials_explained
-
         with denials_explained():
             raise UsageError(
                 f"cannot open {path}", error.strerror or str(error), "check the path and its permissions"
@@ -181,8 +181,6 @@ def start_node(name: str, data_dir: str, command: Sequence[str]) -> Child:
     It inherits nothing else from this command: it runs in its data directory, without other open files, and without
     blocked or ignored signals.
     """
-    from raftnode.storage.directory import pass_to_owner
-
     log_path = os.path.join(data_dir, LOG_FILE)
     flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND
     try:

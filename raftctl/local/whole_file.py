@@ -11,7 +11,9 @@ If the file is a link, the link stays and its target is replaced. A device or a 
 """
 
 import errno
+import hashlib
 import os
+import shutil
 import stat
 import sys
 from collections.abc import Callable, Iterator
@@ -26,6 +28,8 @@ from raftnode.config.interrupts import interruptible
 from raftnode.config.paths import is_directory
 from raftnode.config.streams import write_all
 from raftnode.config.system import locked_directory
+from raftnode.storage.directory import pass_to_owner, sync_names
+from raftnode.storage.ownership import denials_explained
 
 PRIVATE: Final = 0o600
 PUBLIC: Final = 0o666
@@ -46,9 +50,6 @@ class Writer:
     """Writes bytes, and calculates their SHA-256."""
 
     def __init__(self, write: Write) -> None:
-        # Commands that write no file start faster without it.
-        import hashlib
-
         self._write = write
         self._digest = hashlib.sha256()
 
@@ -128,8 +129,6 @@ def whole_file(
     file gets the mode of the replaced file and, if this is root, its owner. If root writes a `shared` file, it belongs
     to the owner of its directory, so that this user's commands can change it. Raises CommandError.
     """
-    from raftnode.storage.directory import pass_to_owner
-
     check_target(path, replace=replace)
     if is_special(path):
         with _opened(path, path, os.O_NOCTTY) as write:
@@ -165,11 +164,6 @@ def whole_directory(path: str, *, replace: bool = False) -> Iterator[str]:
     If the block fails or is interrupted, nothing is left. If root makes it, it and its files belong to the owner of the
     parent directory, such as a node's user. Call it under `locked()`. Raises CommandError.
     """
-    # Loaded here because it takes time, and only certificates are written as directories.
-    import shutil
-
-    from raftnode.storage.directory import pass_to_owner
-
     parent, name = os.path.split(os.path.abspath(path))
     part = os.path.join(parent, f"{name[:NAME_MAX]}.{os.urandom(8).hex()}.part")
     old = f"{part}.old"
@@ -273,16 +267,12 @@ def _errors_of(path: str) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        from raftnode.storage.ownership import denials_explained
-
         with denials_explained():
             raise cannot_write(path, error) from error
 
 
 def _check_written(path: str, part: str, sha256: str) -> None:
     """Raise ConditionFalse unless the finished file `part` has this SHA-256. Errors name `path`."""
-    import hashlib
-
     try:
         with reported(f"reading {path} again"), open(part, "rb") as source:
             found = hashlib.file_digest(source, "sha256").hexdigest()
@@ -326,8 +316,6 @@ def _publish(part: str, target: str, *, replace: bool) -> None:
 
 
 def _sync_directory(path: str) -> None:
-    from raftnode.storage.directory import sync_names
-
     descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         sync_names(descriptor)

@@ -5,6 +5,7 @@ A command gets its `ProgressReporter` from `ctx.progress()`. All other output fi
 
 import os
 import sys
+import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -50,9 +51,6 @@ def progress_reporter(clock: Callable[[], float] = time.monotonic) -> ProgressRe
 @contextmanager
 def reported(text: str) -> Iterator[None]:
     """Report how long the block has been running, for a request that shows no progress itself."""
-    # Few of the commands that load this module need a thread.
-    import threading
-
     report, begun, over = progress_reporter(), time.monotonic(), threading.Event()
 
     def tick() -> None:

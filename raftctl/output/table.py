@@ -6,6 +6,7 @@ from contextlib import suppress
 from itertools import zip_longest
 from typing import TYPE_CHECKING, Final
 
+from raftctl.output.report import Column, Report
 from raftctl.output.text import with_local_times
 from raftnode.config.text import printable
 from raftnode.config.values import parse_whole
@@ -14,7 +15,6 @@ if TYPE_CHECKING:
     from rich.table import Table
     from rich.text import Text
 
-    from raftctl.output.report import Column, Report
 
 CELL_WHOLE: Final = 26
 """A cell of at most this many characters is never broken on a terminal: a time has 24."""
@@ -68,7 +68,7 @@ class TableWriter:
 
     def __init__(
         self,
-        columns: "Sequence[Column]",
+        columns: Sequence[Column],
         *,
         wide: bool,
         color: bool = False,
@@ -126,7 +126,7 @@ def state_styles(cells: Sequence[str]) -> list[str]:
     return [_STYLES.get(cell, "") for cell in cells]
 
 
-def cells(report: "Report", *, wide: bool) -> tuple[list[str], list[list[str]]]:
+def cells(report: Report, *, wide: bool) -> tuple[list[str], list[list[str]]]:
     """Return a report's header and rows, without the columns that only `-o wide` shows unless `wide`."""
     shown = [i for i, c in enumerate(report.columns) if wide or not c.wide]
     header = [report.columns[i].name for i in shown]
@@ -159,7 +159,7 @@ def cell_width(text: str) -> int:
     return cell_len(text)
 
 
-def plain_lines(report: "Report", *, wide: bool) -> list[str]:
+def plain_lines(report: Report, *, wide: bool) -> list[str]:
     """Return a report as lines of plain text, its title first."""
     title = [printable(report.title, keep="\n")] if report.title else []
     return [*title, *TableWriter(report.columns, wide=wide).lines(report.rows)]

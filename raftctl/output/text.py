@@ -6,20 +6,16 @@ from typing import Final
 
 from raftnode.config.errors import UsageError
 from raftnode.config.text import escape_character, escape_parts
+from raftnode.config.values import parse_duration, parse_positive_duration
 
 
 def duration(text: str) -> float:
     """Return the seconds in "1.5s", "4m2s", "500ms" or a plain number of seconds. Raises UsageError."""
-    # Loaded here because it takes time, and most command lines have no duration.
-    from raftnode.config.values import parse_duration
-
     return _seconds(text, parse_duration)
 
 
 def positive_duration(text: str) -> float:
     """Return the seconds in a duration that is not 0. Raises UsageError."""
-    from raftnode.config.values import parse_positive_duration
-
     return _seconds(text, parse_positive_duration)
 
 

@@ -8,6 +8,7 @@ from raftctl.output.text import escape_text
 from raftnode.config.text import name_list
 from raftnode.wire.address import cannot_connect
 from raftnode.wire.client import MemberStatus, NodeStatus
+from raftnode.wire.codes import dial_refusal
 from raftnode.wire.counted import counted
 from raftnode.wire.hello import DISTRUST
 from raftnode.wire.tolerance import MemberState
@@ -107,7 +108,7 @@ def connection_problems(
     for member in members:
         contact = member.last_contact_ms
         heard = contact is not None and 0 <= contact <= HEARD_MS
-        heard = heard or any(_dial_refusal(status, member.id) in DISTRUST for status in statuses)
+        heard = heard or any(dial_refusal(status, member.id) in DISTRUST for status in statuses)
         if not heard and member.id != leader and member.id not in answered:
             continue
         name = member.name or str(member.id)
@@ -117,7 +118,7 @@ def connection_problems(
         if unable:
             # A reason may contain text from another program at that address.
             text = escape_text(cannot_connect(list(unable), whom, member.address, unable.values()))
-            refused = all(_dial_refusal(status, member.id) for status in statuses if member.id in status.cannot_dial)
+            refused = all(dial_refusal(status, member.id) for status in statuses if member.id in status.cannot_dial)
             able = [s.node_name for s in statuses if s.node_id != member.id and _has_reached(s, member.id)]
             if refused:
                 advice = ""
@@ -144,7 +145,7 @@ def _refused_by_all(member: int, statuses: Sequence[NodeStatus]) -> str:
     """
     unable = [status for status in statuses if member in status.cannot_dial]
     others = [status for status in statuses if status is not unable[0]]
-    if len(unable) == 1 and len(others) > 1 and all(_dial_refusal(other, unable[0].node_id) for other in others):
+    if len(unable) == 1 and len(others) > 1 and all(dial_refusal(other, unable[0].node_id) for other in others):
         return unable[0].node_name
     return ""
 
@@ -249,12 +250,3 @@ def damage_problems(statuses: Iterable[NodeStatus]) -> Iterator[Problem]:
                 "has healed itself; if this lasts, see: raftctl doctor"
             )
             yield Problem(DAMAGED, status.node_name, escape_text(text))
-
-
-def _dial_refusal(status: NodeStatus, member: int) -> str:
-    """Return `dial_refusal()`. Its module takes time to load, and a healthy cluster does not need it."""
-    if member not in status.cannot_dial and member not in status.cannot_dial_codes:
-        return ""
-    from raftnode.wire.codes import dial_refusal
-
-    return dial_refusal(status, member)

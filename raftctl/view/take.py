@@ -14,7 +14,7 @@ from raftnode.client.nodes import PROOF_S
 from raftnode.client.transport import Deadline
 from raftnode.config.errors import NoLeaderError, Unreachable
 from raftnode.wire.address import same_address
-from raftnode.wire.client import Failed, StatusResult
+from raftnode.wire.client import DetailsResult, Failed, GetDetails, StatusResult
 from raftnode.wire.details import NodeDetails, decode_details
 from raftnode.wire.frame import FrameError
 
@@ -67,9 +67,6 @@ def ask_details(
     cluster: Cluster, addresses: Iterable[str], deadline: Deadline, *, any_cluster: bool = False
 ) -> tuple[dict[str, Described], dict[str, str], Failed | None]:
     """Return the nodes' details by address, the reasons for missing ones, and a denial if there was one."""
-    # Loaded here because it takes time, and `raftctl wait` does not need it.
-    from raftnode.wire.client import DetailsResult, GetDetails
-
     sent: dict[str, float] = {}
     arrived: dict[str, float] = {}
 

@@ -8,19 +8,17 @@ import select
 import time
 from collections.abc import Callable, Coroutine
 from threading import TIMEOUT_MAX, Lock, get_ident
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import Any, Final, TypeVar
 
 from raftnode.client import fanout
 from raftnode.client.connection import POLL_MS_MAX, Connection, KeptConnections
 from raftnode.client.errors import ClientClosed
 from raftnode.client.fanout import Answers, Round
 from raftnode.client.guard import ClusterGuard
+from raftnode.client.long_poll import LongPoll
 from raftnode.client.sharing import Scope
 from raftnode.client.transport import Deadline, forks
 from raftnode.wire.client import Failed, Request
-
-if TYPE_CHECKING:
-    from raftnode.client.long_poll import LongPoll
 
 CALLS_MAX: Final = 100
 """How many calls of one client can be under way at a time. Each needs a connection, and so a descriptor."""

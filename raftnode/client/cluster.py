@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import Final, TypeVar
 
 from raftnode.client.detector import SlowTransfer
 from raftnode.client.dialer import DIAL_S
@@ -32,7 +32,10 @@ from raftnode.client.errors import (
     denied_error,
     failed_error,
 )
+from raftnode.client.fanout import Answers
+from raftnode.client.long_poll import LongPoll
 from raftnode.client.membership import gets_entries
+from raftnode.client.network import ClientNetwork
 from raftnode.client.nodes import KnownNodes, StatusAnswers, leader_as_told, leader_itself
 from raftnode.client.protocol import is_for_leader
 from raftnode.client.session import WriteSession
@@ -68,11 +71,6 @@ CHECK_NODE_S: Final = 1.0
 """How long local reads go to a node before it is checked again whether it gets entries."""
 
 T = TypeVar("T")
-
-if TYPE_CHECKING:
-    from raftnode.client.fanout import Answers
-    from raftnode.client.long_poll import LongPoll
-    from raftnode.client.network import ClientNetwork
 
 
 class Dispatcher:

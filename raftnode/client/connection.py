@@ -8,20 +8,16 @@ import select
 import socket
 import time
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
+from typing import Any, Final, TypeVar, cast
 
 from raftnode.client.detector import FailureDetector
 from raftnode.client.dialer import WELCOME_S, Dialer
 from raftnode.client.errors import ConnectionFailed
 from raftnode.client.guard import ClusterGuard
+from raftnode.client.long_poll import LongPoll
 from raftnode.client.protocol import ClientProtocol
 from raftnode.client.transport import RECEIVE_BYTES, Deadline, host_and_port, os_reason, send_promptly
-from raftnode.wire.client import Failed, Request
-
-if TYPE_CHECKING:
-    from raftnode.client.long_poll import LongPoll
-    from raftnode.wire.client import Answer
-
+from raftnode.wire.client import Answer, Failed, Request
 
 # Not `socket`: see dialer.py.
 

@@ -9,10 +9,11 @@ writes at once. Nodes of 0.2.0 have no queue: there, every waiter watches the ke
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from msgspec.structs import replace
 
+from raftnode.client.cluster import Dispatcher
 from raftnode.client.errors import NotDone, VersionMismatch
 from raftnode.client.key_contender import KeyContender
 from raftnode.client.locking import LAST_S, REST_S, HeldKey
@@ -20,9 +21,6 @@ from raftnode.client.transport import Deadline
 from raftnode.wire import kv
 from raftnode.wire.client import AwaitLock, LockTurn
 from raftnode.wire.slots import rivals
-
-if TYPE_CHECKING:
-    from raftnode.client.cluster import Dispatcher
 
 QUEUE_POLL_S: Final = 1.0
 """How long one request waits in the queue. It is short, so that the leader soon forgets waiters that have died."""

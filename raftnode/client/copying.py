@@ -5,17 +5,15 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Awaitable, Callable
 from threading import RLock
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftnode.client.activity import log
 from raftnode.client.errors import ClientClosed, ClientError, NotAllowed, NotDone
 from raftnode.client.reading import PartReader
+from raftnode.client.sharing import Signal
+from raftnode.client.transport import Deadline
+from raftnode.client.watching import WatchReader
 from raftnode.wire import kv
-
-if TYPE_CHECKING:
-    from raftnode.client.sharing import Signal
-    from raftnode.client.transport import Deadline
-    from raftnode.client.watching import WatchReader
 
 REST_S: Final = (0.05, 2.0)
 """How long to rest before all keys are read again: the first time, and at most."""

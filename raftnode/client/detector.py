@@ -15,16 +15,13 @@ from __future__ import annotations
 
 import math
 import time
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftnode.client.errors import ConnectionFailed
+from raftnode.client.long_poll import LongPoll
 from raftnode.client.protocol import ClientProtocol
 from raftnode.client.transport import Deadline
-from raftnode.wire.client import GetStatus, StatusResult
-
-if TYPE_CHECKING:
-    from raftnode.client.long_poll import LongPoll
-    from raftnode.wire.client import Answer
+from raftnode.wire.client import Answer, GetStatus, StatusResult
 
 PROBES: Final = 3
 """How many probes in a row may bring no sign of life. They are counted because this process may have been paused."""

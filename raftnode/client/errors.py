@@ -21,13 +21,12 @@ ClientError
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
+from typing import Any, Final, Self, TypeVar
 
 from raftnode.wire.client import UNKNOWN, ErrorCode, Failed, NodeStatus
+from raftnode.wire.codes import refusal_of
 from raftnode.wire.hello import REJECT_DENIED, REJECT_TLS_CA, REJECT_TLS_PLAIN, REJECT_TLS_REQUIRED
-
-if TYPE_CHECKING:
-    from raftnode.wire.kv import KeyValue
+from raftnode.wire.kv import KeyValue
 
 E = TypeVar("E", bound="ClientError")
 
@@ -288,7 +287,4 @@ def failed_error(failed: Failed) -> ClientError:
         return VersionMismatch(failed.message, failed.version, failed.reason_code)
     if code is ErrorCode.DENIED:
         return NotAllowed(failed.message)
-    # Loaded only now, so that a command that succeeds starts faster.
-    from raftnode.wire.codes import refusal_of
-
     return Refused(failed.message, code, failed.detail, refusal_of(failed))

@@ -12,6 +12,7 @@ from raftnode import __version__
 from raftnode.client.activity import Activity, log_warning
 from raftnode.client.errors import ConnectionDenied, ConnectionFailed, UnknownProtocol
 from raftnode.client.membership import Membership
+from raftnode.wire.client import NodeStatus
 from raftnode.wire.hello import (
     DISTRUST,
     PROTOCOL_VERSION,
@@ -25,7 +26,6 @@ from raftnode.wire.hello import (
 
 if TYPE_CHECKING:
     from raftnode.client.trust import NodeStream, Trust
-    from raftnode.wire.client import NodeStatus
 
 REFRESH_S: Final = 1.0
 """How often a busy client asks for the members. It must know the new members before the old ones are gone."""

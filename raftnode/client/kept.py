@@ -6,7 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from threading import RLock
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
 from raftnode.client.arguments import Duration, Text
 from raftnode.client.blocking import run
@@ -17,11 +17,9 @@ from raftnode.client.key_contender import KeyContender
 from raftnode.client.locking import LAST_S, REST_S, HeldKey
 from raftnode.client.locks import Claim, why_not_acquired
 from raftnode.client.shared_keeper import SharedKeeper
+from raftnode.client.store import Store
 from raftnode.client.transport import Deadline, this_process
 from raftnode.wire import kv
-
-if TYPE_CHECKING:
-    from raftnode.client.store import Store
 
 
 class Keeping:

@@ -9,8 +9,8 @@ import math
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING
 
+from raftnode.client.cluster import Dispatcher
 from raftnode.client.errors import ClientError, Conflict, NotDone, OutcomeUnknown, Refused
 from raftnode.client.fencing import fenced
 from raftnode.client.holding import HoldTime, now
@@ -20,9 +20,6 @@ from raftnode.client.transport import Deadline
 from raftnode.wire import kv
 from raftnode.wire.client import ErrorCode, Read, Written
 from raftnode.wire.slots import slot_keys
-
-if TYPE_CHECKING:
-    from raftnode.client.cluster import Dispatcher
 
 
 class KeyContender:

@@ -13,18 +13,16 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from raftnode.client.cluster import Dispatcher
 from raftnode.client.errors import NotDone
+from raftnode.client.long_poll import LongPoll
 from raftnode.client.membership import gets_entries
 from raftnode.client.nodes import StatusAnswers, has_leader_and_majority
 from raftnode.client.reading import LONG_POLL_S
 from raftnode.client.transport import Deadline
 from raftnode.wire.client import GetStatus, NodeStatus
-
-if TYPE_CHECKING:
-    from raftnode.client.cluster import Dispatcher
-    from raftnode.client.long_poll import LongPoll
 
 CHECK_S: Final = 1.0
 """How often the node is compared with the others."""

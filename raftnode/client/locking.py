@@ -9,8 +9,9 @@ from functools import partial
 from heapq import heappop, heappush
 from itertools import count
 from threading import RLock
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from raftnode.client.cluster import Dispatcher
 from raftnode.client.errors import ClientClosed, ClientError
 from raftnode.client.fencing import fenced
 from raftnode.client.holding import HoldTime, now
@@ -18,10 +19,6 @@ from raftnode.client.reading import SILENCE_S, ChangeReader, expect
 from raftnode.client.transport import PAUSE_S, Deadline
 from raftnode.wire import kv
 from raftnode.wire.client import KEPT_KEYS_MAX, KeepAlive, Read
-
-if TYPE_CHECKING:
-    from raftnode.client.cluster import Dispatcher
-
 
 REST_S: Final = 1.0
 """How long to wait after a failure before the next attempt."""

@@ -6,7 +6,7 @@ import math
 import os
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
 from raftnode.client.arguments import Duration, Text, as_bytes, check_callback, check_seconds, require_integer
 from raftnode.client.blocking import run
@@ -16,12 +16,10 @@ from raftnode.client.holding import GRACE_S, TTL_S_MAX, grace_max, now
 from raftnode.client.key_contender import KeyContender
 from raftnode.client.locking import HeldKey
 from raftnode.client.shared_keeper import SharedKeeper
+from raftnode.client.store import Store
 from raftnode.client.transport import this_process
 from raftnode.wire import kv
 from raftnode.wire.slots import SLOTS_MAX
-
-if TYPE_CHECKING:
-    from raftnode.client.store import Store
 
 
 class Claim:

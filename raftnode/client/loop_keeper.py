@@ -10,15 +10,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import Any, Final, TypeVar
 
 from raftnode.client.async_network import AsyncioNetwork
 from raftnode.client.errors import ClientClosed, LockLost
 from raftnode.client.locking import LAST_S, HeldKey
 from raftnode.client.shared_keeper import SharedKeeper, Work
-
-if TYPE_CHECKING:
-    from raftnode.client.store import Store
+from raftnode.client.store import Store
 
 SETTLE_S: Final = 2 * LAST_S
 """How long `close()` waits for acquisitions and releases: one request to learn a token, and one to delete the key."""

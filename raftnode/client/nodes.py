@@ -10,7 +10,7 @@ ignored, but raise an error if it is unclear which cluster is meant.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import Final, TypeVar
 
 from raftnode.client.dialer import DIAL_S
 from raftnode.client.errors import (
@@ -24,12 +24,10 @@ from raftnode.client.errors import (
     denied_error,
 )
 from raftnode.client.fanout import HEAD_START_S, Answers, Round
+from raftnode.client.network import ClientNetwork
 from raftnode.client.transport import Deadline
 from raftnode.wire.address import same_address
 from raftnode.wire.client import STATUS_PROBE_S, GetStatus, NodeStatus, Request, StatusResult
-
-if TYPE_CHECKING:
-    from raftnode.client.network import ClientNetwork
 
 T = TypeVar("T")
 StatusAnswers = Answers[StatusResult]

@@ -3,18 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterator
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
+from raftnode.client.cluster import Dispatcher
 from raftnode.client.errors import ClientClosed, Conflict, NotDone, OutcomeUnknown, Refused
 from raftnode.client.long_poll import LongPoll
 from raftnode.client.transport import PAUSE_S, Deadline
 from raftnode.core.errors import SerializationError
 from raftnode.wire import kv
 from raftnode.wire.client import ErrorCode, Read, Watch
-
-if TYPE_CHECKING:
-    from raftnode.client.cluster import Dispatcher
-
 
 PART_KEYS: Final = 1000
 """How many keys are read at once, at one revision."""

@@ -16,12 +16,12 @@ from raftnode.client.cluster import Dispatcher
 from raftnode.client.errors import ClientClosed, ClientError, LockLost
 from raftnode.client.holding import now
 from raftnode.client.locking import LAST_S, HeldKey, Keeper, write_as_holder
+from raftnode.client.store import Store
 from raftnode.client.transport import Deadline
 from raftnode.wire import kv
 
 if TYPE_CHECKING:
     from raftnode.client.async_network import AsyncioNetwork
-    from raftnode.client.store import Store
 
 LOOK_S: Final = 1.0
 """How often to look at the clock: timers do not count the time in which the machine was suspended."""

@@ -12,17 +12,14 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable
 from threading import TIMEOUT_MAX, Lock, RLock
-from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
+from typing import Generic, Protocol, TypeVar
 from weakref import ref
 
 from raftnode.client.errors import ClientError
-from raftnode.client.transport import forks
-
-if TYPE_CHECKING:
-    from raftnode.client.fanout import Answers
-    from raftnode.client.session import WriteSession
-    from raftnode.client.transport import Deadline
-    from raftnode.wire.client import StatusResult
+from raftnode.client.fanout import Answers
+from raftnode.client.session import WriteSession
+from raftnode.client.transport import Deadline, forks
+from raftnode.wire.client import StatusResult
 
 T = TypeVar("T")
 

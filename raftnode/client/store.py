@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
 from raftnode.client.activity import log_warning
 from raftnode.client.arguments import Duration, Text, as_bytes, check_callback, check_integer, check_seconds
@@ -12,15 +12,13 @@ from raftnode.client.copying import Copy, OnChange
 from raftnode.client.errors import NotDone
 from raftnode.client.iterators import ChangeQueue
 from raftnode.client.lag import LagMonitor
+from raftnode.client.network import ClientNetwork
 from raftnode.client.reading import PartReader, expect
+from raftnode.client.sharing import CallPermit, Signal, Turns
 from raftnode.client.transport import Deadline
 from raftnode.client.watching import WatchReader
 from raftnode.wire import kv
 from raftnode.wire.client import Consistency, Read, ReadResult, Request, Written
-
-if TYPE_CHECKING:
-    from raftnode.client.network import ClientNetwork
-    from raftnode.client.sharing import CallPermit, Signal, Turns
 
 T = TypeVar("T")
 R = TypeVar("R")

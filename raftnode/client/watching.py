@@ -3,19 +3,17 @@
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from raftnode.client.cluster import Dispatcher
 from raftnode.client.errors import ClientClosed, NotDone
+from raftnode.client.fanout import Answers
 from raftnode.client.lag import NO_LEADER, LagMonitor
 from raftnode.client.long_poll import LongPoll
 from raftnode.client.reading import LATE_S, ChangeReader, expect
 from raftnode.client.transport import Deadline
 from raftnode.wire import kv
 from raftnode.wire.client import Consistency, Read, ReadResult
-
-if TYPE_CHECKING:
-    from raftnode.client.cluster import Dispatcher
-    from raftnode.client.fanout import Answers
 
 GAP_S: Final = 1.0
 """How long to wait for the other nodes before a gap is reported. Their answers may be large."""

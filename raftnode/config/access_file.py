@@ -23,6 +23,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
+import tomli_w
+
 from raftnode.config.settings import SettingsError, parse_toml, read_file, unknown
 from raftnode.wire.address import parse_node_name
 from raftnode.wire.files import open_regular
@@ -137,8 +139,6 @@ class AccessList:
 
 def render_token(token: Token) -> str:
     """Return the section for a token, to be added at the end of the file."""
-    import tomli_w
-
     found = token.identity
     entry: dict[str, Any] = {"name": found.name, "sha256": token.sha256, "roles": list(found.roles)}
     if found.prefixes:

@@ -20,6 +20,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
+import tomli_w
+
 from raftnode.config import data_files
 from raftnode.config.errors import NotFound, RefusedError
 from raftnode.config.settings import SettingsError, one_of, parse_toml, read_file, unknown, whole_number
@@ -221,8 +223,6 @@ def move_away(data_dir: Path) -> str:
 
 def render(name: str, cluster_id: str, nodes: Sequence[ClusterNode]) -> str:
     """Return the text of a new cluster file, with the data directories as they are in `nodes`."""
-    import tomli_w
-
     tables = [
         {"id": node.id, "name": node.name, "address": node.address, "data_dir": str(node.data_dir)}
         | ({} if node.kind == "voter" else {"kind": node.kind})

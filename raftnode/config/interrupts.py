@@ -6,7 +6,9 @@ program has handled the signal, and run the next step of its script.
 
 import contextlib
 import os
+import signal
 import sys
+import time
 from collections.abc import Callable, Iterator
 from typing import Final, NoReturn
 
@@ -39,8 +41,6 @@ def die_by_sigint() -> NoReturn:
 
     Standard output is not flushed: its reader may have stopped, and an interrupted write would be repeated.
     """
-    import signal
-
     if signal.getsignal(signal.SIGINT) != signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.SIG_DFL)
     if sys.stderr is not None:
@@ -56,10 +56,6 @@ def interruptible() -> Iterator[None]:
 
     Ignored signals stay ignored, such as SIGHUP under nohup(1).
     """
-    # Loaded only when it is needed, because this takes a twentieth of a short command's time.
-    import signal
-    import time
-
     last = float("-inf")
 
     def interrupt(number: int, _frame: object) -> None:
@@ -84,8 +80,6 @@ def interruptible() -> Iterator[None]:
 @contextlib.contextmanager
 def uninterrupted() -> Iterator[None]:
     """Delay signals until the end of the block, which must be short."""
-    import signal
-
     before = signal.pthread_sigmask(signal.SIG_BLOCK, ())
     try:
         signal.pthread_sigmask(signal.SIG_BLOCK, (signal.SIGINT, signal.SIGTERM, signal.SIGHUP))

@@ -7,6 +7,7 @@ Python's own streams then lose data without an error.
 import errno
 import io
 import os
+import select
 import sys
 from collections.abc import Callable
 from typing import TYPE_CHECKING, NoReturn
@@ -75,8 +76,6 @@ def write_all(descriptor: int, data: "ReadableBuffer") -> None:
 
 def _wait(descriptor: int, *, writes: bool) -> None:
     """Wait until a non-blocking descriptor is ready, or has an error to report."""
-    import select
-
     poll = select.poll()
     poll.register(descriptor, select.POLLOUT if writes else select.POLLIN)
     poll.poll()

@@ -2,6 +2,7 @@
 
 import fcntl
 import os
+import socket
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -55,8 +56,5 @@ def notify(*lines: str, environment: Mapping[str, str] = os.environ) -> None:
     address = environment.get("NOTIFY_SOCKET", "")
     if not address:
         return
-    # Loaded here because it takes time, and commands that only lock a directory do not need it.
-    import socket
-
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as endpoint:
         endpoint.sendto("\n".join(lines).encode(), f"\0{address[1:]}" if address[0] == "@" else address)

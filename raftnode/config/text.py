@@ -7,6 +7,7 @@ visible effect, so two different texts would look the same. There they are shown
 
 import re
 from collections.abc import Callable, Iterable
+from shlex import quote as quote_printable
 from typing import Final
 
 
@@ -49,8 +50,6 @@ def quote(text: object) -> str:
     Unprintable characters become $'\\ooo', which bash, zsh and ksh read. The word raftctl is quoted too, because in
     messages it begins a command.
     """
-    from shlex import quote as quote_printable
-
     word = str(text)
     if word.isprintable():
         return "'raftctl'" if word == "raftctl" else quote_printable(word)

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from itertools import count
 from pathlib import Path
 from typing import IO, Final, Generic, TypeVar
+from unittest.mock import patch
 
 from raftnode.core.storage import LogStorage
 from raftnode.testing.conformance import check_log_storage
@@ -38,8 +39,6 @@ def check_file_storage(
 
     Raises as `check_log_storage()` does, with a note of what was fsynced before the last crash. Linux only.
     """
-    from unittest.mock import patch
-
     with tempfile.TemporaryDirectory() as path:
         disk = _Disk(Path(path).resolve(), open_at, close)
         try:

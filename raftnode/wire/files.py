@@ -6,6 +6,7 @@ import re
 import stat
 from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from functools import cache
+from shlex import quote
 from typing import Any, BinaryIO, Final
 
 
@@ -63,9 +64,6 @@ def exposure(path: str, found: os.stat_result) -> str:
     is_roots = found.st_uid == 0
     if not mode & (0o037 if is_roots else 0o077):
         return ""
-    # Only errors need it, and every command with credentials loads this module.
-    from shlex import quote
-
     is_root = os.geteuid() == 0
     if os.statvfs(path).f_flag & os.ST_RDONLY:
         group = "" if is_root else " and fsGroup"

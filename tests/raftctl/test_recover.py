@@ -166,7 +166,7 @@ def test_a_file_that_the_node_removes_meanwhile_makes_no_directory_unusable(
             raise MissingFileError("cannot open a segment: No such file or directory")
         return None
 
-    monkeypatch.setattr("raftnode.storage.replay.find_extent", find_late)
+    monkeypatch.setattr("raftctl.inspect.survivors.find_extent", find_late)
     (found,) = recover(cli, data_dir)["directories"]
     assert (found["state"], len(looks)) == ("whole", 2)
 

@@ -538,7 +538,7 @@ def test_a_restore_that_cannot_leave_settings_says_so(
         raise StorageError("No space left on device")
 
     with monkeypatch.context() as patched:
-        patched.setattr("raftnode.storage.format.leave_template", refuse)
+        patched.setattr("raftctl.commands.snapshot.restore.leave_template", refuse)
         got = cli(f"snapshot restore {snapshot} -f {cluster_file} --name m1")
     assert got.code == 1
     assert "is restored and whole, but has no node.toml" in got.err

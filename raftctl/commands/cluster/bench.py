@@ -2,10 +2,21 @@
 
 import os
 import sys
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
+from raftctl.commands.cluster.figures import SCHEMA, Earlier, Figures, histogram_lines, ratios, read_earlier
+from raftctl.commands.cluster.load import (
+    PREFIX,
+    Load,
+    Nodes,
+    benchmark_failed,
+    delete_each,
+    each_key,
+    put_each,
+    run_load,
+)
 from raftctl.commands.kv.store import CONSISTENCY, read
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_text, positive_duration
@@ -15,10 +26,6 @@ from raftnode.config.errors import CommandError, NotAllowedError
 from raftnode.config.interrupts import tell_if_interrupted
 from raftnode.wire.counted import counted
 from raftnode.wire.kv import VALUE_BYTES_MAX, List, ListResult
-
-if TYPE_CHECKING:
-    from raftctl.commands.cluster.figures import Earlier, Figures
-    from raftctl.commands.cluster.load import Load
 
 CONNECTIONS_MAX: Final = 1000
 KEYS_MAX: Final = 10_000_000
@@ -76,9 +83,6 @@ def bench(
 
     Example: raftctl cluster bench --op put --connections 100 --seconds 5 -o json
     """
-    from raftctl.commands.cluster.figures import SCHEMA, read_earlier
-    from raftctl.commands.cluster.load import PREFIX, Load, Nodes, benchmark_failed, each_key, put_each, run_load
-
     earlier = None if compare is None else read_earlier(compare)
     with ctx.cluster() as cluster:
         view = view_with_leader(cluster)
@@ -118,9 +122,7 @@ def bench(
     _emit(ctx, load, figures, earlier)
 
 
-def _emit(ctx: CommandContext, load: "Load", figures: "Figures", earlier: "Earlier | None") -> None:
-    from raftctl.commands.cluster.figures import SCHEMA, histogram_lines, ratios
-
+def _emit(ctx: CommandContext, load: Load, figures: Figures, earlier: Earlier | None) -> None:
     asked = {**load._asdict(), "value_bytes": len(load.value), "tls": ctx.trust is not None}
     del asked["value"]
     record: dict[str, Any] = {**asked, **figures.record()}
@@ -148,8 +150,6 @@ def _emit(ctx: CommandContext, load: "Load", figures: "Figures", earlier: "Earli
 
 def _remove_keys(ctx: CommandContext, guard: ClusterGuard, keys: int, *, settled: bool) -> None:
     """Remove the benchmark's keys. Unless `settled`, repeat until none is left: unanswered requests may still write."""
-    from raftctl.commands.cluster.load import PREFIX, Nodes, delete_each, each_key
-
     try:
         with ctx.cluster() as cluster:
             while True:

@@ -5,6 +5,8 @@ from typing import Annotated
 from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import CHECK
+from raftctl.diagnosis.diagnose import HEALTH, run_check
+from raftctl.diagnosis.gather import look
 from raftctl.output.report import Report
 from raftctl.view.cluster_view import HEALTHY
 from raftctl.view.take import take_view
@@ -31,9 +33,6 @@ def health(ctx: CommandContext, *, check: Annotated[bool, CHECK] = False) -> Non
     Example: raftctl cluster health || notify-the-operator
     """
     if check:
-        from raftctl.diagnosis.diagnose import HEALTH, run_check
-        from raftctl.diagnosis.gather import look
-
         run_check(ctx, look, HEALTH)
     with ctx.cluster() as cluster:
         view = take_view(cluster)

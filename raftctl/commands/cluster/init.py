@@ -6,6 +6,7 @@ import shutil
 from contextlib import nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
+from uuid import uuid4
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
@@ -17,6 +18,7 @@ from raftnode.config import paths
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, render
 from raftnode.config.errors import CommandError, RefusedError, UsageError
 from raftnode.config.text import quote
+from raftnode.storage.format import format_node
 from raftnode.wire.address import is_loopback, parse_member_address, parse_node_name
 
 if TYPE_CHECKING:
@@ -93,8 +95,6 @@ def _plan(directory: str, name: str | None, nodes: int, host: str, base_port: in
             f"{nodes} ports from there must be at most 65535",
             f"give 1 to {65536 - nodes}, or leave it out for 7001",
         )
-    from uuid import uuid4
-
     base = re.sub(r"[^A-Za-z0-9_.-]+", "-", os.path.basename(os.path.abspath(directory))).strip("._-")
     cluster = name if name is not None else base[:63] or "raft"
     try:
@@ -141,8 +141,6 @@ def _make(plan: ClusterFile, pki: "Pki | None", *, turn_tls_off: bool) -> None:
 
 
 def _format(plan: ClusterFile, node: ClusterNode) -> None:
-    from raftnode.storage.format import format_node
-
     assert node.data_dir is not None, "each node of the plan has one"
     try:
         format_node(plan, node.name, plan.path.parent / node.data_dir)

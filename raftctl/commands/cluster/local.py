@@ -56,6 +56,8 @@ from raftnode.config.interrupts import tell_if_interrupted
 from raftnode.config.lost_data import AS_NEW_MEMBER, MOUNT, format_command
 from raftnode.config.paths import exists
 from raftnode.config.text import quote
+from raftnode.storage.ownership import denials_explained
+from raftnode.storage.witnesses import is_without_data
 from raftnode.wire.address import same_address
 from raftnode.wire.files import expand_home
 
@@ -167,8 +169,6 @@ def _on_this_machine(
     ctx: CommandContext, file: ClusterFile, picked: Sequence[ClusterNode], *, is_named: bool
 ) -> tuple[ClusterNode, ...]:
     """Return the nodes that this machine can start. Raises NotFound if there are none, or a named one is not here."""
-    from raftnode.storage.witnesses import is_without_data
-
     copies = [n for n in made_for_other_machines(file) if n in picked and not lock_held(n.data_path)]
     here = tuple(n for n in nodes_here(file, picked) if n not in copies)
     away = [n for n in picked if n not in here]
@@ -213,9 +213,6 @@ def _if_it_is_here(file: ClusterFile, node: ClusterNode) -> str:
 
 def _check_data(file: ClusterFile, nodes: Sequence[ClusterNode]) -> None:
     """Raise NotFound for a node that has no data directory, before any is started."""
-    from raftnode.storage.ownership import denials_explained
-    from raftnode.storage.witnesses import is_without_data
-
     with denials_explained():
         node = next((n for n in nodes if is_without_data(Path(n.data_path))), None)
     if node is None:

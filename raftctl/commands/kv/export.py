@@ -12,6 +12,7 @@ from raftctl.commands.kv.input_file import Copy
 from raftctl.commands.kv.parts import read_with_ttls
 from raftctl.commands.kv.store import resolve_prefix
 from raftctl.commands.kv.values import decode_key
+from raftctl.commands.snapshot.files import opened, read_snapshot, read_standard_input
 from raftctl.inspect.snapshot_contents import keys_needed, read_ttls, store_parts
 from raftctl.output.text import escape_key
 from raftnode.client.transport import Deadline
@@ -119,8 +120,6 @@ def _as_file(snapshot: str) -> Iterator[str]:
     if snapshot != "-":
         yield snapshot
         return
-    from raftctl.commands.snapshot.files import read_standard_input
-
     with closing(Copy()) as copy:
         # The copy stops at the first wrong block.
         read_standard_input(copy=copy.append)
@@ -128,8 +127,6 @@ def _as_file(snapshot: str) -> Iterator[str]:
 
 
 def _from_snapshot(ctx: CommandContext, file: str, name: str, prefix: bytes, writer: ExportWriter) -> None:
-    from raftctl.commands.snapshot.files import opened, read_snapshot
-
     checked = read_snapshot(ctx, file)
     if machine := checked.contents.machine:
         raise keys_needed(name, machine, "give a snapshot of the key-value store")

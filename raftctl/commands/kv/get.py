@@ -1,7 +1,7 @@
 """raftctl kv get."""
 
 import sys
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
@@ -11,9 +11,7 @@ from raftctl.commands.kv.values import HEX, decode_key, get_command, pair_record
 from raftctl.output.text import escape_bytes, escape_key, human_duration
 from raftnode.config.errors import NotFound, UsageError
 from raftnode.wire import kv
-
-if TYPE_CHECKING:
-    from raftnode.wire.client import KeyTtl
+from raftnode.wire.client import GetTtl, KeyTtl
 
 
 @command("kv get", connects=True)
@@ -90,17 +88,15 @@ def _present(
     return item, time
 
 
-def _time_of(ctx: CommandContext, item: kv.KeyValue) -> "KeyTtl | None":
+def _time_of(ctx: CommandContext, item: kv.KeyValue) -> KeyTtl | None:
     """Return the TTL of a write; None if it is not the key's last write. Raises CommandError."""
     with ctx.cluster() as cluster:
         time = _read_ttl(cluster, item.key, with_value=False)
     return time if time and time.item and time.item.mod_revision == item.mod_revision else None
 
 
-def _read_ttl(cluster: Cluster, key: bytes, *, with_value: bool) -> "KeyTtl | None":
+def _read_ttl(cluster: Cluster, key: bytes, *, with_value: bool) -> KeyTtl | None:
     """Return a key with its TTL; None if the leader is too old for that. Raises CommandError."""
-    from raftnode.wire.client import GetTtl
-
     try:
         return cluster.call(GetTtl(0, key, with_value))
     except UsageError as error:
@@ -109,7 +105,7 @@ def _read_ttl(cluster: Cluster, key: bytes, *, with_value: bool) -> "KeyTtl | No
         return None
 
 
-def _emit_report(ctx: CommandContext, item: kv.KeyValue, shown: str, time: "KeyTtl | None") -> None:
+def _emit_report(ctx: CommandContext, item: kv.KeyValue, shown: str, time: KeyTtl | None) -> None:
     # Loaded here because it takes time, and most calls print only the value.
     from raftctl.output.report import Column, Report
 

@@ -5,20 +5,18 @@ result yet whenever the dispatcher sends one of them.
 """
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, TypeVar, cast
+from typing import TypeVar, cast
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
 from raftnode.client.blocking import BlockingNetwork
 from raftnode.client.cluster import Dispatcher
 from raftnode.client.connection import Connection
+from raftnode.client.long_poll import LongPoll
 from raftnode.client.session import WRITES_AHEAD_MAX
 from raftnode.client.transport import Deadline
 from raftnode.wire import kv
 from raftnode.wire.client import UNKNOWN, Failed, OpenSession, Request, Write, Written
-
-if TYPE_CHECKING:
-    from raftnode.client.long_poll import LongPoll
 
 T = TypeVar("T")
 
@@ -53,7 +51,7 @@ class Pipeline(BlockingNetwork):
         return [self._results[write.sequence] for write in self._writes]
 
     async def call(
-        self, address: str, request: Request[T], deadline: Deadline, dial_s: float, poll: "LongPoll | None" = None
+        self, address: str, request: Request[T], deadline: Deadline, dial_s: float, poll: LongPoll | None = None
     ) -> T | Failed:
         """See `BlockingNetwork`. The answer to a write is a failure if any write has failed."""
         if not isinstance(request, Write):

@@ -22,9 +22,10 @@ from raftnode.config.errors import (
     UnknownOutcomeError,
     UsageError,
 )
+from raftnode.config.interrupts import Interrupted
 from raftnode.config.text import did_you_mean
 from raftnode.wire import kv
-from raftnode.wire.client import Consistency, Read
+from raftnode.wire.client import Consistency, EvaluateWrite, Read
 
 R = TypeVar("R")
 
@@ -164,8 +165,6 @@ def write(ctx: CommandContext, key: bytes, change: kv.KvCommand, expected: type[
         try:
             result = cluster.write(kv.encode(change)).result
         except KeyboardInterrupt:
-            from raftnode.config.interrupts import Interrupted
-
             look = f"see: {get_command(key)}"
             raise Interrupted("interrupted", "the write may have been done, or may still be", look) from None
     return kv_result(result, expected, key)
@@ -173,8 +172,6 @@ def write(ctx: CommandContext, key: bytes, change: kv.KvCommand, expected: type[
 
 def evaluate(cluster: Cluster, key: bytes, change: kv.KvCommand) -> bytes:
     """Return the encoded result that `change` of a key would have now, and write nothing. Raises CommandError."""
-    from raftnode.wire.client import EvaluateWrite
-
     command = kv.encode(change)
     # Only 0.1.0 reports no TLS status. It would hang up if asked to evaluate a write, so this program does that.
     # It knows only basic commands.

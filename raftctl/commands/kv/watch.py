@@ -4,13 +4,15 @@ import math
 from collections.abc import Callable
 from functools import partial
 from itertools import zip_longest
-from typing import TYPE_CHECKING, Annotated, TypeVar
+from typing import Annotated, TypeVar
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster, command_error
 from raftctl.commands.kv.store import read, resolve_prefix
 from raftctl.commands.kv.values import HEX, ValueCells, change_record, decode_key, kv_result
+from raftctl.commands.kv.watch_program import Program
+from raftctl.commands.kv.watch_state import StateFile
 from raftctl.commands.patience import Patience
 from raftctl.commands.programs import tell_systemd
 from raftctl.output.output import note
@@ -23,9 +25,6 @@ from raftnode.client.watching import WatchReader
 from raftnode.config.errors import UsageError
 from raftnode.wire import kv
 from raftnode.wire.client import Read
-
-if TYPE_CHECKING:
-    from raftctl.commands.kv.watch_program import Program
 
 Event = kv.Change | Gap
 R = TypeVar("R")
@@ -104,11 +103,9 @@ def watch(
 
 def _program(
     ctx: CommandContext, words: tuple[str, ...], *, latest: bool, keep_going: bool, hex_: bool
-) -> "Program | None":
+) -> Program | None:
     """Return what runs COMMAND, if there is one. Raises CommandError."""
     if words:
-        from raftctl.commands.kv.watch_program import Program
-
         return Program(ctx, words, keep_going=keep_going, hex_=hex_)
     if latest or keep_going:
         raise UsageError(
@@ -131,8 +128,6 @@ def _begin(cluster: Cluster, prefix: bytes, after: int | None, state: str | None
     now = kv_result(answer.result, kv.ListResult).revision
     if state is None:
         return now, lambda _: None
-    from raftctl.commands.kv.watch_state import StateFile
-
     file = StateFile(state, cluster.cluster_id, prefix)
     if (saved := file.load(answer.applied_index)) is not None:
         return saved, file.save
@@ -198,7 +193,7 @@ def _show(ctx: CommandContext, values: ValueCells, show: Callable[[bytes], str],
         values.note()
 
 
-def _run(program: "Program", prefix: bytes, event: Event) -> None:
+def _run(program: Program, prefix: bytes, event: Event) -> None:
     if isinstance(event, Gap):
         note(f"{_missing(event)}: running the command with RAFT_OP=gap")
         program.run("gap", prefix, event.through, b"")

@@ -5,6 +5,7 @@ import os
 import signal
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from tempfile import TemporaryFile
 from typing import BinaryIO, Final
 
 from raftctl.cli.context import CommandContext
@@ -77,8 +78,6 @@ def _unnamed_file() -> BinaryIO:
     try:
         return open(memory_file("value"), "rb")
     except OSError:
-        from tempfile import TemporaryFile
-
         return TemporaryFile()
 
 

@@ -8,6 +8,10 @@ from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.commands.kv.store import read
 from raftctl.commands.kv.values import decode_key, key_record
+from raftctl.commands.lock.advice import about_key, highest_slot, permanence
+from raftctl.commands.lock.running import Runner
+from raftctl.commands.lock.signals import Signals
+from raftctl.commands.lock.terms import Terms
 from raftctl.output.report import Report
 from raftctl.output.text import bytes_field, duration, escape_bytes, escape_key, positive_duration
 from raftnode.client.holding import GRACE_S, TTL_S, TTL_S_MAX, grace_max
@@ -15,6 +19,7 @@ from raftnode.config.errors import NotFound, UsageError
 from raftnode.config.text import quote
 from raftnode.config.values import format_duration
 from raftnode.wire import kv
+from raftnode.wire.slots import slot_keys
 
 SLOTS_MAX: Final = 100
 
@@ -149,10 +154,6 @@ def _run(
     *,
     again: bool,
 ) -> None:
-    from raftctl.commands.lock.running import Runner
-    from raftctl.commands.lock.signals import Signals
-    from raftctl.commands.lock.terms import Terms
-
     if ttl > TTL_S_MAX:
         raise UsageError(
             f"--ttl cannot be {format_duration(ttl)}",
@@ -186,9 +187,6 @@ def _run(
 
 def _show(ctx: CommandContext, key: bytes, slots: int) -> None:
     """Print who has a lock, or its slots. Raises NotFound if it is free."""
-    from raftctl.commands.lock.advice import about_key, highest_slot, permanence
-    from raftnode.wire.slots import slot_keys
-
     with ctx.cluster() as cluster:
         found = [read(cluster, kv.Get(one), kv.GetResult, "linearizable")[0] for one in slot_keys(key, slots)]
         held = [result.item for result in found if result.item is not None]

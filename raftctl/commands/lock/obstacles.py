@@ -12,6 +12,7 @@ from raftnode.client import errors as client
 from raftnode.config.errors import CommandError
 from raftnode.config.text import printable
 from raftnode.wire.client import ErrorCode
+from raftnode.wire.codes import Refusal
 
 OUTAGE_CODES: Final = ("E_UNREACHABLE", "E_NO_LEADER", "E_UNKNOWN")
 """These errors alternate during one outage, so they are reported as one."""
@@ -19,9 +20,6 @@ OUTAGE_CODES: Final = ("E_UNREACHABLE", "E_NO_LEADER", "E_UNKNOWN")
 
 def is_temporary(error: CommandError) -> bool:
     """Return whether this error can pass while the command line, its credentials and all versions stay the same."""
-    # Loaded only after an error, so that a command that succeeds starts faster.
-    from raftnode.wire.codes import Refusal
-
     match error.__cause__:
         case client.NoNodeAnswers(failures=failures) if failures:
             return not all(isinstance(failure, client.UnknownProtocol) for failure in failures.values())

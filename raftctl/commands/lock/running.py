@@ -16,6 +16,7 @@ from raftctl.commands.lock.signals import Signals
 from raftctl.commands.lock.terms import Terms
 from raftctl.commands.programs import TEMPORARY_ERRNOS, explained, tell_systemd
 from raftctl.local.process_tree import ProcessTree, can_see_processes, check_program
+from raftctl.output.formats import json_text
 from raftctl.output.output import note
 from raftctl.output.text import escape_key
 from raftnode.client.blocking import run
@@ -93,8 +94,6 @@ class Runner:
 
     def _report_loss(self, error: LockLostError) -> None:
         if self._ctx.output.structured:
-            from raftctl.output.formats import json_text
-
             note(json_text(error.record()))
         else:
             self._ctx.note(*error.lines())

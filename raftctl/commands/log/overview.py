@@ -3,6 +3,8 @@
 from collections.abc import Iterator, Mapping
 from typing import Annotated, Any, Final
 
+from msgspec import structs, to_builtins
+
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.commands.log.source import NODE, LogSource, from_first, log_source
@@ -16,6 +18,7 @@ from raftctl.view.cluster_view import Member
 from raftctl.view.take import take_view
 from raftnode.config.errors import ConditionFalse
 from raftnode.config.text import printable
+from raftnode.storage.inspect import DataDirReader
 from raftnode.wire.counted import counted
 
 INFO_COLUMNS: Final = (
@@ -212,10 +215,6 @@ def verify(
     Example: raftctl log verify --data-dir demo/data/n1
     """
     with storage_errors():
-        from msgspec import structs, to_builtins
-
-        from raftnode.storage.inspect import DataDirReader
-
         with DataDirReader(data_dir) as look:
             found = look.verify()
         damage = list(found.damage)

@@ -6,6 +6,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from typing import Any, Final, TypeVar
 
+from raftctl.bundle.recording import Recording
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
@@ -180,8 +181,6 @@ def _named(view: View, place: str) -> Member:
 @contextmanager
 def _bundled(ctx: CommandContext, file: str, node: str) -> Iterator[LogSource]:
     """Give the log of a node in a bundle."""
-    from raftctl.bundle.recording import Recording
-
     recording = Recording(file)
     with Cluster(recording.endpoints, Deadline(ctx.timeout), recording=recording) as cluster:
         view = take_view(cluster, ROUND_S)

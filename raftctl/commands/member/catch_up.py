@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from raftctl.cli.context import CommandContext
@@ -13,6 +14,7 @@ from raftctl.view.take import POLL_S, as_leader_sees
 from raftnode.client.cluster import EXPLAIN_S
 from raftnode.client.fanout import ask_all
 from raftnode.client.transport import Deadline
+from raftnode.config.cluster_file import join_command
 from raftnode.config.errors import (
     CommandError,
     ConflictError,
@@ -32,8 +34,6 @@ from raftnode.wire.client import GetStatus, MemberAction, MemberOperation
 from raftnode.wire.counted import counted
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
     from raftnode.client.trust import Trust
 
 STRANGER_S: Final = 1.0
@@ -123,7 +123,7 @@ def check_stranger(view: View, address: str, trust: "Trust | None", member: int 
 
 
 def change_when_caught_up(
-    change: MemberChange, view: View, member: Member, again: str, *, added: bool, data_dir: "Path | None" = None
+    change: MemberChange, view: View, member: Member, again: str, *, added: bool, data_dir: Path | None = None
 ) -> bool:
     """Make a change that gives a learner a vote, once it has caught up. Return whether this changed anything.
 
@@ -245,7 +245,7 @@ def progress_text(view: View, member: Member) -> str:
     return f"{member.name} has {member.match_index or 0} of {counted(view.commit_index, 'entry')}{silent}"
 
 
-def certificate_hint(ctx: CommandContext, name: str, cluster_file: "Path | None" = None) -> list[str]:
+def certificate_hint(ctx: CommandContext, name: str, cluster_file: Path | None = None) -> list[str]:
     """Return the lines with the command that makes the new node's certificate, if the nodes use TLS."""
     if ctx.trust is None:
         return []
@@ -255,12 +255,9 @@ def certificate_hint(ctx: CommandContext, name: str, cluster_file: "Path | None"
 
 
 def start_hint(
-    ctx: CommandContext, view: View, name: str, address: str, data_dir: "Path | None" = None, *, added: bool
+    ctx: CommandContext, view: View, name: str, address: str, data_dir: Path | None = None, *, added: bool
 ) -> list[str]:
     """Return the lines with the command that starts the new node on its machine."""
-    # Loading this takes a third of the time that is available to complete a member's name.
-    from raftnode.config.cluster_file import join_command
-
     there = [m.address for m in view.members if m.up and m.address != address]
     join = f"  {join_command(there, name, address, data_dir)}"
     start = f"  raftnode run --data-dir {quote(data_dir or 'DIR')}"

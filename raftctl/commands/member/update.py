@@ -23,6 +23,9 @@ from raftctl.output.text import escape_text
 from raftctl.view.cluster_view import find_one_member
 from raftctl.view.take import as_leader_sees
 from raftnode.config.errors import NotFound, RefusedError
+from raftnode.storage.data_dir import DataDir
+from raftnode.storage.inspect import DataDirReader
+from raftnode.storage.moves import Move, current_address, read_moves, save_moves
 from raftnode.wire.address import same_address
 
 
@@ -40,9 +43,6 @@ def _write_address(
     ctx: CommandContext, data_dir: str, which: str, address: str, *, dry_run: bool
 ) -> tuple[dict[str, Any], str]:
     """Write the address into one data directory. Return the result, as JSON and as a line."""
-    from raftnode.storage.data_dir import DataDir
-    from raftnode.storage.moves import Move, current_address, read_moves, save_moves
-
     # Opening takes the lock: a running node has already read the addresses.
     with storage_errors(), closing(DataDir.open(data_dir)) as opened:
         members, moves = _members(opened), read_moves(data_dir)
@@ -66,8 +66,6 @@ def _write_address(
 
 def _members(opened: Any) -> list[dict[str, Any]]:
     """Return the members that a node will know when it starts, as JSON."""
-    from raftnode.storage.inspect import DataDirReader
-
     with DataDirReader(opened.path) as reader:
         known = reader.members_before(reader.wal.last_index + 1) or opened.identity.configuration
     groups = members_record(known).values()

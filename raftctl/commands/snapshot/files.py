@@ -26,10 +26,25 @@ from raftctl.view.cluster_view import View
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.errors import CommandError, InternalError, NotFound, UsageError
 from raftnode.config.interrupts import interruptible
+from raftnode.storage.filesystem import RealFilesystem
+from raftnode.storage.inspect import check_place
+from raftnode.storage.restore import restore_data_dir
+from raftnode.storage.snapshot_file import (
+    BLOCK,
+    CHUNK_BYTES_MAX,
+    MAGIC,
+    TIME_BYTES,
+    BlockReader,
+    Malformed,
+    SnapshotDamaged,
+    read_head,
+)
+from raftnode.storage.snapshots import SnapshotStore
 from raftnode.wire.address import parse_node_name
 from raftnode.wire.calls import MachineHeader
 from raftnode.wire.entries import FEATURE_LEVEL
 from raftnode.wire.frame import FrameError
+from raftnode.wire.peer import encode_member_context
 
 FILE: Final = Arg("SNAPSHOT", "A snapshot file, from snapshot save or from a data directory; - reads standard input.")
 STANDARD_INPUT: Final = "-"
@@ -55,11 +70,6 @@ def opened(file: str | None, data_dir: str | None = None) -> Iterator[tuple[Any,
         )
     name_cause = nullcontext() if file is None else name_alteration(file, partial(_lacks_bytes, file))
     with name_cause, storage_errors():
-        from raftnode.storage.filesystem import RealFilesystem
-        from raftnode.storage.inspect import check_place
-        from raftnode.storage.snapshot_file import read_head
-        from raftnode.storage.snapshots import SnapshotStore
-
         fs = RealFilesystem()
         if file is not None:
             stored = read_head(file, fs)
@@ -77,16 +87,6 @@ def opened(file: str | None, data_dir: str | None = None) -> Iterator[tuple[Any,
 
 def _lacks_bytes(file: str) -> bool:
     """Whether a damaged snapshot lacks bytes: its head and end are valid, but its blocks do not fit between them."""
-    from raftnode.storage.filesystem import RealFilesystem
-    from raftnode.storage.snapshot_file import (
-        BLOCK,
-        CHUNK_BYTES_MAX,
-        MAGIC,
-        TIME_BYTES,
-        SnapshotDamaged,
-        read_head,
-    )
-
     try:
         size = read_head(file, RealFilesystem()).size_bytes
     except SnapshotDamaged:
@@ -125,8 +125,6 @@ def read_standard_input(
             "it is closed" if sys.stdin is None else "it is a terminal",
             "redirect it, or name a file",
         )
-    from raftnode.storage.snapshot_file import BlockReader, Malformed
-
     reader, digest, passage, stream = BlockReader(), hashlib.sha256(), Passage(), sys.stdin.buffer
 
     def chunks() -> Iterator[bytes]:
@@ -250,9 +248,6 @@ class Backups:
     def _last_index(self, path: str) -> int | None:
         """Return the last entry of a backup; None: it is damaged, or of another cluster."""
         with suppress(CommandError), storage_errors():
-            from raftnode.storage.filesystem import RealFilesystem
-            from raftnode.storage.snapshot_file import read_head
-
             head = read_head(path, RealFilesystem())
             return head.index if head.cluster_id == self.cluster_id else None
         return None
@@ -298,9 +293,6 @@ def restore_node(
     ctx: CommandContext, stored: Any, cluster: ClusterFile, node: ClusterNode, path: str, skip_indexes: int = 0
 ) -> None:
     """Make the data directory `path` of a node from a StoredSnapshot. Raises CommandError, and then leaves nothing."""
-    from raftnode.storage.restore import restore_data_dir
-    from raftnode.wire.peer import encode_member_context
-
     machine = machine_of(stored)
     with (
         interruptible(),

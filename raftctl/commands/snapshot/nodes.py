@@ -25,6 +25,7 @@ from raftnode.client.nodes import SILENT_S
 from raftnode.client.transport import Deadline
 from raftnode.config.errors import CommandError, Unreachable, UsageError
 from raftnode.config.values import rfc3339
+from raftnode.storage.snapshot_file import BlockWriter
 from raftnode.wire.client import ErrorCode, GetStatus, Request, SnapshotInfo
 
 T = TypeVar("T")
@@ -361,8 +362,6 @@ def _remarks(state: Rebuilt) -> list[str]:
 
 def _write(state: Rebuilt, created_at: str, write: Writer) -> int:
     """Write the state as a snapshot, and return its size."""
-    from raftnode.storage.snapshot_file import BlockWriter
-
     size = 0
 
     def add(data: bytes) -> None:

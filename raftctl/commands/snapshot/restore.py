@@ -18,6 +18,10 @@ from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.errors import InternalError, RefusedError, UsageError
 from raftnode.config.lost_data import check_never_ran
 from raftnode.config.text import quote
+from raftnode.storage.data_dir import DataDirError
+from raftnode.storage.format import leave_template
+from raftnode.storage.inspect import StorageError
+from raftnode.storage.restore import check_unused
 
 AHEAD_S_MAX: Final = 300
 """How far the time in an id may be ahead of this clock, because it may come from another machine."""
@@ -174,9 +178,6 @@ def _check_cluster(ctx: CommandContext, cluster: ClusterFile, old: str) -> None:
 
 
 def _check_unused(path: str) -> None:
-    from raftnode.storage.data_dir import DataDirError
-    from raftnode.storage.restore import check_unused
-
     with storage_errors():
         try:
             check_unused(path)
@@ -191,9 +192,6 @@ def _check_unused(path: str) -> None:
 
 def _leave_settings(path: str) -> None:
     """Leave a node.toml to edit, as raftnode format does."""
-    from raftnode.storage.format import leave_template
-    from raftnode.storage.inspect import StorageError
-
     try:
         leave_template(Path(path))
     except StorageError as error:

@@ -58,6 +58,7 @@ from raftnode.config.errors import (
     Unreachable,
     UsageError,
 )
+from raftnode.storage.snapshot_file import BlockReader, Malformed
 from raftnode.wire.client import (
     SNAPSHOT_LEASE_S,
     GetLog,
@@ -391,8 +392,6 @@ def _copy(
 
     Raises MemberLost, CannotGive, CommandError.
     """
-    from raftnode.storage.snapshot_file import BlockReader, Malformed
-
     reader = BlockReader()
     first = next(pieces)
     snapshot = first.snapshot

@@ -1,7 +1,9 @@
 """raftctl tls node, client, token, renew and revoke: make and revoke certificates and tokens."""
 
 import datetime
+import hashlib
 import re
+import secrets
 from collections.abc import Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import replace
@@ -129,9 +131,6 @@ def token(
 
     Example: raftctl tls token ci --role writer --prefix ci/ -f demo/cluster.toml
     """
-    import hashlib
-    import secrets
-
     authority = find_pki(cluster_file, pki)
     authority.check_exists()
     identity = client_identity("", name, role, prefix)

@@ -29,6 +29,8 @@ from raftnode.config.paths import exists
 from raftnode.config.system import machine_id
 from raftnode.config.text import quote, quote_path
 from raftnode.config.tls_path import recorded_tls_dir
+from raftnode.storage.data_dir import read_boots, read_identity
+from raftnode.storage.inspect import DataDirError, StorageError
 from raftnode.wire.address import is_loopback, parse_address
 from raftnode.wire.client import GetStatus, TlsStatus
 from raftnode.wire.hello import DENIED_CERTIFICATE, DENIED_NAME
@@ -301,9 +303,6 @@ def _credentials(pki: "Pki", *, revoked: bool = False) -> str:
 
 def _is_embedded(data_dir: str) -> bool | None:
     """Return whether a data directory on this machine is that of an embedded node; None: it does not show that."""
-    from raftnode.storage.data_dir import read_boots, read_identity
-    from raftnode.storage.inspect import DataDirError, StorageError
-
     try:
         if read_identity(data_dir).machine is not None:
             return True
