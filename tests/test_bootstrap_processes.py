@@ -13,8 +13,8 @@ import pytest
 import tomli_w
 
 from raftctl import main as raftctl_main
+from tests.support.paths import ROOT
 from tests.support.processes import READY_SECONDS, free_ports, python_module
-from tests.test_documents import ROOT
 
 THREE_NODE = ROOT / "examples" / "clusters" / "three-node"
 BOOTSTRAP = THREE_NODE / "bootstrap.sh"

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.paths import ROOT
 from tests.support.processes import free_ports
 from tests.support.scale import DEEP
 
-ROOT = Path(__file__).parents[1]
 EXTRAS = ("speed", "tls")
 
 pytestmark = [

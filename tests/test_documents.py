@@ -14,16 +14,15 @@ import typer
 from raftctl.cli import registry
 from raftctl.cli.parser import fill_bare, leading_options, parse
 from raftnode import commands as raftnode_commands
+from tests.support.documents import OPERATIONS, README, blocks, page_text
+from tests.support.paths import ROOT
 
-ROOT = Path(__file__).parents[1]
-README = (ROOT / "README.md").read_text()
 DOCUMENTS = sorted(
     page.relative_to(ROOT)
     for pattern in ("*.md", "examples/*/*.md", "tests/benchmarks/*.md")
     for page in ROOT.glob(pattern)
 )
 """The pages in Markdown."""
-OPERATIONS = ROOT / "man" / "raft-operations.7"
 SCRIPTS = sorted(ROOT.glob("examples/**/*.sh"))
 
 COMMAND = re.compile(r"(?<![\w.-])(raftctl|raftnode) ([^|;&)`\n]*)")
@@ -34,11 +33,6 @@ ARRAY = re.compile(r'"\$\{\w+\[@\]\}"')
 SUBSTITUTION = re.compile(r"\$\(\(?[^)]*\)?\)")
 
 
-def blocks(text: str, languages: str = r"\w+") -> list[str]:
-    """Return the fenced blocks of a page in Markdown."""
-    return re.findall(rf"^```(?:{languages})\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)
-
-
 def document_commands(text: str) -> Iterator[tuple[str, list[str]]]:
     """Give each command line that a page shows: in a block of shell, or as code in a sentence."""
     for line in "\n".join(blocks(text, "sh")).splitlines():
@@ -47,12 +41,6 @@ def document_commands(text: str) -> Iterator[tuple[str, list[str]]]:
     for code in re.findall(r"`([^`\n]+)`", prose):
         if code.startswith(("raftctl ", "raftnode ")):
             yield from commands_in(code)
-
-
-def page_text(page: Path) -> str:
-    """Return a manual page's source without its fonts and escapes."""
-    text = re.sub(r"\\f[BIR]", "", page.read_text())
-    return text.replace("\\-", "-").replace("\\&", "").replace("\\e", "\\")
 
 
 def page_lines(page: Path) -> list[str]:

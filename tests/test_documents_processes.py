@@ -14,9 +14,10 @@ import pytest
 import tomli_w
 
 from raftctl import main as raftctl_main
+from tests.support.documents import OPERATIONS, README, blocks, page_text
+from tests.support.paths import ROOT
 from tests.support.processes import ProcessCluster, free_ports, neighboring_ports, python_module, running_cluster
 from tests.support.scale import DEEP
-from tests.test_documents import OPERATIONS, README, ROOT, blocks, page_text
 
 INSTALL = """\
 python3 -m venv .venv && . .venv/bin/activate

@@ -18,8 +18,8 @@ import tomli_w
 
 from raftctl import main as raftctl_main
 from raftnode.client import Client
+from tests.support.paths import ROOT
 from tests.support.processes import READY_SECONDS, free_ports, neighboring_ports
-from tests.test_documents import ROOT
 
 CLUSTERS = ROOT / "examples" / "clusters"
 WHOLE_SCRIPT_SECONDS = 200.0

@@ -14,10 +14,8 @@ from typing import NamedTuple
 
 import pytest
 
-import raftnode
 from raftctl.cli import registry
-
-ROOT = Path(raftnode.__file__).parent.parent
+from tests.support.paths import ROOT
 
 OUTSIDE_WORLD = frozenset(
     {

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from tests.test_imports import ROOT
+from tests.support.paths import ROOT
 
 
 def _loaded_by(statement: str) -> set[str]:

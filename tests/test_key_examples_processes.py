@@ -13,9 +13,9 @@ import pytest
 
 from raftnode.client import Client
 from raftnode.wire import kv
+from tests.support.paths import ROOT
 from tests.support.processes import READY_SECONDS, running_cluster
 from tests.support.programs import started
-from tests.test_documents import ROOT
 
 
 class Place:

@@ -16,9 +16,9 @@ import pytest
 from raftctl import main as raftctl_main
 from raftnode.client.transport import Deadline
 from tests.faults.machines import PATIENCE, PORT, Machines, ip
+from tests.support.paths import ROOT
 from tests.support.processes import neighboring_ports
 from tests.support.programs import started
-from tests.test_documents import ROOT
 
 CLUSTERS = ROOT / "examples" / "clusters"
 PROGRAMS = Path(sys.executable).parent

@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from raftnode.metrics import describe
-from tests.test_documents import ROOT
+from tests.support.paths import ROOT
 
 MONITORING = ROOT / "examples" / "clusters" / "monitoring"
 PROMTOOL = shutil.which("promtool")

@@ -19,8 +19,7 @@ from raftctl.local import processes
 from raftnode.embedded import Machine, command
 from raftnode.embedded.version import version_of
 from tests.support.old_python import NAMES, output_of
-
-ROOT = Path(__file__).parents[1]
+from tests.support.paths import ROOT
 
 lazy_annotations = pytest.mark.skipif(sys.version_info < (3, 14), reason="this Python evaluates annotations at once")
 

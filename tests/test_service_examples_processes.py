@@ -19,8 +19,8 @@ import pytest
 
 from raftnode.client import Client
 from raftnode.client.transport import Deadline
+from tests.support.paths import ROOT
 from tests.support.processes import READY_SECONDS, ProcessCluster, running_cluster
-from tests.test_documents import ROOT
 
 SERVICES = ROOT / "examples" / "services"
 

@@ -546,6 +546,7 @@ class Replica:
                     answer(entry, outcome)
             if kind is _LEVEL and self.machine.snapshot_depends_on_level and self._has_snapshot():
                 # A restart must not begin with a snapshot of the old level, which may lack what this node has.
+                self.snapshots.stop_taking()
                 self.snapshots.take_at(run[-1].index)
 
 

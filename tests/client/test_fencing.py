@@ -8,7 +8,7 @@ import pytest
 from raftnode.client import Absent, Client, Conflict, Get, Lock, LockLost, NotAllowed, Put
 from raftnode.wire import client as wire
 from raftnode.wire import kv
-from tests.client.test_locks import KEY, change, has
+from tests.client.helpers import KEY, change, has
 from tests.support.fake_node import FakeCluster
 
 LARGE = b"x" * (kv.TRANSACT_READ_BYTES_MAX + 1)

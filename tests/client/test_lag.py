@@ -13,7 +13,7 @@ from raftnode.client import AsyncClient, Change, Client, Gap, NotDone
 from raftnode.client.transport import Deadline
 from raftnode.wire import client as wire
 from raftnode.wire import kv
-from tests.client.test_reading import put
+from tests.client.helpers import put
 from tests.support.fake_node import FakeCluster, Later, Reply
 
 CHECK_S = 0.02

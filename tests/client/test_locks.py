@@ -4,7 +4,7 @@ import asyncio
 import signal
 import threading
 import time
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
@@ -29,13 +29,11 @@ from raftnode.client import (
 from raftnode.client.holding import now
 from raftnode.client.key_contender import KeyContender
 from raftnode.client.shared_keeper import SharedKeeper
-from raftnode.client.transport import Deadline
 from raftnode.wire import client as wire
 from raftnode.wire import kv
+from tests.client.helpers import KEY, asynchronously, change, has, until
 from tests.support.fake_node import SILENCE, FakeCluster, Reply
 from tests.support.programs import in_threads, run_program
-
-KEY = b"cron/report"
 
 
 @pytest.fixture
@@ -52,23 +50,6 @@ def skip(monkeypatch: pytest.MonkeyPatch) -> Callable[[float], None]:
     monkeypatch.setattr("raftnode.client.shared_keeper.LOOK_S", 0.01)
     monkeypatch.setattr("raftnode.client.locking.CHECK_S", 0.01)
     return skipped.append
-
-
-def change(nodes: FakeCluster, command: kv.KvCommand) -> None:
-    """Change something as another client would."""
-    nodes.machine.apply(nodes.append(b"", "another client"), kv.encode(command))
-
-
-def has(nodes: FakeCluster, key: bytes) -> bytes | None:
-    record = nodes.machine.record(key)
-    return None if record is None else record.value
-
-
-def until(condition: Callable[[], object]) -> None:
-    """Wait until this is true."""
-    deadline = Deadline(30)
-    while not condition():
-        assert deadline.pause(0.005)
 
 
 def test_a_lock_has_one_holder_at_a_time(nodes: FakeCluster, client: Client) -> None:
@@ -240,14 +221,6 @@ def test_a_kept_key_is_removed_if_its_block_ends_while_it_is_created_again(
         change(nodes, kv.Delete(b"api/h1"))
         until(lambda: has(nodes, b"api/h1"))
     assert has(nodes, b"api/h1") is None
-
-
-def asynchronously(nodes: FakeCluster, body: Callable[[AsyncClient], Coroutine[Any, Any, None]]) -> None:
-    async def main() -> None:
-        async with AsyncClient(nodes.endpoints) as client:
-            await asyncio.wait_for(body(client), 30)
-
-    asyncio.run(main())
 
 
 def test_a_lost_lock_cancels_the_block_of_a_task(nodes: FakeCluster) -> None:

@@ -14,7 +14,7 @@ from raftnode.client.shared_keeper import SharedKeeper
 from raftnode.client.transport import Deadline
 from raftnode.wire import client as wire
 from raftnode.wire import kv
-from tests.client.test_locks import KEY, asynchronously, change, has, until
+from tests.client.helpers import KEY, asynchronously, change, has, until
 from tests.support.fake_node import FakeCluster
 
 

@@ -11,7 +11,7 @@ import pytest
 from raftnode.client import AsyncClient, Change, Client
 from raftnode.wire import client as wire
 from raftnode.wire import kv
-from tests.client.test_reading import put
+from tests.client.helpers import put
 from tests.support.fake_node import FakeCluster, Later, Reply
 
 

@@ -13,6 +13,7 @@ from raftnode.client import AsyncClient, Change, Client, ClientClosed, Gap, NotA
 from raftnode.client.copying import Copy
 from raftnode.wire import client as wire
 from raftnode.wire import kv
+from tests.client.helpers import put
 from tests.support.fake_node import HANG_UP, SILENCE, FakeCluster, Reply
 from tests.support.programs import in_threads, run_program
 
@@ -35,12 +36,6 @@ def before_part(number: int, work: Callable[[], object]) -> Callable[[int, Any],
         return None
 
     return interfere
-
-
-def put(nodes: FakeCluster, key: bytes, value: bytes | None) -> None:
-    """Change a key as another client would."""
-    command = kv.Delete(key) if value is None else kv.Put(key, value)
-    nodes.machine.apply(nodes.append(b"", "change"), kv.encode(command))
 
 
 def test_a_list_can_begin_anywhere(client: Client, small_parts: None) -> None:

@@ -12,7 +12,7 @@ import pytest
 
 from raftnode.client import AsyncClient, Client, ClientClosed
 from raftnode.wire import client as wire
-from tests.client.test_locks import KEY, has
+from tests.client.helpers import KEY, has
 from tests.support.fake_node import SILENCE, FakeCluster, Reply
 from tests.support.programs import run_program
 

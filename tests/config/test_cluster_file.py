@@ -9,20 +9,7 @@ from raftnode.config.errors import RefusedError
 from raftnode.config.settings import SettingsError
 from raftnode.storage.format import format_node
 from raftnode.wire.peer import decode_member_context
-
-CLUSTER = """
-[cluster]
-name = "demo"
-[[node]]
-id = 1
-name = "n1"
-address = "h1:7001"
-data_dir = "data/n1"
-[[node]]
-id = 2
-name = "n2"
-address = "h2:7001"
-"""
+from tests.config.samples import CLUSTER
 
 
 def test_a_cluster_file_gives_nodes_and_their_first_configuration(tmp_path: Path) -> None:

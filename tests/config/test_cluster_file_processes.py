@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.config.test_cluster_file import CLUSTER
+from tests.config.samples import CLUSTER
 
 
 @pytest.mark.parametrize(

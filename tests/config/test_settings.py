@@ -14,8 +14,7 @@ from raftnode.config.settings import (
     read_values,
     template,
 )
-
-ROOT = Path(__file__).parents[2]
+from tests.support.paths import ROOT
 
 
 def load(tmp_path: Path, text: str) -> NodeSettings:

@@ -6,16 +6,15 @@ import re
 import subprocess
 import sys
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from raftnode import HardState, LogEntry, Message, NodeRole, Ready, RequestVoteResponse
 from raftnode.testing import Disk
+from tests.support.paths import ROOT
 from tests.support.scale import FAULTS_EVERY
 
-ROOT = Path(__file__).parents[2]
 EXAMPLE = ROOT / "examples" / "embedded_cluster.py"
 COMMANDS = [b"one", b"two", b"three"]
 

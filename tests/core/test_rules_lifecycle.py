@@ -22,7 +22,7 @@ from raftnode import (
 )
 from raftnode.core.membership import make_configuration
 from raftnode.testing import Clock, Stage
-from tests.core.test_step import MESSAGES
+from tests.core.samples import MESSAGES
 from tests.support.bench import Bench, configuration_entry, entries
 
 ARGUMENTS: dict[str, tuple[Any, ...]] = {

@@ -11,11 +11,8 @@ from typing import Any
 import pytest
 
 from raftnode import RaftConfig
+from tests.core.tutorial import SECONDS, TUTORIAL
 from tests.support.processes import free_ports
-
-TUTORIAL = Path(__file__).parents[2] / "examples" / "embedded"
-SECONDS = 60.0
-"""How long anything may take."""
 
 
 def run_step(name: str, *arguments: str) -> list[str]:

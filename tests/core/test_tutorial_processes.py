@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.core.test_tutorial import SECONDS, TUTORIAL
+from tests.core.tutorial import SECONDS, TUTORIAL
 from tests.support.processes import free_ports
 
 

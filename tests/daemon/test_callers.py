@@ -2,11 +2,9 @@
 
 from raftnode.daemon.security import OPTIONAL
 from raftnode.wire.client import TlsStatus
-from tests.daemon.test_loop import Run, run
-from tests.daemon.test_tls_connections import Files, TlsWire, files
+from tests.daemon.loop_helpers import Run
+from tests.daemon.tls_helpers import Files, TlsWire
 from tests.replica.fakes import CLIENT_HELLO, Wire, running, until
-
-__all__ = ["files", "run"]
 
 
 def test_the_status_counts_callers_with_and_without_tls(run: Run, files: Files) -> None:

@@ -10,7 +10,6 @@ import signal
 import socket
 import struct
 import time
-from collections.abc import Coroutine
 from pathlib import Path
 
 import pytest
@@ -27,7 +26,6 @@ from raftnode.daemon import accepted, connections, copies, intake, links, loop, 
 from raftnode.daemon.connections import address_text
 from raftnode.daemon.controls import Controls
 from raftnode.daemon.listener import Listener
-from raftnode.daemon.loop import new_event_loop
 from raftnode.daemon.notify import Supervisor
 from raftnode.wire.client import (
     AnyRequest,
@@ -52,40 +50,10 @@ from raftnode.wire.hello import (
     decode_hello_answer,
 )
 from raftnode.wire.peer import decode_message
-from tests.conftest import use_default_signals
+from tests.daemon.loop_helpers import Run, client, echo
 from tests.replica.fakes import CLIENT_HELLO, CLUSTER, Node, Wire, running, until
 
 STRANGER = Hello(PROTOCOL_VERSION, "another cluster", 7, "i7", 1)
-
-LOOPS = {"asyncio": asyncio.new_event_loop, "best": new_event_loop}
-
-
-@pytest.fixture(params=sorted(LOOPS))
-def run(request: pytest.FixtureRequest) -> "Run":
-    """Run a coroutine on asyncio's own loop, and on the fastest that is installed."""
-    return Run(request.param)
-
-
-class Run:
-    def __init__(self, loop: str) -> None:
-        self.loop = loop
-
-    def __call__(self, main: Coroutine[object, object, None]) -> None:
-        try:
-            with asyncio.Runner(loop_factory=LOOPS[self.loop]) as runner:
-                runner.run(main)
-        finally:
-            # uvloop leaves the handlers of a closed loop in place: a later test's SIGINT would go nowhere.
-            use_default_signals()
-
-
-async def client(node: Node) -> Wire:
-    """Return a client's connection that was welcomed."""
-    wire = await Wire.open(node.address, CLIENT_HELLO)
-    body = await wire.body()
-    assert body is not None
-    assert isinstance(decode_hello_answer(body), Welcome)
-    return wire
 
 
 async def peer(node: Node, node_id: int, cluster: str = CLUSTER) -> tuple[Wire, Welcome | Rejected]:
@@ -94,17 +62,6 @@ async def peer(node: Node, node_id: int, cluster: str = CLUSTER) -> tuple[Wire, 
     body = await wire.body()
     assert body is not None
     return wire, decode_hello_answer(body)
-
-
-def echo(node: Node) -> None:
-    """Let each turn answer every request with its own id."""
-
-    def answer_all() -> None:
-        for handle, request in node.replica.requests:
-            node.runtime.answer(handle, ReadResult(request.id, 0, b"x"))
-        node.replica.requests.clear()
-
-    node.replica.on_turn = answer_all
 
 
 def test_pipelined_requests_are_handled_in_one_turn_and_all_answered(run: Run) -> None:

@@ -20,7 +20,6 @@ from raftnode.core.membership import Configuration
 from raftnode.core.types import EntryKind, LogEntry
 from raftnode.daemon.start_check import lost_while_running
 from raftnode.daemon.startup import open_data_dir
-from raftnode.main import main
 from raftnode.storage.data_dir import DataDir, read_boots, read_identity
 from raftnode.storage.presence import DataDirLost
 from raftnode.storage.wal import Wal
@@ -41,31 +40,11 @@ from raftnode.wire.client import (
 )
 from raftnode.wire.frame import FrameDecoder, encode_frame
 from raftnode.wire.hello import PROTOCOL_VERSION, Welcome
+from tests.daemon.command import Command, assert_problem
 from tests.support import fake_node
 from tests.support.certificates import authority
+from tests.support.paths import ROOT
 from tests.support.permissions import deny
-
-ROOT = Path(__file__).parents[2]
-
-
-class Command:
-    """Runs raftnode in this process; keeps what it printed."""
-
-    def __init__(self, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
-        self._monkeypatch, self._capsys = monkeypatch, capsys
-        self.out = ""
-        self.err = ""
-
-    def __call__(self, *arguments: str | Path) -> int:
-        self._monkeypatch.setattr(sys, "argv", ["raftnode", *map(str, arguments)])
-        try:
-            main()
-            code = 0
-        except SystemExit as exit:
-            code = int(exit.code or 0)
-        self.out, self.err = self._capsys.readouterr()
-        assert "Traceback" not in self.err
-        return code
 
 
 @pytest.fixture
@@ -82,18 +61,6 @@ def cluster_file(tmp_path: Path) -> Path:
     )
     file.write_text(f'[cluster]\nname = "demo"\n{nodes}')
     return file
-
-
-def assert_problem(command: Command, code: str, *said: str) -> None:
-    """Standard error holds the three lines with this code and texts; standard output nothing."""
-    lines = command.err.splitlines()
-    assert len(lines) == 3
-    assert re.fullmatch(rf"error: .*  \[{code}, exit \d+\]", lines[0])
-    assert lines[1].startswith("  ")
-    assert lines[2].startswith("  ")
-    for text in said:
-        assert text in command.err
-    assert command.out == ""
 
 
 def test_of_two_values_of_an_option_the_last_one_counts_and_the_other_is_named(

@@ -18,7 +18,7 @@ from raftnode.daemon.tls_files import TlsFiles
 from raftnode.storage.data_dir import DataDir
 from raftnode.storage.plain_past import PlainPast
 from raftnode.storage.wal import Wal
-from tests.daemon.test_tls_watch import Running
+from tests.daemon.tls_helpers import Running
 from tests.support.certificates import authority
 
 OLD = Path(__file__).parents[1] / "compatibility" / "0.1.0" / "data" / "n1"

@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.daemon.test_main import ROOT, Command, assert_problem
+from tests.daemon.command import Command, assert_problem
+from tests.support.paths import ROOT
 from tests.support.processes import ProcessCluster, frozen, running_cluster
 
 

@@ -17,71 +17,19 @@ from raftnode.core.messages import AppendEntriesRequest, AppendEntriesResponse
 from raftnode.daemon import accepted, links
 from raftnode.daemon.dialed import Dialed
 from raftnode.daemon.handshakes import STEPS_A_TURN, PendingHandshake
-from raftnode.daemon.security import OFF, OPTIONAL, REQUIRED, Security
+from raftnode.daemon.security import OFF, OPTIONAL, REQUIRED
 from raftnode.wire import hello
 from raftnode.wire.client import GetStatus, Read, ReadResult, decode_answer
 from raftnode.wire.frame import FRAME_BYTES_MAX, FrameDecoder, encode_frame
 from raftnode.wire.hello import Hello, Rejected, Welcome, decode_hello_answer
 from raftnode.wire.tls import Credentials, TlsError, TlsStream
-from tests.daemon.test_loop import Run, client, echo, run
+from tests.daemon.loop_helpers import Run, client, echo
+from tests.daemon.tls_helpers import Files, TlsWire
 from tests.replica.fakes import CLIENT_HELLO, Node, Wire, running, until
 from tests.support.certificates import NO_TEXT, Authority, authority
 
-__all__ = ["run"]
-
 SILENCE = 0.3
 """Seconds after which a test's node gives up a connection that has said no Hello."""
-
-
-class Files:
-    """Credentials that are made when a test asks for them."""
-
-    def __init__(self, place: Path) -> None:
-        self._place = place
-
-    def node(self, number: int) -> Credentials:
-        return self.of(f"raft://demo/node/n{number}")
-
-    def of(self, *uris: str, ca: Authority | None = None, **details: Any) -> Credentials:
-        directory = self._place / str(len(list(self._place.iterdir())))
-        return Credentials((ca or authority()).issue(directory, *uris, **details))
-
-    def security(self, number: int, mode: str = REQUIRED) -> Security:
-        found = Security("demo")
-        found.mode = mode
-        found.credentials = None if mode == OFF else self.node(number)
-        return found
-
-
-@pytest.fixture
-def files(tmp_path: Path) -> Files:
-    return Files(tmp_path)
-
-
-class TlsWire(Wire):
-    """The other end of a TLS connection, by hand."""
-
-    tls: TlsStream
-
-    @classmethod
-    async def dial(cls, node: Node, credentials: Credentials, greeting: Hello | None = CLIENT_HELLO) -> "TlsWire":
-        """Connect and say Hello, if any."""
-        wire = cls(*await asyncio.open_connection("127.0.0.1", node.runtime.port))
-        wire.tls = TlsStream(credentials.dialing)
-        wire.send(b"" if greeting is None else encode_frame(greeting))
-        return wire
-
-    def send(self, frames: bytes) -> None:
-        self.writer.write(self.tls.protect(frames))
-
-    def unprotect(self, data: bytes) -> bytes:
-        """Raises TlsError."""
-        plain = self.tls.receive(data)
-        self.writer.write(self.tls.data_to_send())
-        return plain
-
-    async def answer(self) -> Welcome | Rejected:
-        return decode_hello_answer(await self.body() or b"")
 
 
 async def is_unhurt(node: Node, good: Wire) -> bool:

@@ -15,10 +15,8 @@ from raftnode.client.trust import GRACE_S, NodeStream, Trust
 from raftnode.wire.client import MemberStatus
 from raftnode.wire.hello import REJECT_DENIED, REJECT_TLS_CA, REJECT_TLS_EXPIRED, REJECT_TLS_NAME, REJECT_TLS_REQUIRED
 from raftnode.wire.tls import TlsError, TlsStream
-from tests.daemon.test_tls_watch import NODE, Running, node
+from tests.daemon.tls_helpers import NODE, Running
 from tests.support.certificates import DAY, Authority, authority, trust
-
-__all__ = ["node"]
 
 ADDRESS = "n1:7001"
 ALICE = "raft://demo/client/alice?role=reader"

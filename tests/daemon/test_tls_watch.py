@@ -3,69 +3,18 @@
 import asyncio
 import errno
 import shutil
-import time
 from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
 
 from raftnode.config import access_file
-from raftnode.config.settings import NodeSettings
 from raftnode.daemon import tls_watch
-from raftnode.daemon.security import Security
-from raftnode.daemon.tls_files import TlsFiles
-from raftnode.daemon.tls_watch import LOOKS_PER_CHECK, TlsWatch
+from raftnode.daemon.tls_watch import LOOKS_PER_CHECK
 from raftnode.wire.tls import Certificate, TlsError
+from tests.daemon.tls_helpers import NODE, Running
 from tests.support import irregular
 from tests.support.certificates import DAY, Authority, authority
-
-NODE = "raft://demo/node/n1"
-
-
-class Running:
-    """The TLS of a running node, with a clock that a test moves, and what it said."""
-
-    def __init__(self, data_dir: Path, mode: str = "required") -> None:
-        self.now = time.time()
-        self.events: list[tuple[str, dict[str, object]]] = []
-        self.checks = 0
-        """How often the open connections were checked."""
-        self.files = TlsFiles(data_dir, "demo", "n1")
-        self.security = Security("demo", clock=lambda: self.now)
-        if mode != "off":
-            self.security.mode = mode
-            self.security.credentials, self.security.access = self.files.load_credentials(), self.files.load_access()
-        self.watch = TlsWatch(self.security, self.files, self, clock=lambda: self.now)
-
-    def emit(self, type: str, **data: object) -> None:
-        self.events.append((type, data))
-
-    def security_changed(self) -> None:
-        self.checks += 1
-
-    @property
-    def serial(self) -> str:
-        assert self.security.credentials is not None
-        return self.security.credentials.certificate.serial
-
-    def look(self, times: int = 2) -> list[tuple[str, dict[str, object]]]:
-        """Let it look at its files, twice as a rule: a change must be complete. Return the new events."""
-        self.events.clear()
-        for _ in range(times):
-            self.watch.look()
-        return list(self.events)
-
-    def reload(self, mode: str = "") -> list[tuple[str, dict[str, object]]]:
-        """Do what SIGHUP does, with this mode in node.toml."""
-        self.events.clear()
-        self.watch.configure(NodeSettings(tls_mode=mode), ["10.0.0.1"])
-        return list(self.events)
-
-
-@pytest.fixture
-def node(tmp_path: Path) -> Running:
-    authority().issue(tmp_path / "tls", NODE)
-    return Running(tmp_path)
 
 
 def certificate_of(name: str, node: Running) -> Certificate:

@@ -7,8 +7,8 @@ import pytest
 
 from raftnode.testing.cluster import SETTINGS
 from tests.embedded.programs import program_load, running_programs
-from tests.faults.disk import small_disk
-from tests.faults.test_disk_processes import fill_up, lead_with
+from tests.faults.clusters import lead_with
+from tests.faults.disk import fill_up, small_disk
 from tests.support.scale import SECONDS_MAX, counted, scaled
 
 pytestmark = [pytest.mark.timeout(SECONDS_MAX)]

@@ -12,7 +12,7 @@ from subprocess import Popen
 import pytest
 
 from raftnode.testing import check_machine
-from tests.core.test_tutorial import TUTORIAL
+from tests.core.tutorial import TUTORIAL
 from tests.support.processes import READY_SECONDS, free_ports
 from tests.support.programs import started
 

@@ -8,8 +8,9 @@ from pathlib import Path
 from raftctl.cluster import Cluster
 from raftctl.inspect.verification import verify_members
 from raftnode.client.transport import Deadline
-from raftnode.testing.nodes import READY_SECONDS, NodeProcesses
+from raftnode.testing.nodes import NodeProcesses
 from tests.support import processes, proxy, target
+from tests.support.processes import READY_SECONDS, ProcessCluster
 from tests.support.verification import assert_equal, no_progress
 
 Settings = dict[str, dict[str, object]]
@@ -56,3 +57,20 @@ def running_target(path: Path, settings: Settings | None = None) -> Iterator[tar
     with target.running_target(path, settings) as found:
         yield found
         assert_members_equal(found.cluster)
+
+
+def lead_with(cluster: ProcessCluster, name: str) -> None:
+    """Hand leadership to a node, which another election may take away again at once."""
+    deadline = Deadline(READY_SECONDS)
+    while cluster.wait_leader() != name:
+        cluster.raftctl("member", "transfer", name, check=False)
+        assert not deadline.passed, f"{name} does not come to lead"
+
+
+def leaves(cluster: ProcessCluster, name: str) -> None:
+    """Remove a member, and end its process."""
+    done = cluster.raftctl("member", "remove", name, "--yes")
+    assert done.stdout.startswith("changed: true"), done
+    cluster.kill(name)
+    del cluster.addresses[name]
+    cluster.names.remove(name)

@@ -77,3 +77,14 @@ def small_disk(path: Path, size: str) -> Iterator[None]:
 def set_read_only(path: Path) -> None:
     """Turn a mounted file system read-only. Nobody may have a file of it open for writing."""
     subprocess.run(["mount", "-o", "remount,ro", str(path)], check=True)
+
+
+def fill_up(path: Path) -> Path:
+    """Write a file that takes all the room there is; return it."""
+    ballast = path / "ballast"
+    with ballast.open("wb", buffering=0) as file:
+        try:
+            while True:
+                file.write(bytes(4096))
+        except OSError:
+            return ballast

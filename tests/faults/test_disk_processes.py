@@ -14,8 +14,8 @@ from raftnode.client.transport import Deadline
 from raftnode.config.errors import EXIT_FALSE, EXIT_REFUSED
 from raftnode.wire import kv
 from raftnode.wire.client import ErrorCode, Failed, Write, Written
-from tests.faults.clusters import running_cluster
-from tests.faults.disk import failing_fdatasync, set_read_only, small_disk
+from tests.faults.clusters import lead_with, running_cluster
+from tests.faults.disk import failing_fdatasync, fill_up, set_read_only, small_disk
 from tests.support.load import TOTAL, Load, load
 from tests.support.processes import READY_SECONDS, ProcessCluster
 from tests.support.scale import FAULT_ROUNDS, SECONDS_MAX
@@ -100,17 +100,6 @@ def test_writes_go_on_when_the_leaders_disk_hangs(tmp_path: Path) -> None:
         cluster.wait_caught_up()
 
 
-def fill_up(path: Path) -> Path:
-    """Write a file that takes all the room there is; return it."""
-    ballast = path / "ballast"
-    with ballast.open("wb", buffering=0) as file:
-        try:
-            while True:
-                file.write(bytes(4096))
-        except OSError:
-            return ballast
-
-
 def test_a_leader_without_room_serves_reads_says_so_and_catches_up(tmp_path: Path) -> None:
     """It refuses writes with no_space, or another node leads; with room again it has everything."""
     disk = tmp_path / "data" / "n1"
@@ -129,14 +118,6 @@ def test_a_leader_without_room_serves_reads_says_so_and_catches_up(tmp_path: Pat
             cluster.wait_for("n1 has room", lambda found: found["n1"].storage_state == "ok")
             clients.progress(10)
         cluster.wait_caught_up()
-
-
-def lead_with(cluster: ProcessCluster, name: str) -> None:
-    """Hand leadership to a node, which another election may take away again at once."""
-    deadline = Deadline(READY_SECONDS)
-    while cluster.wait_leader() != name:
-        cluster.raftctl("member", "transfer", name, check=False)
-        assert not deadline.passed, f"{name} does not come to lead"
 
 
 def check_full_node(cluster: ProcessCluster, clients: Load) -> None:

@@ -20,9 +20,8 @@ from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.values import rfc3339
 from raftnode.storage.format import format_node
 from raftnode.wire.client import NodeStatus
-from tests.faults.clusters import proxied_cluster, running_cluster, running_target
-from tests.faults.disk import small_disk
-from tests.faults.test_disk_processes import fill_up, lead_with
+from tests.faults.clusters import lead_with, proxied_cluster, running_cluster, running_target
+from tests.faults.disk import fill_up, small_disk
 from tests.support.certificates import DAY, authority
 from tests.support.processes import ProcessCluster
 from tests.support.proxy import ProxyNetwork

@@ -12,10 +12,8 @@ import pytest
 
 from raftnode.client import Client, LockLost, NotDone, OutcomeUnknown
 from raftnode.client.transport import Deadline
-from tests.faults.clusters import running_cluster
-from tests.faults.disk import small_disk
-from tests.faults.test_disk_processes import fill_up
-from tests.faults.test_membership_processes import leaves
+from tests.faults.clusters import leaves, running_cluster
+from tests.faults.disk import fill_up, small_disk
 from tests.support.processes import ProcessCluster, python_module
 from tests.support.scale import DEEP, SECONDS_MAX
 

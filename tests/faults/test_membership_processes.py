@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from raftnode.wire.client import NodeStatus
-from tests.faults.clusters import running_cluster
+from tests.faults.clusters import leaves, running_cluster
 from tests.support.load import Load, load
 from tests.support.processes import ProcessCluster
 from tests.support.scale import FAULT_ROUNDS, SECONDS_MAX, scaled
@@ -25,15 +25,6 @@ def kinds(statuses: dict[str, NodeStatus], leader: str) -> dict[str, str]:
 def wait_applied(cluster: ProcessCluster, name: str, index: int) -> None:
     """Wait until a node has applied everything up to `index`."""
     cluster.wait_for(f"{name} has applied {index}", lambda found: name in found and found[name].applied_index >= index)
-
-
-def leaves(cluster: ProcessCluster, name: str) -> None:
-    """Remove a member, and end its process."""
-    done = cluster.raftctl("member", "remove", name, "--yes")
-    assert done.stdout.startswith("changed: true"), done
-    cluster.kill(name)
-    del cluster.addresses[name]
-    cluster.names.remove(name)
 
 
 def comes(cluster: ProcessCluster, name: str, *options: str) -> None:

@@ -36,7 +36,7 @@ from raftnode.wire.identity import ROLES
 from raftnode.wire.peer import PeerRequest
 from raftnode.wire.tls import Context, Credentials, TlsError, TlsStream
 from tests.faults.clusters import running_target
-from tests.replica.test_access import ALLOWED, SAMPLES
+from tests.replica.access import ALLOWED, SAMPLES
 from tests.support.certificates import Authority
 from tests.support.processes import ProcessCluster
 from tests.support.replicas import failed

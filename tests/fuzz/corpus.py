@@ -12,7 +12,7 @@ from raftnode.wire import kv
 from raftnode.wire.client import ReadSnapshot
 from raftnode.wire.frame import encode_frame
 from raftnode.wire.hello import PROTOCOL_VERSION, Hello, Rejected, Welcome
-from tests.replica.test_replica_hostile import any_message, any_request
+from tests.support.random_messages import any_message, any_request
 from tests.support.replicas import CLUSTER_ID, Cluster, put, unframe
 
 EACH_MAX = 300

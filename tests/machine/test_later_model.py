@@ -31,7 +31,7 @@ from raftnode.wire.kv import (
     ValueIs,
 )
 from tests.machine.kv_calls import apply
-from tests.machine.test_kv_model import KEYS, REVISIONS, VALUES, KvComparison
+from tests.machine.kv_model import KEYS, REVISIONS, VALUES, KvComparison
 from tests.support.scale import MODEL_EXAMPLES
 
 TTLS = st.sampled_from([0, 1, 600_000, 600_001, 3_600_000])

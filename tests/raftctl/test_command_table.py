@@ -11,8 +11,8 @@ from raftctl.cli import help_screen, registry
 from raftctl.cli.command import Opt
 from raftctl.main import run
 from raftnode.config.errors import UsageError
+from tests.support.paths import ROOT
 
-ROOT = Path(__file__).resolve().parents[2]
 ALL = sorted(registry.COMMANDS)
 
 

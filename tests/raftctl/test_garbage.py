@@ -15,7 +15,7 @@ from raftctl.cli.command import Arg
 from raftnode.commands import app
 from raftnode.config.errors import EXIT_NOT_RUN, EXIT_STATUS
 from raftnode.wire.client import ErrorCode, Failed, GetStatus
-from tests.daemon.test_main import Command as RaftNode
+from tests.daemon.command import Command as RaftNode
 from tests.raftctl.conftest import Cli, Outcome
 from tests.raftctl.test_credentials import ARGUMENTS
 from tests.support.fake_node import FakeCluster, Reply

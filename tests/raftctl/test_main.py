@@ -24,9 +24,8 @@ from raftnode.wire.client import UNKNOWN, ErrorCode, Failed
 from tests.raftctl.conftest import Cli
 from tests.raftctl.data_dirs import make_data_dir
 from tests.support.fake_node import FakeCluster, FakeNode
+from tests.support.paths import ROOT
 from tests.support.permissions import deny
-
-ROOT = Path(__file__).resolve().parents[2]
 
 
 @pytest.mark.parametrize(

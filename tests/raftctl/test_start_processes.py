@@ -6,7 +6,7 @@ import tomllib
 
 import pytest
 
-from tests.raftctl.test_command_table import ROOT
+from tests.support.paths import ROOT
 
 UNUSED = {
     "asyncio",

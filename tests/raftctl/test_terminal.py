@@ -20,8 +20,8 @@ from raftnode.wire import client as wire
 from tests.raftctl.conftest import Cli
 from tests.raftctl.test_streams import event, fill
 from tests.support.fake_node import FakeCluster, Reply
+from tests.support.paths import ROOT
 
-ROOT = Path(__file__).resolve().parents[2]
 STEERING = "\x1b[2J\x9b31m\u202e\x7f\x07\r\nFORGED"
 """Escape and control sequences, also in C1; a change of direction; a line that looks like the program's own."""
 

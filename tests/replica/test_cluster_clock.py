@@ -7,7 +7,7 @@ import pytest
 
 from raftnode.wire.client import LeadershipTransferred, TransferLeadership
 from raftnode.wire.kv import Clock, PutExpiring
-from tests.replica.test_expiry import ask, commands, machine_of
+from tests.replica.locks import ask, commands, machine_of
 from tests.support.replicas import SETTINGS, Cluster
 
 SLOW = replace(SETTINGS, heartbeat_interval=0.4)

@@ -3,7 +3,6 @@
 import io
 import json
 import re
-from pathlib import Path
 
 import pytest
 
@@ -14,8 +13,7 @@ from raftnode.replica.events import EVENTS_PER_BOOT, EventLog
 from raftnode.storage.event_files import EventFiles
 from raftnode.wire.client import EventRecord
 from tests.support.filesystem import SimulatedFilesystem
-
-ROOT = Path(__file__).parents[2]
+from tests.support.paths import ROOT
 
 
 def log_of(count: int, *, boot: int = 1, files: EventFiles | None = None) -> EventLog:

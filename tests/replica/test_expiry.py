@@ -1,76 +1,35 @@
 """Keys end when their time is over, never earlier, and only because of the node that leads now."""
 
-from dataclasses import replace
 from unittest.mock import Mock
 
 import pytest
 
 from raftnode.core.errors import NotLeader, ProposalRejected
 from raftnode.core.node import RaftNode
-from raftnode.machine.kv.machine import KvMachine
 from raftnode.replica.requests.expiry import Ends
 from raftnode.replica.requests.replies import Replies
 from raftnode.wire import client as wire
-from raftnode.wire.client import ErrorCode, KeepAlive, KeptAlive, Written
-from raftnode.wire.entries import WriteEntry, decode_entry
+from raftnode.wire.client import ErrorCode, KeepAlive, KeptAlive
 from raftnode.wire.kv import (
     KEY_BYTES_MAX,
     Clock,
     Delete,
     Expire,
-    KvCommand,
     Put,
     PutExpiring,
-    PutResult,
     Renew,
     Transact,
-    decode_command,
-    decode_result,
     encode,
 )
+from tests.replica.locks import SLOW, TTL, ask, commands, lock, machine_of, renewal
 from tests.replica.requests.parts import Parts
-from tests.replica.test_replica_full import fill, make_room
-from tests.support.replicas import SETTINGS, Client, Cluster, failed, get, local_value, put, value_of
-
-TTL = 6.0
-"""The least: three of the longest election timeouts."""
-SLOW = replace(SETTINGS, heartbeat_interval=0.5)
-"""For long times: fewer things happen."""
-
-
-def ask(cluster: Cluster, client: Client, command: KvCommand) -> int:
-    """Make a write at the leader, and return its revision."""
-    answer = client.ask(cluster.leader(), wire.Write(client.next_id(), 0, 1, 0, encode(command)))
-    assert isinstance(answer, Written), answer
-    result = decode_result(answer.result)
-    assert isinstance(result, PutResult)
-    return result.revision
-
-
-def lock(cluster: Cluster, client: Client, key: bytes = b"lock", ttl: float = TTL) -> int:
-    """Take a lock and return its token."""
-    return ask(cluster, client, PutExpiring(key, client.name.encode(), round(ttl * 1000), 0))
-
-
-def renewal(client: Client, *keys: tuple[bytes, int]) -> KeepAlive:
-    return KeepAlive(client.next_id(), list(keys))
+from tests.support.full_disk import fill, make_room
+from tests.support.replicas import Cluster, failed, get, local_value, put, value_of
 
 
 def is_there(cluster: Cluster, key: bytes = b"lock") -> bool:
     """Return whether the leader has the key."""
     return local_value(cluster, cluster.leader(), key) is not None
-
-
-def machine_of(cluster: Cluster, node: int) -> KvMachine:
-    inner = cluster.replica(node).machine.inner
-    assert isinstance(inner, KvMachine)
-    return inner
-
-
-def commands(cluster: Cluster) -> list[KvCommand]:
-    """Return every command that was applied."""
-    entries = [decode_entry(data) for _, data in sorted(cluster.applied.items())]
-    return [decode_command(entry.command) for entry in entries if isinstance(entry, WriteEntry)]
 
 
 def test_a_key_ends_after_its_time_on_every_node() -> None:

@@ -13,7 +13,7 @@ from raftnode.replica import scrubbing, shutdown
 from raftnode.storage.snapshots import SnapshotWriter
 from raftnode.storage.wal import Wal, WalDamaged
 from raftnode.wire import client as wire
-from tests.replica.test_replica_damage import damage, files, fill
+from tests.replica.damage import damage, files, fill
 from tests.support.filesystem import Fault, SimulatedFilesystem
 from tests.support.replicas import SETTINGS, Cluster, failed, put
 

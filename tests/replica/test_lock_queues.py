@@ -8,8 +8,8 @@ import pytest
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from raftnode.wire.client import ErrorCode, LockTurn
-from tests.replica.test_access import denied, join
-from tests.replica.test_expiry import ask, lock, machine_of
+from tests.replica.access import denied, join
+from tests.replica.locks import ask, lock, machine_of
 from tests.support.replicas import Client, Cluster, failed
 
 KEY = b"lock"

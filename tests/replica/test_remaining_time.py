@@ -4,9 +4,9 @@ import pytest
 
 from raftnode.wire.client import ErrorCode, GetTtl, KeyTtl, Write
 from raftnode.wire.kv import KEY_BYTES_MAX, KeyValue, Put, PutExpiring, encode
+from tests.replica.locks import SLOW, TTL, ask, lock, machine_of, renewal
 from tests.replica.requests.parts import Parts
-from tests.replica.test_expiry import SLOW, TTL, ask, lock, machine_of, renewal
-from tests.replica.test_replica_full import fill
+from tests.support.full_disk import fill
 from tests.support.replicas import Client, Cluster, failed
 
 

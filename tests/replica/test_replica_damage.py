@@ -9,26 +9,11 @@ from raftnode.config.settings import NodeSettings
 from raftnode.replica import snapshot_transfer as transfers
 from raftnode.wire import client as wire
 from raftnode.wire.client import ErrorCode
+from tests.replica.damage import damage, files, fill
 from tests.support.filesystem import Fault
-from tests.support.replicas import SETTINGS, Client, Cluster, Node, failed, put
+from tests.support.replicas import SETTINGS, Cluster, failed
 
 SMALL: NodeSettings = replace(SETTINGS, snapshot_entries=20, snapshot_trailing=0)
-
-
-def fill(cluster: Cluster, client: Client, count: int, value: bytes = b"v") -> None:
-    for number in range(count):
-        assert isinstance(client.ask(cluster.leader(), put(client, b"k%d" % (number % 50), value)), wire.Written)
-    cluster.settle()
-    cluster.run_for(1.0)
-
-
-def files(node: Node, ending: str) -> list[str]:
-    return sorted(path for path in node.fs.files() if path.endswith(ending))
-
-
-def damage(node: Node, path: str) -> None:
-    """Flip a bit in the middle of a file."""
-    node.fs.flip_bit(path, 4 * len(node.fs.contents(path)))
 
 
 def test_a_list_leaves_out_an_old_snapshot_that_is_damaged() -> None:

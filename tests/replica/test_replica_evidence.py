@@ -12,53 +12,13 @@ from raftnode.wire import client as wire
 from raftnode.wire.client import NOT_DONE, ErrorCode, MemberAction, MemberOperation, MembersChanged
 from raftnode.wire.codes import Refusal
 from raftnode.wire.tolerance import Tolerance
+from tests.replica.failures import ENDS, MOMENTS, End, cut, pause, three
 from tests.support.replicas import SETTINGS, Client, Cluster, change, failed, promote, put, remove
-
-MOMENTS = (0.0, 0.05, 0.5, 1.9, 6.0)
-"""Seconds after a voter's end: before, around and long after the time in which silence is noticed."""
-
-
-def kill(cluster: Cluster, leader: int, node: int) -> None:
-    """Its connections break with it."""
-    cluster.kill(node)
-
-
-def pause(cluster: Cluster, leader: int, node: int) -> None:
-    """Its connections stay open: only silence shows that it stands still."""
-    cluster.nodes[node].paused = True
-
-
-def cut(cluster: Cluster, leader: int, node: int) -> None:
-    """Nothing gets through in either direction."""
-    cluster.network.cut(leader, node)
-
-
-def mute(cluster: Cluster, leader: int, node: int) -> None:
-    """It hears, and cannot be heard."""
-    cluster.network.cut_one_way(node, leader)
-
-
-ENDS = (kill, pause, cut, mute)
-End = Callable[[Cluster, int, int], None]
 
 
 def demote(node: int) -> MemberOperation:
     """Return the operation that takes a voter's vote."""
     return MemberOperation(MemberAction.DEMOTE, node)
-
-
-def three(seconds: float, end: End) -> tuple[Cluster, Client, int, int, int]:
-    """Return a cluster of three, a client, the leader, the voter that ended `seconds` ago, and the other one."""
-    cluster = Cluster()
-    client = cluster.client()
-    leader = cluster.leader()
-    cluster.settle()
-    cluster.run_for(0.3)
-    gone, left = cluster.followers(leader)
-    end(cluster, leader, gone)
-    cluster.run_for(seconds)
-    assert cluster.leading() == leader
-    return cluster, client, leader, gone, left
 
 
 @pytest.mark.parametrize("end", ENDS, ids=lambda end: end.__name__)

@@ -14,21 +14,8 @@ from raftnode.wire.client import (
     Written,
 )
 from tests.support.filesystem import Fault
+from tests.support.full_disk import fill, make_room
 from tests.support.replicas import SETTINGS, Cluster, failed, get, local_value, put, value_of
-
-
-def used_bytes(cluster: Cluster, node: int) -> int:
-    fs = cluster.nodes[node].fs
-    return sum(len(fs.contents(path)) for path in fs.files())
-
-
-def fill(cluster: Cluster, node: int, room: int = 100) -> None:
-    """Leave a node's disk so many bytes."""
-    cluster.nodes[node].fs.capacity_bytes = used_bytes(cluster, node) + room
-
-
-def make_room(cluster: Cluster, node: int) -> None:
-    cluster.nodes[node].fs.capacity_bytes = None
 
 
 def test_a_leader_without_room_refuses_writes_and_serves_reads() -> None:

@@ -9,9 +9,9 @@ from raftnode.core.messages import AppendEntriesRequest
 from raftnode.replica.requests import statuses
 from raftnode.wire import client as wire
 from raftnode.wire.client import ErrorCode, GetStatus, MembersChanged, MemberState, MemberStatus, StatusResult
-from tests.replica.test_replica_evidence import ENDS, MOMENTS, three
-from tests.replica.test_replica_full import fill, make_room
+from tests.replica.failures import ENDS, MOMENTS, three
 from tests.support.filesystem import SimulatedFilesystem
+from tests.support.full_disk import fill, make_room
 from tests.support.replicas import DATA, SETTINGS, Client, Cluster, Frame, change, failed, put, remove
 
 

@@ -17,11 +17,11 @@ from raftnode.storage.data_dir import DataDirError
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from raftnode.wire.client import Answer, Failed, KeepAlive, KeptAlive, SessionOpened, Written
-from tests.replica.test_replica_full import fill, make_room
 from tests.simulation.commands import command_of, output_of
 from tests.simulation.history import Operation, OperationName, Output, Step
 from tests.simulation.linearizability import violations
 from tests.simulation.lock_rules import EARLIEST, LOCK, RATES, REPORT, TTL, LockRules
+from tests.support.full_disk import fill, make_room
 from tests.support.replicas import SETTINGS, Cluster, Node
 from tests.support.verification import assert_equal, verify_simulated
 

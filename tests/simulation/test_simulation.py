@@ -6,17 +6,15 @@ A failure names its seed and how to replay it.
 import os
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
 from tests.simulation.runs import Summary, run_everywhere
 from tests.simulation.world import EVENTS, World
+from tests.support.paths import ROOT
 from tests.support.scale import EFFECT_COUNT_MIN, FAULT_COUNT_MIN, SECONDS_MAX, SIMULATION_SEEDS
 
 pytestmark = pytest.mark.timeout(SECONDS_MAX)
-
-ROOT = Path(__file__).resolve().parents[2]
 
 
 @pytest.fixture(scope="module")

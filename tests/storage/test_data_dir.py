@@ -9,28 +9,10 @@ from pathlib import Path
 import pytest
 
 from raftnode.core.errors import StorageError
-from raftnode.core.membership import make_configuration
-from raftnode.storage.data_dir import DataDir, DataDirError, NodeIdentity, format_data_dir, read_identity
-from raftnode.storage.filesystem import Filesystem
+from raftnode.storage.data_dir import DataDir, DataDirError, read_identity
 from raftnode.storage.wal import Wal
+from tests.storage.directories import DIRECTORY, make
 from tests.support.filesystem import Fault, SimulatedCrash, SimulatedFilesystem, crash_masks
-
-DIRECTORY = "/disk/n1"
-
-
-def make(path: str, fs: Filesystem | None = None) -> NodeIdentity:
-    """Format a directory as node 1 of the cluster demo."""
-    return format_data_dir(
-        path,
-        cluster_id="c0ffee",
-        cluster_name="demo",
-        node_id=1,
-        node_name="n1",
-        address="127.0.0.1:7001",
-        capacity="voter",
-        configuration=make_configuration([1, 2, 3], contexts={1: b"\x00\xff"}),
-        fs=fs,
-    )
 
 
 def test_a_formatted_directory_tells_who_the_node_is(tmp_path: Path) -> None:

@@ -18,15 +18,15 @@ from raftnode.core.membership import make_configuration
 from raftnode.core.types import HardState
 from raftnode.daemon.startup import open_storage
 from raftnode.replica.durability import WATERMARK_SECONDS
-from raftnode.storage.data_dir import DataDir, older_version_ran, read_boots
-from raftnode.storage.filesystem import Filesystem, RealFilesystem, write_atomically
+from raftnode.storage.data_dir import DataDir, older_version_ran
+from raftnode.storage.filesystem import Filesystem, RealFilesystem
 from raftnode.storage.inspect import DataDirReader
 from raftnode.storage.snapshot_file import BLOCK, MAGIC, SnapshotDamaged, SnapshotHead, block_crc, read_head
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.storage.wal import Wal, WalDamaged
 from raftnode.storage.watermark import FILE_NAME as WATERMARK
+from tests.storage.directories import DIRECTORY, count_start_of_0_1_0, make
 from tests.storage.script import entries
-from tests.storage.test_data_dir import DIRECTORY, make
 from tests.support.filesystem import Fault, SimulatedCrash, SimulatedFilesystem, crash_masks
 from tests.support.replicas import Cluster
 
@@ -70,13 +70,6 @@ def run_0_1_0(fs: Filesystem, directory: str, snapshot: int) -> None:
     """Leave what 0.1.0 leaves if it is killed when it has stored a leader's snapshot, and not yet cut its log to it."""
     count_start_of_0_1_0(fs, directory)
     take_snapshot(fs, directory, snapshot)
-
-
-def count_start_of_0_1_0(fs: Filesystem, directory: str) -> None:
-    """Write the only file that a start of that version replaces."""
-    content = b"%d" % (read_boots(directory, fs) + 1)
-    data = b'{"checksum":"%08x","content":%b}\n' % (zlib.crc32(content), content)
-    write_atomically(fs, f"{directory}/boots.json", data)
 
 
 def used(starts: int = 2) -> SimulatedFilesystem:

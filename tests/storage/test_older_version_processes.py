@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 
 from raftnode.storage.filesystem import RealFilesystem
-from tests.storage.test_older_version import count_start_of_0_1_0
+from tests.storage.directories import count_start_of_0_1_0
 from tests.support.processes import ProcessCluster
 
 

@@ -14,7 +14,7 @@ from raftnode.storage.filesystem import RealFilesystem, write_atomically
 from raftnode.storage.presence import DataDirLost, Presence
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.storage.wal import Wal
-from tests.storage.test_data_dir import DIRECTORY, make
+from tests.storage.directories import DIRECTORY, make
 from tests.support.filesystem import Fault, SimulatedFilesystem
 
 

@@ -29,7 +29,8 @@ from typing import TypeVar
 
 import pytest
 
-from tests.support.mutants import ROOT, Function, Mutant, mutants, mutated, probed
+from tests.support.mutants import Function, Mutant, mutants, mutated, probed
+from tests.support.paths import ROOT
 from tests.support.scale import MUTANTS
 
 MUTATED = (

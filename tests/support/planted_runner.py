@@ -20,14 +20,12 @@ import traceback
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass
-from pathlib import Path
 
 import pytest
 
 from raftnode.core.errors import RaftError
+from tests.support.paths import ROOT
 from tests.support.planted import PlantedBug
-
-ROOT = Path(__file__).resolve().parents[2]
 
 SECONDS_MAX = 30
 """How long the tests of one bug may take."""

@@ -10,7 +10,7 @@ import pytest
 
 from raftnode.wire.tls import Credentials, CredentialsError, TlsStream
 from tests.support.certificates import Authority, authority
-from tests.wire.test_tls import shake_hands
+from tests.wire.handshake import shake_hands
 
 FILES = ("ca.crt", "node.crt", "node.key")
 

@@ -14,17 +14,10 @@ from cryptography.hazmat.primitives import serialization
 from raftnode.wire.tls import RECORDS_EMPTY_MAX, Context, Credentials, CredentialsError, TlsError, TlsStream
 from tests.support.certificates import DAY, Authority, authority, trust
 from tests.support.key_updates import key_updates
+from tests.wire.handshake import shake_hands
 
 NODE_URI = "raft://demo/node/n1"
 ALICE = "raft://demo/client/alice?role=reader"
-
-
-def shake_hands(dialing: TlsStream, accepting: TlsStream) -> None:
-    """Carry what both say until neither has anything to say."""
-    while said := dialing.data_to_send():
-        accepting.receive(said)
-        if answer := accepting.data_to_send():
-            dialing.receive(answer)
 
 
 @pytest.fixture

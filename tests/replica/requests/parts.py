@@ -24,7 +24,7 @@ from raftnode.replica.requests.replies import Replies
 from raftnode.replica.succession import Successors, Transfers
 from raftnode.replica.timers import Timers
 from raftnode.storage.data_dir import NodeIdentity
-from raftnode.wire.client import Answer
+from raftnode.wire.client import Answer, MemberAction, MemberOperation
 from raftnode.wire.details import COUNTERS
 from raftnode.wire.peer import PeerRequest, PeerResponse, encode_member_context
 
@@ -159,3 +159,9 @@ class Parts:
         """Let time pass, and ring what is due."""
         self.now += seconds
         self.timers.expire(self.now)
+
+
+HANDED_IN = ("held", "durability", "replies")
+
+
+ADD = [MemberOperation(MemberAction.ADD_LEARNER, 0, "n2", "h2:1")]

@@ -8,8 +8,7 @@ from raftnode.replica.requests.polls import WAIT_MS_MAX
 from raftnode.wire import client as wire
 from raftnode.wire.client import NOT_DONE, ErrorCode, MemberAction, MemberOperation
 from raftnode.wire.codes import Refusal
-from tests.replica.requests.parts import Parts
-from tests.replica.requests.test_members import ADD, HANDED_IN
+from tests.replica.requests.parts import ADD, HANDED_IN, Parts
 
 PROMOTE = [MemberOperation(MemberAction.PROMOTE, 2)]
 REMOVE = [MemberOperation(MemberAction.REMOVE, 2)]

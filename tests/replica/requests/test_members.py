@@ -5,11 +5,8 @@ from raftnode.core.types import EntryKind
 from raftnode.replica.requests.leadership import LeadershipRequests
 from raftnode.replica.requests.members import MemberRequests
 from raftnode.wire import client as wire
-from raftnode.wire.client import UNKNOWN, ErrorCode, MemberAction, MemberOperation
-from tests.replica.requests.parts import SETTINGS, Parts
-
-HANDED_IN = ("held", "durability", "replies")
-ADD = [MemberOperation(MemberAction.ADD_LEARNER, 0, "n2", "h2:1")]
+from raftnode.wire.client import UNKNOWN, ErrorCode
+from tests.replica.requests.parts import ADD, HANDED_IN, SETTINGS, Parts
 
 
 def setup() -> tuple[Parts, MemberRequests]:
