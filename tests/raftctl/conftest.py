@@ -17,6 +17,8 @@ import pytest
 from raftctl.local import processes
 from raftctl.main import run
 from raftctl.output.pasting import commands_in
+from raftnode.testing.nodes import reserved_ports
+from tests.raftctl.data_dirs import NEW_CLUSTER
 from tests.support.fake_node import FakeCluster
 from tests.support.printed_commands import wrong_commands
 from tests.support.processes import neighboring_ports
@@ -135,3 +137,12 @@ def made(cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[
         if child.poll() is None:
             os.kill(child.pid, signal.SIGKILL)
             os.waitpid(child.pid, 0)
+
+
+@pytest.fixture
+def cluster_file(tmp_path: Path) -> Iterator[Path]:
+    """A new cluster's file. Nobody listens at its addresses."""
+    path = tmp_path / "cluster.toml"
+    with reserved_ports(2) as ports:
+        path.write_text(NEW_CLUSTER.format(id="new-cluster", ports=ports))
+        yield path

@@ -12,6 +12,7 @@ from raftnode.core.types import EntryKind, HardState, LogEntry
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine, encode_open_session, encode_write
 from raftnode.storage.data_dir import DataDir, format_data_dir
+from raftnode.storage.segment import HEAD_BYTES
 from raftnode.storage.snapshot_file import StoredSnapshot
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.storage.wal import Wal
@@ -134,3 +135,28 @@ def falsify(path: Path) -> int:
     shutil.rmtree(path)
     path.with_name("other").rename(path)
     return chosen.index
+
+
+SEGMENT = "wal/segment-000000000001.wal"
+
+
+def middle(data_dir: Path) -> int:
+    """Return an offset in the middle of the batches of the log."""
+    return HEAD_BYTES + ((data_dir / SEGMENT).stat().st_size - HEAD_BYTES) // 2
+
+
+NEW_CLUSTER = """
+[cluster]
+name = "again"
+id = "{id}"
+[[node]]
+id = 1
+name = "m1"
+address = "127.0.0.1:{ports[0]}"
+data_dir = "m1"
+[[node]]
+id = 2
+name = "m2"
+address = "127.0.0.1:{ports[1]}"
+data_dir = "m2"
+"""

@@ -28,8 +28,8 @@ from raftnode.wire import client as wire
 from raftnode.wire.details import NodeDetails
 from raftnode.wire.entries import WriteEntry
 from raftnode.wire.kv import Put
+from tests.raftctl.command_lines import COMMANDS
 from tests.raftctl.conftest import Cli
-from tests.raftctl.test_bundle_processes import COMMANDS
 from tests.support.fake_node import HANG_UP, SILENCE, FakeCluster, Reply
 
 LEFT_OUT = "put (key and value left out) by alice"

@@ -9,30 +9,10 @@ import pytest
 from raftctl.cli import registry
 from raftnode.client import Client
 from raftnode.client.transport import Deadline
+from tests.raftctl.command_lines import COMMANDS
 from tests.raftctl.conftest import Cli
 from tests.support.processes import READY_SECONDS, running_cluster
 
-COMMANDS = (
-    "status -o json",
-    "cluster health -o json",
-    "cluster plan -f FILE -o json",
-    "doctor -o name",
-    "member list -o json",
-    "log info -o json",
-    "log range 1 99 -o json",
-    "log tail -n 5",
-    "log stats -o json",
-    "log export 1 99",
-    "log diff LEADER OTHER -o json",
-    "log bisect LEADER OTHER -o json",
-    "events list -o json",
-    "events explain -o json",
-    "events tail -n 5",
-    "snapshot list -o json",
-    "tls status -o json",
-    "metrics -o name",
-    "config effective -o json",
-)
 MOVING = re.compile(r'"(?:seen_ms|uptime_ms|last_plain|clients|plain_clients)":(?:"[^"]*"|[^,}]*)|[\d.]+ s ago')
 """What is different each time that a node is asked."""
 

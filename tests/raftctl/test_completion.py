@@ -22,6 +22,7 @@ from raftnode.commands import app
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from tests.raftctl.conftest import Cli
+from tests.raftctl.keys import put
 from tests.support.certificates import authority
 from tests.support.fake_node import SILENCE, FakeCluster
 from tests.support.processes import python_module
@@ -61,12 +62,6 @@ def store(cluster: FakeCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch) -> Fa
     cluster.members[2] = msgspec.structs.replace(cluster.members[2], name="with space")
     cli("context set", "prod [eu]", "-e", cluster.endpoints)
     return cluster
-
-
-def put(cluster: FakeCluster, *keys: str | bytes) -> None:
-    for key in keys:
-        data = key.encode() if isinstance(key, str) else key
-        cluster.machine.apply(cluster.append(b"", "") + 1, kv.encode(kv.Put(data, b"")))
 
 
 @pytest.mark.parametrize("shell", SCRIPTS)

@@ -31,74 +31,13 @@ from raftnode.wire.hello import (
     Rejected,
 )
 from raftnode.wire.identity import Identity
+from tests.raftctl.command_lines import ARGUMENTS
 from tests.raftctl.conftest import Cli
 from tests.raftctl.data_dirs import log_entries, make_snapshot
-from tests.raftctl.test_kv_export import export_of
+from tests.raftctl.keys import export_of
 from tests.support import irregular
 from tests.support.certificates import DAY, Authority, authority, trust
 from tests.support.fake_node import CLUSTER_ID, FakeCluster, FakeNode, make_status
-
-ARGUMENTS = {
-    "status": "",
-    "top": "--count 1 --every 10ms",
-    "tls status": "",
-    "tls node": "n4 --pki PKI",
-    "tls renew": "n1 --pki PKI",
-    "tls revoke": "n1 --pki PKI",
-    "tls token": "ci --role reader --pki PKI",
-    "wait": "--leader",
-    "whoami": "",
-    "version": "",
-    "cluster bench": "--connections 2 --seconds 0.1",
-    "doctor": "",
-    "cluster health": "",
-    "cluster plan": "-f CLUSTER",
-    "cluster apply": "-f CLUSTER",
-    "cluster verify": "",
-    "member list": "",
-    "member add": "n4 --address 127.0.0.1:1 --learner --dry-run",
-    "member promote": "n2 --dry-run",
-    "member demote": "n2 --dry-run",
-    "member remove": "n2 --yes --dry-run",
-    "member replace": "n2 n4 --address 127.0.0.1:1 --dry-run",
-    "member transfer": "n2 --dry-run",
-    "member can-stop": "n2",
-    "member drain": "n2 --dry-run",
-    "member undrain": "n2 --dry-run",
-    "member update": "n2 --address 127.0.0.1:1 --dry-run",
-    "log range": "1 1",
-    "log tail": "",
-    "log info": "",
-    "log stats": "",
-    "log diff": "n1 n2",
-    "log bisect": "n1 n2",
-    "log export": "1 1",
-    "snapshot trigger": "",
-    "snapshot list": "",
-    "bundle create": "- --dry-run",
-    "config effective": "",
-    "metrics": "",
-    "snapshot save": "- --dry-run",
-    "snapshot rehearse": "BACKUP",
-    "events list": "",
-    "events tail": "",
-    "events explain": "",
-    "kv get": "k",
-    "kv list": "",
-    "kv watch": "",
-    "kv put": "k v",
-    "kv delete": "k",
-    "kv cas": "k v w",
-    "kv incr": "n",
-    "kv history": "k",
-    "kv export": "",
-    "kv import": "EXPORT",
-    "kv txn": "put k v",
-    "lock": "k true",
-    "elect": "k true --ttl 1ms",  # which the leader refuses, so the candidacy ends
-}
-"""Arguments for every command that connects. The test makes the files BACKUP, CLUSTER, EXPORT and PKI."""
-
 
 MODEST: Final = ("bundle create", "doctor", "tls node", "tls renew", "tls revoke", "tls token")
 """These say what they could not see, and go on."""

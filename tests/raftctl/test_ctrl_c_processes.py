@@ -3,7 +3,6 @@
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 from threading import Event
 
@@ -12,7 +11,8 @@ import pytest
 from raftnode.wire import kv
 from raftnode.wire.client import ChangeMembers
 from tests.raftctl.conftest import Cli
-from tests.raftctl.test_lock_processes import KEY, change, line, lock, outcome, started
+from tests.raftctl.locks import KEY, change, line, lock, outcome, started
+from tests.raftctl.locks import cluster as cluster
 from tests.support.fake_node import SILENCE, FakeCluster
 from tests.support.processes import python_module
 
@@ -25,14 +25,6 @@ sys.addaudithook(lambda event, about: event == "import" and about[0] == module a
 runpy.run_module(program, run_name="__main__")
 """
 """Runs a program, and interrupts it when it imports a module."""
-
-
-@pytest.fixture
-def cluster(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeCluster]:
-    """Scripted nodes, which RAFTCTL_ENDPOINTS names."""
-    with FakeCluster(level=2) as nodes:
-        monkeypatch.setenv("RAFTCTL_ENDPOINTS", nodes.endpoints)
-        yield nodes
 
 
 @pytest.mark.parametrize(

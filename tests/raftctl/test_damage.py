@@ -3,31 +3,16 @@
 from types import SimpleNamespace
 from typing import Any, cast
 
-import msgspec
 import pytest
 
 from raftctl.commands.events.sentences import sentence
-from raftnode.storage.segment import WalDamaged
 from raftnode.storage.snapshot_file import SnapshotDamaged
 from raftnode.wire import client as wire
 from tests.raftctl.conftest import Cli
-from tests.raftctl.test_unexplained import record, start
-from tests.support.fake_node import FakeCluster, Reply
+from tests.raftctl.scripted import REASON, SEGMENT, damage_n3, record, start
+from tests.support.fake_node import FakeCluster
 
-SEGMENT = "/d/wal/segment-000000000001.wal"
-REASON = str(WalDamaged(SEGMENT, 80, 3, "wrong checksum"))
 DAY = 86400.0
-
-
-def damage_n3(cluster: FakeCluster) -> None:
-    """Let the status of n3 have a damaged segment."""
-
-    def interfere(node: int, request: Any) -> Reply | None:
-        if node != 3 or not isinstance(request, wire.GetStatus):
-            return None
-        return wire.StatusResult(0, msgspec.structs.replace(cluster.status(3), damaged_files={SEGMENT: REASON}))
-
-    cluster.interfere = interfere
 
 
 def findings(cli: Cli) -> list[dict[str, Any]]:

@@ -8,11 +8,9 @@ from raftnode.config.errors import CommandError, Unreachable
 from raftnode.wire import client as wire
 from raftnode.wire.codes import Refusal
 from tests.raftctl.conftest import Cli
-from tests.raftctl.test_lock import take
+from tests.raftctl.locks import DENIED, FULL, refuse_writes, take
 from tests.support.fake_node import FakeCluster
 
-FULL = wire.Failed(0, wire.ErrorCode.NO_SPACE, "the disk is full")
-DENIED = wire.Failed(0, wire.ErrorCode.DENIED, "a reader may not write")
 BROKEN = wire.Failed(0, wire.ErrorCode.INTERNAL, "broken")
 NO_SESSION = wire.Failed(0, wire.ErrorCode.SESSION_EXPIRED, "the session is not known")
 NOT_UP = wire.Failed(0, wire.ErrorCode.REFUSED, "n3 has not been up: start it", reason_code=Refusal.UNKNOWN_MEMBER)
@@ -26,12 +24,6 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeCluster]:
     with FakeCluster(level=2) as nodes:
         monkeypatch.setenv("RAFTCTL_ENDPOINTS", nodes.endpoints)
         yield nodes
-
-
-def refuse_writes(nodes: FakeCluster, *refusals: wire.Failed) -> None:
-    """Answer the next writes with these refusals."""
-    left = list(refusals)
-    nodes.interfere = lambda _node, request: left.pop(0) if left and isinstance(request, wire.Write) else None
 
 
 @pytest.mark.parametrize("refusal", [FULL, BROKEN, NO_SESSION, NOT_UP], ids=lambda refusal: refusal.code.value)

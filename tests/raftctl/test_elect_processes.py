@@ -15,10 +15,20 @@ import pytest
 
 from raftnode.wire import client as wire
 from raftnode.wire import kv
-from tests.raftctl.test_elect import DENIED, FULL, refuse_writes
-from tests.raftctl.test_lock import is_waiting
-from tests.raftctl.test_lock_processes import KEY, RAFTCTL, change, line, outcome, started, take
-from tests.raftctl.test_lock_processes import cluster as cluster
+from tests.raftctl.locks import (
+    DENIED,
+    FULL,
+    KEY,
+    RAFTCTL,
+    change,
+    is_waiting,
+    line,
+    outcome,
+    refuse_writes,
+    started,
+    take,
+)
+from tests.raftctl.locks import cluster as cluster
 from tests.support.fake_node import HANG_UP, FakeCluster, FakeNode
 
 SERVICE = ("--", "sh", "-c", "echo ran; exec sleep 60")
@@ -80,7 +90,7 @@ def test_a_candidate_outlasts_a_later_denial_and_reports_its_loss_as_json(cluste
 
 
 def test_a_waiting_lock_outlasts_a_full_disk(cluster: FakeCluster) -> None:
-    take(cluster)
+    take(cluster, b"h2")
     waiting = Event()
     cluster.interfere = lambda _node, request: waiting.set() if is_waiting(request) else None
     with started("--", "echo", "ran") as process:

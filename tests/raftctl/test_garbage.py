@@ -16,8 +16,8 @@ from raftnode.commands import app
 from raftnode.config.errors import EXIT_NOT_RUN, EXIT_STATUS
 from raftnode.wire.client import ErrorCode, Failed, GetStatus
 from tests.daemon.command import Command as RaftNode
+from tests.raftctl.command_lines import ARGUMENTS
 from tests.raftctl.conftest import Cli, Outcome
-from tests.raftctl.test_credentials import ARGUMENTS
 from tests.support.fake_node import FakeCluster, Reply
 
 FILES = {

@@ -1,9 +1,7 @@
 """raftctl kv export and kv import."""
 
 import gzip
-import io
 import json
-import sys
 from collections.abc import Callable, Iterable
 from hashlib import sha256
 from itertools import count
@@ -16,7 +14,7 @@ import pytest
 from msgspec.structs import replace
 
 from raftctl.commands.kv import export, import_, import_selection
-from raftctl.commands.kv.export_file import ExportWriter, Item
+from raftctl.commands.kv.export_file import Item
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.storage.snapshots import SnapshotStore
@@ -24,28 +22,11 @@ from raftnode.wire import client as wire
 from raftnode.wire import kv
 from tests.raftctl.conftest import Cli
 from tests.raftctl.data_dirs import configuration
+from tests.raftctl.keys import FIVE, apply, commands, contents, export_of, feed
 from tests.support.fake_node import HANG_UP, FakeCluster, Reply
 from tests.support.shared_machine import SharedMachine
 
 ODD = {b"a/\xff": b"\xfe\0", b"a/empty": b"", b"a/nul\0": "é\u2028\x7f\r\n".encode()}
-FIVE = [Item(b"k%d" % n, "é".encode()) for n in range(5)]
-
-
-def export_of(path: Path, items: Iterable[Item]) -> Path:
-    """Write an export with these items."""
-    pieces: list[bytes] = []
-    writer = ExportWriter(pieces.append)
-    writer.begin("old", b"")
-    writer.add(items)
-    writer.end(9)
-    path.write_bytes(b"".join(pieces))
-    return path
-
-
-def apply(cluster: FakeCluster, *commands: kv.KvCommand) -> None:
-    """Write as another client does."""
-    for data in map(kv.encode, commands):
-        cluster.machine.apply(cluster.append(data, ""), data)
 
 
 def report_level(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, level: int) -> None:
@@ -53,21 +34,6 @@ def report_level(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, level: i
     cluster.machine.raise_level(level)
     status = cluster.status
     monkeypatch.setattr(cluster, "status", lambda node: replace(status(node), level=level))
-
-
-def contents(cluster: FakeCluster, prefix: bytes = b"") -> dict[bytes, bytes]:
-    """Return the keys that begin with a prefix, without it."""
-    found = kv.decode_result(cluster.machine.query(kv.encode(kv.List(prefix))))
-    assert isinstance(found, kv.ListResult)
-    return {item.key.removeprefix(prefix): item.value for item in found.items}
-
-
-def commands(cluster: FakeCluster) -> list[type]:
-    return [type(kv.decode_command(view.entry.data)) for view in cluster.log]
-
-
-def feed(monkeypatch: pytest.MonkeyPatch, data: bytes) -> None:
-    monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(data)))
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ import pytest
 
 from raftnode.wire import kv
 from tests.raftctl.conftest import Cli
-from tests.raftctl.test_kv_export import apply, contents
+from tests.raftctl.keys import apply, contents
 from tests.support.fake_node import FakeCluster
 from tests.support.shared_machine import SharedMachine
 

@@ -11,7 +11,7 @@ from raftctl.commands.kv import import_, input_file, json_stream
 from raftctl.commands.kv.export_file import Item
 from raftnode.wire import kv
 from tests.raftctl.conftest import Cli
-from tests.raftctl.test_kv_export import FIVE, apply, contents, export_of, feed
+from tests.raftctl.keys import FIVE, apply, contents, export_of, feed
 from tests.support.endless import feed_endlessly
 from tests.support.fake_node import FakeCluster
 from tests.support.import_samples import KEYS, SAMPLES

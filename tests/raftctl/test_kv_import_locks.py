@@ -13,7 +13,7 @@ from raftctl.commands.kv.export_file import Item
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from tests.raftctl.conftest import Cli
-from tests.raftctl.test_kv_export import apply, commands, contents, export_of
+from tests.raftctl.keys import apply, commands, contents, export_of
 from tests.support.fake_node import FakeCluster
 
 LOCK = kv.PutExpiring(b"job", b"holder", 60_000)

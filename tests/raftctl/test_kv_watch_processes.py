@@ -11,7 +11,7 @@ import pytest
 
 from raftnode.wire import kv
 from tests.raftctl.conftest import Cli
-from tests.raftctl.test_kv_export import apply
+from tests.raftctl.keys import apply
 from tests.support.fake_node import FakeCluster
 from tests.support.processes import READY_SECONDS, python_module
 from tests.support.shared_machine import SharedMachine

@@ -1,6 +1,5 @@
 """raftctl lock without a command, and what kv put has to do with locks."""
 
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -11,17 +10,9 @@ from raftnode.config.errors import NoProgramError
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from tests.raftctl.conftest import Cli
+from tests.raftctl.locks import KEY, is_waiting, take
+from tests.raftctl.locks import cluster as cluster
 from tests.support.fake_node import FakeCluster
-
-KEY = b"cron/report"
-
-
-@pytest.fixture
-def cluster(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeCluster]:
-    """Scripted nodes with locks, which RAFTCTL_ENDPOINTS names."""
-    with FakeCluster(level=2) as nodes:
-        monkeypatch.setenv("RAFTCTL_ENDPOINTS", nodes.endpoints)
-        yield nodes
 
 
 @pytest.fixture
@@ -31,18 +22,6 @@ def token(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> int:
     monkeypatch.setenv("RAFT_LOCK_KEY", escape_key(KEY))
     monkeypatch.setenv("RAFT_LOCK_TOKEN", str(found))
     return found
-
-
-def take(nodes: FakeCluster, value: bytes, key: bytes = KEY) -> int:
-    """Take the lock as another client would, and return the token."""
-    index = nodes.append(b"", "another client")
-    nodes.machine.apply(index, kv.encode(kv.PutExpiring(key, value, 30_000)))
-    return index
-
-
-def is_waiting(request: object) -> bool:
-    """Return whether this request comes from a command that has found its lock taken, and waits for it."""
-    return isinstance(request, wire.AwaitLock) and request.wait_ms > 0
 
 
 def test_lock_shows_who_has_it(cluster: FakeCluster, cli: Cli) -> None:

@@ -5,9 +5,9 @@ from hypothesis import given, settings
 from raftctl.commands.kv.values import decode_key
 from raftctl.commands.lock.advice import about_key
 from tests.raftctl.conftest import Cli
-from tests.raftctl.test_lock import is_waiting, take
-from tests.raftctl.test_present_causes import fall_silent
-from tests.raftctl.test_round_trips import KEYS, pasted
+from tests.raftctl.locks import is_waiting, take
+from tests.raftctl.scripted import fall_silent
+from tests.raftctl.shell import KEYS, pasted
 from tests.support.fake_node import FakeCluster
 
 

@@ -7,10 +7,7 @@ import shutil
 import signal
 import socket
 import subprocess
-import sys
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from threading import Event, Semaphore
 from typing import Any
@@ -24,60 +21,10 @@ from raftnode.machine.protocol import CommandRefused
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from tests.raftctl.conftest import Outcome
-from tests.raftctl.test_lock import is_waiting
+from tests.raftctl.locks import KEY, RAFTCTL, change, is_waiting, line, lock, outcome, started, take
+from tests.raftctl.locks import cluster as cluster
 from tests.support.fake_node import SILENCE, FakeCluster, Reply
 from tests.support.terminal import Terminal
-
-KEY = b"cron/report"
-RAFTCTL = [sys.executable, "-m", "raftctl"]
-
-
-@pytest.fixture
-def cluster(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeCluster]:
-    """Scripted nodes, which RAFTCTL_ENDPOINTS names."""
-    with FakeCluster(level=2) as nodes:
-        monkeypatch.setenv("RAFTCTL_ENDPOINTS", nodes.endpoints)
-        yield nodes
-
-
-@contextmanager
-def started(*words: str, command: str = "lock") -> Iterator["subprocess.Popen[str]"]:
-    """Start a command under the lock, or what `command` says. The output ends with the last process."""
-    with subprocess.Popen(
-        [*RAFTCTL, command, KEY.decode(), *words],
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
-        text=True,
-    ) as process:
-        try:
-            yield process
-        finally:
-            process.kill()
-
-
-def outcome(process: "subprocess.Popen[str]") -> Outcome:
-    out, err = process.communicate(timeout=50)
-    return Outcome(process.returncode, out, err)
-
-
-def lock(*words: str) -> Outcome:
-    with started(*words) as process:
-        return outcome(process)
-
-
-def line(process: "subprocess.Popen[str]") -> str:
-    assert process.stdout is not None
-    return process.stdout.readline()
-
-
-def change(nodes: FakeCluster, command: kv.KvCommand) -> None:
-    """Change something as another client would."""
-    nodes.machine.apply(nodes.append(b"", "another client"), kv.encode(command))
-
-
-def take(nodes: FakeCluster, key: bytes = KEY) -> None:
-    change(nodes, kv.PutExpiring(key, b"h2", 30_000))
 
 
 def refuse_ttls(nodes: FakeCluster, least_ms: int) -> None:
@@ -117,7 +64,7 @@ def test_a_command_runs_under_the_lock(cluster: FakeCluster) -> None:
 
 def test_a_taken_lock_can_be_no_failure(cluster: FakeCluster) -> None:
     """Cron jobs run on every host, and cron sends a mail with all that they print."""
-    take(cluster)
+    take(cluster, b"h2")
     result = lock("--wait", "0", "--", "echo", "ran")
     assert (result.code, result.out) == (124, "")
     assert "cron/report is taken  [E_LOCK_TAKEN, exit 124]\n  held by h2\n" in result.err
@@ -125,7 +72,7 @@ def test_a_taken_lock_can_be_no_failure(cluster: FakeCluster) -> None:
 
 
 def test_the_next_host_gets_the_lock_at_once(cluster: FakeCluster) -> None:
-    take(cluster)
+    take(cluster, b"h2")
     waiting = Event()
     cluster.interfere = lambda _node, request: waiting.set() if is_waiting(request) else None
     with started("--", "echo", "ran") as process:
@@ -136,7 +83,7 @@ def test_the_next_host_gets_the_lock_at_once(cluster: FakeCluster) -> None:
 
 def test_a_standby_survives_an_outage(cluster: FakeCluster) -> None:
     """Only the first answer has a time limit, because the endpoints may be wrong."""
-    take(cluster)
+    take(cluster, b"h2")
     waiting, asked = Event(), Event()
 
     def interfere(_node: int, request: Any) -> Reply | None:
@@ -160,7 +107,7 @@ def test_a_standby_survives_an_outage(cluster: FakeCluster) -> None:
 
 @pytest.mark.parametrize("name", ["SIGTERM", "SIGHUP", "SIGINT"])
 def test_a_signal_ends_the_wait_at_once(cluster: FakeCluster, name: str) -> None:
-    take(cluster)
+    take(cluster, b"h2")
     waiting = Event()
     cluster.interfere = lambda _node, request: waiting.set() if is_waiting(request) else None
     with started("--", "echo", "ran") as process:
@@ -351,7 +298,7 @@ def test_a_container_can_be_stopped_while_it_waits(cluster: FakeCluster) -> None
     inside = ["unshare", "--pid", "--fork", "--kill-child", "--map-root-user"]
     if subprocess.run(" ".join([*inside, "true"]), shell=True, capture_output=True, timeout=60).returncode != 0:
         pytest.skip("no namespace for processes can be made here")
-    take(cluster)
+    take(cluster, b"h2")
     waiting = Event()
     cluster.interfere = lambda _node, request: waiting.set() if is_waiting(request) else None
     with subprocess.Popen([*inside, *RAFTCTL, "lock", KEY.decode(), "--", "true"]) as outer:
@@ -374,9 +321,9 @@ def test_a_candidate_outlasts_a_full_disk(cluster: FakeCluster) -> None:
 
 
 def test_each_slot_is_a_lock(cluster: FakeCluster) -> None:
-    take(cluster, KEY + b"/1")
+    take(cluster, b"h2", KEY + b"/1")
     assert lock("--slots", "2", "--", "sh", "-c", "echo $RAFT_LOCK_KEY").out == "cron/report/2\n"
-    take(cluster, KEY + b"/2")
+    take(cluster, b"h2", KEY + b"/2")
     assert "held by h2, h2" in lock("--slots", "2", "--wait", "0", "--", "true").err
 
 
@@ -418,7 +365,7 @@ def test_an_older_leader_is_named() -> None:
 
 def test_systemd_learns_who_has_the_lock(cluster: FakeCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A service that waits has started."""
-    take(cluster)
+    take(cluster, b"h2")
     monkeypatch.setenv("NOTIFY_SOCKET", str(tmp_path / "notify"))
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
         systemd.settimeout(30)
@@ -431,7 +378,7 @@ def test_systemd_learns_who_has_the_lock(cluster: FakeCluster, tmp_path: Path, m
 
 
 def test_a_terminal_shows_for_whom_it_waits(cluster: FakeCluster) -> None:
-    take(cluster)
+    take(cluster, b"h2")
     with Terminal("lock", KEY.decode(), "--", "echo", "ran") as terminal:
         terminal.wait_for("waiting for cron/report, held by h2")
         change(cluster, kv.Delete(KEY))

@@ -13,8 +13,7 @@ from raftnode.core.types import EntryKind, LogEntry
 from raftnode.storage.wal import Wal
 from raftnode.wire.client import GetLog, LogEntryView, LogResult
 from tests.raftctl.conftest import Cli
-from tests.raftctl.data_dirs import flip, log_entries, make_data_dir, make_snapshot
-from tests.raftctl.test_offline import SEGMENT, middle
+from tests.raftctl.data_dirs import SEGMENT, flip, log_entries, make_data_dir, make_snapshot, middle
 from tests.support.fake_node import SILENCE, FakeCluster, Reply
 
 

@@ -17,8 +17,7 @@ from raftnode.storage.wal import Wal
 from raftnode.wire import client as wire
 from raftnode.wire.client import LogEntryView
 from tests.raftctl.conftest import Cli, Outcome
-from tests.raftctl.data_dirs import OLD_CLUSTER, flip, log_entries, make_data_dir, make_snapshot, tree
-from tests.raftctl.test_offline import SEGMENT, middle
+from tests.raftctl.data_dirs import OLD_CLUSTER, SEGMENT, flip, log_entries, make_data_dir, make_snapshot, middle, tree
 from tests.support.fake_node import CLUSTER_ID, FakeCluster, Reply
 
 

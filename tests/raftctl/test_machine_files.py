@@ -15,7 +15,6 @@ from raftnode.wire.calls import MachineId, conflict
 from tests.embedded.test_machine import Store
 from tests.raftctl.conftest import Cli
 from tests.raftctl.data_dirs import OLD_CLUSTER, configuration, make_data_dir
-from tests.raftctl.test_snapshot_files import cluster_file  # noqa: F401
 
 
 def make_snapshot(path: Path, calls: int = 1) -> str:
@@ -72,7 +71,7 @@ def test_the_commands_that_read_keys_are_refused(cli: Cli, tmp_path: Path) -> No
 
 
 @pytest.mark.parametrize("calls", [0, 1])
-def test_a_restored_directory_belongs_to_the_machine(cli: Cli, cluster_file: Path, calls: int) -> None:  # noqa: F811
+def test_a_restored_directory_belongs_to_the_machine(cli: Cli, cluster_file: Path, calls: int) -> None:
     done = cli(f"snapshot restore {make_snapshot(cluster_file.parent, calls)} -f {cluster_file} --name m1")
     assert (done.code, "start the program of Store" in done.err) == (0, True)
     restored = MachineId(*read_identity(cluster_file.parent / "m1").machine)

@@ -7,7 +7,7 @@ import pytest
 
 from raftnode.wire import client as wire
 from tests.raftctl.conftest import Cli
-from tests.raftctl.test_damage import damage_n3
+from tests.raftctl.scripted import damage_n3
 from tests.support.fake_node import FakeCluster, Reply
 
 

@@ -8,7 +8,7 @@ from raftnode.config.text import nearest
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from tests.raftctl.conftest import Cli
-from tests.raftctl.test_completion import put
+from tests.raftctl.keys import put
 from tests.support.certificates import authority
 from tests.support.fake_node import FakeCluster
 

@@ -9,24 +9,16 @@ from raftctl.commands.log.source import entry_record
 from raftnode.core.membership import ConfChange, apply_changes
 from raftnode.core.types import EntryKind, LogEntry
 from raftnode.machine.sessions.machine import encode_open_session, encode_write
-from raftnode.storage.segment import HEAD_BYTES
 from raftnode.storage.wal import Wal
 from raftnode.wire.client import LogEntryView
 from tests.raftctl.conftest import Cli
-from tests.raftctl.data_dirs import configuration, flip, make_data_dir, tree
+from tests.raftctl.data_dirs import SEGMENT, configuration, flip, make_data_dir, middle, tree
 from tests.support.scale import FAULTS_EVERY
-
-SEGMENT = "wal/segment-000000000001.wal"
 
 
 @pytest.fixture
 def data_dir(tmp_path: Path) -> Path:
     return make_data_dir(tmp_path / "n1")
-
-
-def middle(data_dir: Path) -> int:
-    """Return an offset in the middle of the batches of the log."""
-    return HEAD_BYTES + ((data_dir / SEGMENT).stat().st_size - HEAD_BYTES) // 2
 
 
 def test_a_range_says_what_is_known_to_be_committed(data_dir: Path, cli: Cli) -> None:

@@ -1,6 +1,5 @@
 """An error after a wait says what is true at its end, not what the first answers said."""
 
-from collections.abc import Callable
 from typing import Any
 
 import msgspec
@@ -13,21 +12,10 @@ from raftnode.client.transport import Deadline
 from raftnode.config.errors import Unreachable
 from raftnode.wire import client as wire
 from tests.raftctl.conftest import Cli
+from tests.raftctl.scripted import fall_silent
 from tests.support.fake_node import HANG_UP, FakeCluster, FakeNode, Reply, make_status
 
 NOT_CAUGHT_UP = wire.Failed(0, wire.ErrorCode.REFUSED, "n4 has not caught up", reason_code="not-caught-up")
-
-
-def fall_silent(cluster: FakeCluster, when: Callable[[Any], bool]) -> None:
-    """Have every node hang up, from the first request on for which `when` holds."""
-
-    def interfere(_node: int, request: Any) -> Reply | None:
-        if not when(request):
-            return None
-        cluster.interfere = lambda _node, _request: HANG_UP
-        return HANG_UP
-
-    cluster.interfere = interfere
 
 
 def test_no_node_leads_after_all_nodes_have_stopped(cluster: FakeCluster, cli: Cli) -> None:

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from raftnode.client import Client, NotAllowed
+from tests.raftctl.command_lines import ARGUMENTS
 from tests.raftctl.conftest import Cli
-from tests.raftctl.test_credentials import ARGUMENTS
 from tests.support.processes import neighboring_ports
 
 

@@ -1,10 +1,7 @@
 """raftctl reads back the durations, sizes, times and keys that it prints, also after a shell has read the command."""
 
-import os
 import shlex
-import subprocess
 import tomllib
-from typing import Any
 
 import pytest
 from hypothesis import example, given, settings
@@ -16,29 +13,13 @@ from raftctl.cli.parser import parse
 from raftctl.commands.events.when import format_cursor, parse_range
 from raftctl.commands.kv.earlier import in_the_log
 from raftctl.commands.kv.values import decode_key, get_command
-from raftctl.output.pasting import wrap
 from raftctl.output.text import duration, human_duration, key_shown_as, with_local_times
 from raftnode.config.settings import SETTINGS, Setting
-from raftnode.config.text import printable
 from raftnode.config.values import SECONDS_MAX, format_duration, rfc3339
+from tests.raftctl.shell import KEYS, pasted
 
 SECONDS = st.integers(0, int(SECONDS_MAX) * 1000 - 1).map(lambda ms: ms / 1000)
 MOMENTS = st.integers(10**12, 4 * 10**12).map(lambda ms: ms / 1000)
-PIECES = [*(bytes([byte]) for byte in b"a -'\"\\$;,()`\n\t\0\xff"), b"  ", b"--", b"raftctl", b"\\n", "\u00e9".encode()]
-KEYS = st.lists(st.sampled_from(PIECES), min_size=1, max_size=8).map(b"".join)
-
-
-def pasted(text: str, width: int = 0) -> dict[str, Any]:
-    """Return the parameters of the command at the end of a message, after bash has read it from the terminal."""
-    before, _, command = text.partition("raftctl ")
-    shown = "\n".join(wrap("", printable(f"{before}raftctl {command}"), width, "  "))
-    script = f'raftctl() {{ printf "%s\\0" "$@"; }}\n{shown[shown.index("raftctl") :]}'
-    printed = subprocess.run(["bash", "-c", script], capture_output=True, check=True).stdout
-    found = registry.find([os.fsdecode(word) for word in printed.split(b"\0")[:-1]])
-    assert found is not None, shown
-    raw = parse(registry.load(found[0]), found[1])
-    assert raw is not None, shown
-    return registry.load(found[0]).bind(raw)
 
 
 @given(SECONDS)

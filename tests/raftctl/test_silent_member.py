@@ -34,8 +34,7 @@ from raftnode.wire.client import (
 )
 from tests.raftctl.conftest import Cli
 from tests.raftctl.data_dirs import log_entries, make_snapshot
-from tests.raftctl.test_snapshot_files import SnapshotNode
-from tests.raftctl.test_streams import event
+from tests.raftctl.scripted import SnapshotNode, event
 from tests.support.fake_node import HANG_UP, SILENCE, FakeCluster, Later, Reply
 
 SNAPSHOT = SnapshotInfo(9, 7, 100, "2026-11-23T03:10:12.677Z", "snapshot-9-7.snap", [1, 2, 3])

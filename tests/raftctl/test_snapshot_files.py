@@ -10,7 +10,7 @@ import subprocess
 import sys
 import threading
 import zlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -26,62 +26,17 @@ from raftnode.core.types import LogEntry
 from raftnode.storage.data_dir import DataDir, read_identity
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.storage.wal import Wal
-from raftnode.testing.nodes import reserved_ports
 from raftnode.wire import client as wire
 from tests.raftctl.conftest import Cli, Outcome
 from tests.raftctl.data_dirs import OLD_CLUSTER, flip, log_entries, make_data_dir, make_snapshot
+from tests.raftctl.scripted import SnapshotNode
 from tests.support.fake_node import CLUSTER_ID, HANG_UP, FakeCluster, FakeNode, Reply, make_status
-
-NEW_CLUSTER = """
-[cluster]
-name = "again"
-id = "{id}"
-[[node]]
-id = 1
-name = "m1"
-address = "127.0.0.1:{ports[0]}"
-data_dir = "m1"
-[[node]]
-id = 2
-name = "m2"
-address = "127.0.0.1:{ports[1]}"
-data_dir = "m2"
-"""
 
 
 @pytest.fixture
 def snapshot(tmp_path: Path) -> Path:
     """A snapshot file after entry 60."""
     return Path(make_snapshot(tmp_path / "store", log_entries(60)).path)
-
-
-@pytest.fixture
-def cluster_file(tmp_path: Path) -> Iterator[Path]:
-    """A new cluster's file. Nobody listens at its addresses."""
-    path = tmp_path / "cluster.toml"
-    with reserved_ports(2) as ports:
-        path.write_text(NEW_CLUSTER.format(id="new-cluster", ports=ports))
-        yield path
-
-
-class SnapshotNode:
-    """Serves one snapshot file, a piece of 100 bytes at a time; `spoil` may change an answer."""
-
-    def __init__(self, path: Path) -> None:
-        self.data = path.read_bytes()
-        self.info = wire.SnapshotInfo(60, 2, len(self.data), "2026-11-23T03:10:12.677Z", path.name, [1])
-        self.offsets: list[int] = []
-        self.spoil: Callable[[wire.SnapshotPiece], Reply] = lambda piece: piece
-
-    def __call__(self, _node: int, request: Any) -> Reply | None:
-        match request:
-            case wire.TriggerSnapshot():
-                return wire.SnapshotTaken(0, True, self.info)
-            case wire.ReadSnapshot():
-                self.offsets.append(request.offset)
-                data = self.data[request.offset : request.offset + 100]
-                return self.spoil(wire.SnapshotPiece(0, self.info, request.offset, data, zlib.crc32(data)))
-        return None
 
 
 @pytest.fixture

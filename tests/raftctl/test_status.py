@@ -16,25 +16,8 @@ from raftnode.config.errors import Unreachable, UsageError
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import GetStatus, MemberState, MemberStatus, NodeStatus, StatusResult, TlsStatus
 from tests.raftctl.conftest import Cli
+from tests.raftctl.scripted import FOLLOWER, LEADER, MEMBERS
 from tests.support.fake_node import SILENCE, FakeCluster, Reply, make_status
-
-MEMBERS = [
-    MemberStatus(1, "n1", "10.0.0.1:1", "voter"),
-    MemberStatus(2, "n2", "10.0.0.2:1", "voter", 10484, 10486, "replicate", 100, False),
-    MemberStatus(3, "n3", "10.0.0.3:1", "voter", 9120, 9121, "probe", 242_000, False),
-]
-LEADER = make_status(
-    1,
-    MEMBERS,
-    role="leader",
-    term=12,
-    leader_id=1,
-    leader_address="10.0.0.1:1",
-    commit_index=10485,
-    applied_index=10485,
-    last_log_index=10485,
-)
-FOLLOWER = make_status(2, MEMBERS, term=12, leader_id=1, commit_index=10485, applied_index=10484)
 
 
 def test_the_table_reads_as_documented() -> None:

@@ -21,13 +21,8 @@ from raftnode.storage.event_files import EventFiles, StoredEvent
 from raftnode.storage.filesystem import RealFilesystem
 from raftnode.wire import client as wire
 from tests.raftctl.conftest import Cli, interrupt_the_command
+from tests.raftctl.scripted import event, fill
 from tests.support.fake_node import HANG_UP, SILENCE, FakeCluster, Reply
-
-
-def fill(cluster: FakeCluster, count: int) -> None:
-    """Put entries into the log."""
-    for number in range(1, count + 1):
-        cluster.append(b"data", f"put [bold]key{number}[/bold]")
 
 
 def test_what_a_node_has_escaped_is_not_escaped_again(cluster: FakeCluster, cli: Cli) -> None:
@@ -176,13 +171,6 @@ def test_a_member_that_is_stopping_does_not_hide_the_snapshots_of_the_others(clu
 def test_a_snapshot_on_a_dead_member_is_exit_4(cluster: FakeCluster, cli: Cli) -> None:
     cluster.stop(2)
     assert cli("snapshot trigger --node n2").code == 4
-
-
-def event(node: int, number: int, kind: str = "leader.changed", to: str = "[n1]") -> wire.EventRecord:
-    """Return an event of a node, at second `number`."""
-    return wire.EventRecord(
-        f"{node}:{number}", f"2026-11-23T03:10:0{number}.000Z", f"n{node}", kind, 7, {"from": None, "to": to}
-    )
 
 
 def test_events_of_all_nodes_are_merged_by_time(cluster: FakeCluster, cli: Cli) -> None:

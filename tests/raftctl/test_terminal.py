@@ -18,7 +18,7 @@ from raftnode.config.errors import UsageError
 from raftnode.config.text import printable, quote
 from raftnode.wire import client as wire
 from tests.raftctl.conftest import Cli
-from tests.raftctl.test_streams import event, fill
+from tests.raftctl.scripted import event, fill
 from tests.support.fake_node import FakeCluster, Reply
 from tests.support.paths import ROOT
 

@@ -9,7 +9,7 @@ from rich.cells import cell_len
 
 from raftnode.config.text import printable
 from raftnode.wire import kv
-from tests.raftctl.test_streams import event, fill
+from tests.raftctl.scripted import event, fill
 from tests.support.fake_node import FakeCluster
 from tests.support.processes import ProcessCluster, python_module
 from tests.support.terminal import Terminal

@@ -25,7 +25,7 @@ from raftnode.client.transport import Deadline
 from raftnode.wire.client import GetDetails, TlsStatus
 from raftnode.wire.details import Durations, NodeDetails
 from tests.raftctl.conftest import Cli
-from tests.raftctl.test_status import FOLLOWER, LEADER
+from tests.raftctl.scripted import FOLLOWER, LEADER
 from tests.support.fake_node import FakeCluster
 
 

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from raftctl.commands.events.sentences import sentence
 from raftnode.wire.client import GetStatus, StatusResult, TriggerSnapshot
-from tests.raftctl.test_streams import event
+from tests.raftctl.scripted import event
 from tests.support.fake_node import HANG_UP, FakeCluster
 from tests.support.processes import READY_SECONDS, python_module
 from tests.support.terminal import Terminal

@@ -1,6 +1,5 @@
 """`events explain` shows every warning and error that a node records, and ordinary operation adds no line."""
 
-import time
 from typing import Any
 
 import pytest
@@ -9,9 +8,8 @@ from raftctl.commands.events.unexplained import with_unexplained
 from raftctl.story.incidents import find_incidents
 from raftctl.story.own import find_own_incidents
 from raftnode.config.event_types import EVENT_LEVELS
-from raftnode.config.values import rfc3339
-from raftnode.wire.client import EventRecord
 from tests.raftctl.conftest import Cli
+from tests.raftctl.scripted import record, start
 from tests.raftctl.test_incidents import quiet_cluster, restarted, timeline
 from tests.support.fake_node import FakeCluster
 from tests.support.replicas import change, remove
@@ -37,21 +35,6 @@ FIELDS: dict[str, tuple[dict[str, Any], str]] = {
     "tls.useless_revocation": ({"name": "n2", "reason": WHY}, WHY),
 }
 """The fields of each type that has more than a reason, and what the sentence must show of them."""
-
-
-def record(cluster: FakeCluster, node: int, type_: str, ago: float, **data: Any) -> EventRecord:
-    """Let a scripted node have recorded an event `ago` seconds before now."""
-    event = EventRecord(f"{node}:{100 + len(cluster.events)}", rfc3339(time.time() - ago), f"n{node}", type_, 7, data)
-    cluster.events.append(event)
-    return event
-
-
-def start(cluster: FakeCluster, ago: float) -> None:
-    """Record the first start of all nodes, and the election of n1."""
-    for node in (1, 2, 3):
-        record(cluster, node, "node.started", ago, after="first")
-        record(cluster, node, "leader.changed", ago - 1, **{"from": None, "to": "n1"})
-    record(cluster, 1, "leader.ready", ago - 1)
 
 
 @pytest.mark.parametrize("type_", [name for name, level in EVENT_LEVELS.items() if level != "info"] + ["disk.melting"])

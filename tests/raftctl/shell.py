@@ -1,0 +1,30 @@
+"""Keys that are hard to quote, and what bash reads from a printed command."""
+
+import os
+import subprocess
+from typing import Any
+
+from hypothesis import strategies as st
+
+from raftctl.cli import registry
+from raftctl.cli.parser import parse
+from raftctl.output.pasting import wrap
+from raftnode.config.text import printable
+
+PIECES = [*(bytes([byte]) for byte in b"a -'\"\\$;,()`\n\t\0\xff"), b"  ", b"--", b"raftctl", b"\\n", "\u00e9".encode()]
+
+
+KEYS = st.lists(st.sampled_from(PIECES), min_size=1, max_size=8).map(b"".join)
+
+
+def pasted(text: str, width: int = 0) -> dict[str, Any]:
+    """Return the parameters of the command at the end of a message, after bash has read it from the terminal."""
+    before, _, command = text.partition("raftctl ")
+    shown = "\n".join(wrap("", printable(f"{before}raftctl {command}"), width, "  "))
+    script = f'raftctl() {{ printf "%s\\0" "$@"; }}\n{shown[shown.index("raftctl") :]}'
+    printed = subprocess.run(["bash", "-c", script], capture_output=True, check=True).stdout
+    found = registry.find([os.fsdecode(word) for word in printed.split(b"\0")[:-1]])
+    assert found is not None, shown
+    raw = parse(registry.load(found[0]), found[1])
+    assert raw is not None, shown
+    return registry.load(found[0]).bind(raw)
