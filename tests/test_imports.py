@@ -318,7 +318,7 @@ def test_a_planted_circle_is_found(tmp_path: Path, first: str, second: str) -> N
 
 def test_command_modules_do_not_import_each_other() -> None:
     """A verb's module is nobody's library: what two verbs need stands in their group's shared module or in a street."""
-    commands = {f"raftctl.commands.{entry.partition(':')[0]}" for entry in registry.COMMANDS.values()}
+    commands = {f"raftctl.commands.{entry.location.partition(':')[0]}" for entry in registry.COMMANDS.values()}
     arrows = _arrows(ROOT)
     found = {(name, target) for name in arrows for target in arrows[name] if target in commands}
     assert found == set()

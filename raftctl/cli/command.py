@@ -191,10 +191,6 @@ class Command:
         self.function = function
         return self
 
-    @property
-    def help(self) -> str:
-        return self.function.__doc__ or ""
-
     @cached_property
     def own_params(self) -> tuple[Param, ...]:
         """The function's own parameters."""

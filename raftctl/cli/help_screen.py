@@ -1,5 +1,6 @@
 """The text of `--help`, which fits on one screen. The manual page has the details."""
 
+import ast
 import inspect
 import re
 import textwrap
@@ -41,14 +42,14 @@ def asked_help(arguments: Sequence[str]) -> str | None:
 def group_help(group: str) -> str:
     """Return the commands of a group with their summaries; for "", all groups, and the commands without one."""
     rows = [
-        (path.rpartition(" ")[2], registry.docstring(path).partition("\n")[0].partition(". ")[0].rstrip("."))
-        for path in registry.COMMANDS
+        (path.rpartition(" ")[2], entry.summary)
+        for path, entry in registry.COMMANDS.items()
         if path.rpartition(" ")[0] == group
     ]
     option = f"{INDENT}{_names(HELP)}  {_text(HELP)}"
     if group:
         return "\n".join([f"Usage: raftctl {group} COMMAND", option, "", "Commands:", *_table(rows), MANUAL]) + "\n"
-    rows += [(name, text.rstrip(".")) for name, text in registry.GROUPS.items()]
+    rows += registry.GROUPS.items()
     *table, _ = _table(rows)
     usage = "Usage: raftctl COMMAND, for example: raftctl cluster init demo"
     return "\n".join([usage, f"{option}. {MANUAL}", "Commands:", *table]) + "\n"
@@ -80,15 +81,24 @@ def command_help(command: Command) -> str:
     return "\n".join(lines) + "\n"
 
 
+def docstring(command: Command) -> str:
+    """Return the docstring of a command's function. `python -OO` drops docstrings, so then the source is read."""
+    if (text := inspect.getdoc(command.function)) is not None:
+        return text
+    (function,) = ast.parse(inspect.getsource(command.function)).body
+    assert isinstance(function, ast.FunctionDef), f"{command.path} is a function"
+    return ast.get_docstring(function) or ""
+
+
 def paragraphs(command: Command) -> list[str]:
     """Return the docstring's paragraphs without the example, with their line breaks."""
-    text = inspect.cleandoc(command.help).partition("Example: ")[0]
+    text = docstring(command).partition("Example: ")[0]
     return [paragraph for paragraph in text.strip().split("\n\n") if paragraph]
 
 
 def examples(command: Command) -> list[str]:
     """Return the command lines of the example."""
-    return [line.strip() for line in inspect.cleandoc(command.help).partition("Example: ")[2].splitlines()]
+    return [line.strip() for line in docstring(command).partition("Example: ")[2].splitlines()]
 
 
 def _continued(example: str) -> Iterator[str]:

@@ -1,125 +1,125 @@
-"""Every command and its module, which is loaded when the command is used."""
+"""The command table. A command's module is loaded when the command is used."""
 
 from collections.abc import Container, Sequence
 from importlib import import_module
-from types import CodeType
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftctl.cli.command import Command
 
+
+class Entry(NamedTuple):
+    """What is known about a command without loading its module."""
+
+    location: str
+    """Its module in `raftctl.commands` and its function, such as "kv.writes:put"."""
+    summary: str
+    """Its line in a list of commands."""
+
+
 COMMANDS: Final = {
-    "status": "status:status",
-    "top": "top:top",
-    "wait": "wait:wait",
-    "whoami": "whoami:whoami",
-    "cluster init": "cluster.init:init",
-    "cluster up": "cluster.local:up",
-    "cluster down": "cluster.local:down",
-    "cluster list": "cluster.local:list_nodes",
-    "cluster plan": "cluster.apply:plan",
-    "cluster apply": "cluster.apply:apply",
-    "cluster bench": "cluster.bench:bench",
-    "cluster health": "cluster.health:health",
-    "cluster verify": "cluster.verify:verify",
-    "member list": "member.commands:list_members",
-    "member add": "member.join:add",
-    "member promote": "member.commands:promote",
-    "member demote": "member.commands:demote",
-    "member remove": "member.commands:remove",
-    "member replace": "member.join:replace",
-    "member transfer": "member.commands:transfer",
-    "member can-stop": "member.commands:can_stop",
-    "member drain": "member.commands:drain",
-    "member undrain": "member.commands:undrain",
-    "member update": "member.update:update",
-    "log range": "log.entries:range_",
-    "log tail": "log.entries:tail",
-    "log info": "log.overview:info",
-    "log verify": "log.overview:verify",
-    "log stats": "log.overview:stats",
-    "log export": "log.entries:export",
-    "log diff": "log.compare:diff",
-    "log bisect": "log.compare:bisect",
-    "snapshot trigger": "snapshot.commands:trigger",
-    "snapshot list": "snapshot.commands:list_snapshots",
-    "snapshot save": "snapshot.save:save",
-    "snapshot inspect": "snapshot.commands:inspect",
-    "snapshot verify": "snapshot.commands:verify",
-    "snapshot restore": "snapshot.restore:restore",
-    "snapshot rehearse": "snapshot.rehearse:rehearse",
-    "events list": "events.recorded:list_events",
-    "events tail": "events.recorded:tail",
-    "events explain": "events.explain:explain",
-    "kv get": "kv.get:get",
-    "kv list": "kv.list:list_keys",
-    "kv watch": "kv.watch:watch",
-    "kv put": "kv.writes:put",
-    "kv delete": "kv.writes:delete",
-    "kv cas": "kv.writes:cas",
-    "kv incr": "kv.writes:incr",
-    "kv txn": "kv.txn:txn",
-    "kv history": "kv.history:history",
-    "kv export": "kv.export:export",
-    "kv import": "kv.import_:import_",
-    "lock": "lock.commands:lock",
-    "elect": "lock.commands:elect",
-    "context list": "context:list_contexts",
-    "context use": "context:use",
-    "context set": "context:set_",
-    "context delete": "context:delete",
-    "context show": "context:show",
-    "tls init": "tls.init:init",
-    "tls node": "tls.commands:node",
-    "tls client": "tls.commands:client",
-    "tls token": "tls.commands:token",
-    "tls renew": "tls.commands:renew",
-    "tls revoke": "tls.commands:revoke",
-    "tls status": "tls.status:status",
-    "doctor": "doctor:doctor",
-    "bundle create": "bundle:create",
-    "recover": "recover:recover",
-    "metrics": "metrics:metrics",
-    "config explain": "context:explain",
-    "config effective": "context:effective",
-    "completion": "completion:completion",
-    "version": "version:version",
+    "status": Entry("status:status", "Show the cluster's health, its leader, and each member's lag"),
+    "top": Entry("top:top", "Watch the members, how fast they work, and the last events"),
+    "wait": Entry("wait:wait", "Wait until all given conditions hold, and show how long it took"),
+    "whoami": Entry("whoami:whoami", "Show your name as the nodes see it, and what you may do"),
+    "cluster init": Entry("cluster.init:init", "Make a cluster file and its data directories on this machine"),
+    "cluster up": Entry("cluster.local:up", "Start the nodes of a cluster file, and wait for a leader"),
+    "cluster down": Entry("cluster.local:down", "Stop the nodes of a cluster file that run on this machine"),
+    "cluster list": Entry("cluster.local:list_nodes", "List the nodes of a cluster file and their local processes"),
+    "cluster plan": Entry("cluster.apply:plan", "Show the steps that make the members match the cluster file"),
+    "cluster apply": Entry("cluster.apply:apply", "Change the members to match the cluster file"),
+    "cluster bench": Entry("cluster.bench:bench", "Measure requests per second and their latencies"),
+    "cluster health": Entry("cluster.health:health", "Say whether the cluster is healthy"),
+    "cluster verify": Entry(
+        "cluster.verify:verify", "Check that all members hold the same configuration, log and keys"
+    ),
+    "member list": Entry("member.commands:list_members", "List the members: name, id, kind and address"),
+    "member add": Entry("member.join:add", "Add a member, and make it a voter when it has caught up"),
+    "member promote": Entry("member.commands:promote", "Make a learner that has caught up a voter"),
+    "member demote": Entry("member.commands:demote", "Turn a voter into a learner"),
+    "member remove": Entry("member.commands:remove", "Remove a member"),
+    "member replace": Entry("member.join:replace", "Replace a voter with a new member"),
+    "member transfer": Entry("member.commands:transfer", "Hand leadership to a voter"),
+    "member can-stop": Entry(
+        "member.commands:can_stop", "Say whether the cluster keeps working while a member is stopped"
+    ),
+    "member drain": Entry("member.commands:drain", "Prepare a member to be stopped"),
+    "member undrain": Entry("member.commands:undrain", "Let a drained member lead again"),
+    "member update": Entry("member.update:update", "Change a member's address"),
+    "log range": Entry("log.entries:range_", "Show the committed log entries LO to HI, both included"),
+    "log tail": Entry("log.entries:tail", "Show or follow the last committed log entries"),
+    "log info": Entry("log.overview:info", "Show where each member's log begins and ends"),
+    "log verify": Entry("log.overview:verify", "Check a data directory for damage"),
+    "log stats": Entry("log.overview:stats", "Count the log's entries and bytes by kind, operation and term"),
+    "log export": Entry("log.entries:export", "Write the log entries LO to HI, both included, as JSON lines"),
+    "log diff": Entry("log.compare:diff", "Show the first entry in which two logs differ, and say what it means"),
+    "log bisect": Entry("log.compare:bisect", "Find the first entry in which two logs differ, with few requests"),
+    "snapshot trigger": Entry("snapshot.commands:trigger", "Take a snapshot now, and return when it is durable"),
+    "snapshot list": Entry(
+        "snapshot.commands:list_snapshots", "List the snapshots that the members keep, newest first"
+    ),
+    "snapshot save": Entry("snapshot.save:save", "Save a backup of the cluster's state, for snapshot restore"),
+    "snapshot inspect": Entry("snapshot.commands:inspect", "Show what a snapshot holds"),
+    "snapshot verify": Entry("snapshot.commands:verify", "Check a snapshot file for damage"),
+    "snapshot restore": Entry("snapshot.restore:restore", "Make a node of a new cluster from a snapshot file"),
+    "snapshot rehearse": Entry("snapshot.rehearse:rehearse", "Test a backup by restoring it into a temporary cluster"),
+    "events list": Entry("events.recorded:list_events", "List what happened on the nodes, oldest first"),
+    "events tail": Entry("events.recorded:tail", "Show or follow the last events of the nodes"),
+    "events explain": Entry("events.explain:explain", "Explain each incident, with its cause and its effects"),
+    "kv get": Entry("kv.get:get", "Print a key's value"),
+    "kv list": Entry("kv.list:list_keys", "List keys in byte order, with their values"),
+    "kv watch": Entry("kv.watch:watch", "Show changes of keys as they happen, or run COMMAND for each"),
+    "kv put": Entry("kv.writes:put", "Set a key to a value, and print the new revision"),
+    "kv delete": Entry("kv.writes:delete", "Remove a key"),
+    "kv cas": Entry("kv.writes:cas", "Set a key only if it has the expected value"),
+    "kv incr": Entry("kv.writes:incr", "Add to the decimal number at a key and print the new number"),
+    "kv txn": Entry("kv.txn:txn", "Change several keys at once, if conditions hold"),
+    "kv history": Entry("kv.history:history", "Show the recent changes of a key, oldest first"),
+    "kv export": Entry("kv.export:export", "Write keys and values of one revision to standard output"),
+    "kv import": Entry("kv.import_:import_", "Write the keys of an export, or of a file from Consul or etcd"),
+    "lock": Entry("lock.commands:lock", "Run COMMAND on one host at a time, and end with its exit code"),
+    "elect": Entry("lock.commands:elect", "Run COMMAND whenever this host is elected"),
+    "context list": Entry("context:list_contexts", "List the saved contexts"),
+    "context use": Entry("context:use", "Make a saved context the current one"),
+    "context set": Entry("context:set_", "Save a context: a name for a cluster's endpoints"),
+    "context delete": Entry("context:delete", "Forget a saved context"),
+    "context show": Entry("context:show", "Show a context's endpoints and credentials"),
+    "tls init": Entry("tls.init:init", "Make the authority (CA) that signs a cluster's certificates"),
+    "tls node": Entry("tls.commands:node", "Make certificates for nodes"),
+    "tls client": Entry("tls.commands:client", "Make a certificate for a client"),
+    "tls token": Entry("tls.commands:token", "Make a token: a secret for a program that cannot use a certificate"),
+    "tls renew": Entry("tls.commands:renew", "Make new certificates with the same names and roles, and new keys"),
+    "tls revoke": Entry("tls.commands:revoke", "Revoke a client, a node's certificates, or one certificate"),
+    "tls status": Entry("tls.status:status", "Show how each node uses TLS, and who still connects without it"),
+    "doctor": Entry("doctor:doctor", "Find what is wrong with a cluster, and say what to do next"),
+    "bundle create": Entry("bundle:create", "Save the state of all nodes in one file"),
+    "recover": Entry("recover:recover", "Print the commands that save the data if a majority is lost"),
+    "metrics": Entry("metrics:metrics", "Print the metrics of all nodes, in the text format of Prometheus"),
+    "config explain": Entry("context:explain", "Show where the endpoints come from"),
+    "config effective": Entry("context:effective", "Show the settings that a running node uses, and their sources"),
+    "completion": Entry("completion:completion", "Print the script that completes command lines in your shell"),
+    "version": Entry("version:version", "Show the versions of this program, its protocol, and the nodes"),
 }
 
 GROUPS: Final = {
-    "cluster": "Make, start, stop and check clusters on this machine.",
-    "member": "List and change the members.",
-    "log": "Read, check and export the replicated log.",
-    "snapshot": "Take, list, save, check and restore snapshots.",
-    "events": "Show what happened on the nodes.",
-    "bundle": "Save what all nodes say in one file.",
-    "kv": "Read and write the key-value store.",
-    "tls": "Make certificates, and show who uses them.",
-    "context": "Save the endpoints of clusters under names.",
-    "config": "Show what commands and nodes are set to, and why.",
+    "cluster": "Make, start, stop and check clusters on this machine",
+    "member": "List and change the members",
+    "log": "Read, check and export the replicated log",
+    "snapshot": "Take, list, save, check and restore snapshots",
+    "events": "Show what happened on the nodes",
+    "bundle": "Save what all nodes say in one file",
+    "kv": "Read and write the key-value store",
+    "tls": "Make certificates, and show who uses them",
+    "context": "Save the endpoints of clusters under names",
+    "config": "Show what commands and nodes are set to, and why",
 }
 
 
 def load(path: str) -> Command:
     """Return the command `path`, such as "kv get"."""
-    module, _, name = COMMANDS[path].partition(":")
+    module, _, name = COMMANDS[path].location.partition(":")
     found = getattr(import_module(f"raftctl.commands.{module}"), name)
-    assert isinstance(found, Command), f"{COMMANDS[path]} is a command"
+    assert isinstance(found, Command), f"{module}:{name} is a command"
     return found
-
-
-def docstring(path: str) -> str:
-    """Return a command's help without running its module, which may import half of raftctl."""
-    from importlib.abc import InspectLoader
-    from importlib.util import find_spec
-
-    module, _, name = COMMANDS[path].partition(":")
-    full_name = f"raftctl.commands.{module}"
-    loader = getattr(find_spec(full_name), "loader", None)
-    assert isinstance(loader, InspectLoader), f"{module} is a module"
-    code = loader.get_code(full_name)
-    assert code is not None, f"{module} is written in Python"
-    (function,) = (part for part in code.co_consts if isinstance(part, CodeType) and part.co_name == name)
-    return str(function.co_consts[0])
 
 
 MONITORS: Final = ("doctor", "cluster health")

@@ -79,7 +79,7 @@ def test_every_command_has_a_test_that_names_it() -> None:
 
 @pytest.mark.parametrize("group", ["", *sorted(registry.GROUPS)])
 def test_a_list_of_commands_fits_on_one_screen(group: str, capsys: pytest.CaptureFixture[str]) -> None:
-    """What a command does is said to the end of its first sentence."""
+    """Each command's summary takes one line."""
     assert run([*group.split(), "--help"]) == 0
     shown = capsys.readouterr().out
     assert len(shown.splitlines()) <= (23 if group else 24)
@@ -87,9 +87,8 @@ def test_a_list_of_commands_fits_on_one_screen(group: str, capsys: pytest.Captur
     assert "\n  -h, --help  " in shown.partition("\nCommands:\n")[0]
     assert "\nCommands:\n" in shown
     assert max(map(len, shown.splitlines())) <= 80
-    listed = " ".join(shown.split())
-    for path in ALL:
+    rows = [line.split(maxsplit=1) for line in shown.splitlines()]
+    for path, entry in registry.COMMANDS.items():
         head, _, name = path.rpartition(" ")
         if head == group:
-            sentence = registry.load(path).help.strip().partition("\n")[0].partition(". ")[0].rstrip(".")
-            assert f"{name} {sentence}" in listed
+            assert [name, entry.summary] in rows

@@ -6,6 +6,8 @@ import tomllib
 
 import pytest
 
+from raftctl.cli import registry
+from raftctl.main import run
 from tests.support.paths import ROOT
 
 UNUSED = {
@@ -53,6 +55,15 @@ def test_completion_loads_the_command_and_no_more() -> None:
 def test_a_list_of_commands_runs_none_of_their_modules(line: str) -> None:
     """They would take longer than typer."""
     assert loaded(line, {"msgspec", "raftctl.view", "raftctl.commands.log.overview"}) == set()
+
+
+def test_help_is_the_same_without_docstrings(capsys: pytest.CaptureFixture[str]) -> None:
+    """`python -OO` drops them."""
+    paths = ["", *registry.GROUPS, *registry.COMMANDS]
+    assert {run([*path.split(), "--help"]) for path in paths} == {0}
+    program = "import sys; from raftctl.main import run; [run([*path.split(), '--help']) for path in sys.argv[1:]]"
+    done = subprocess.run([sys.executable, "-OO", "-c", program, *paths], capture_output=True, text=True, check=True)
+    assert (done.stdout, done.stderr) == (capsys.readouterr().out, "")
 
 
 def test_the_program_collects_garbage_again_when_its_command_runs() -> None:
