@@ -10,7 +10,7 @@ import zlib
 
 from raftnode.config import data_files
 from raftnode.core.errors import StorageError
-from raftnode.storage import data_dir, filesystem, segment, snapshot_file
+from raftnode.storage import data_dir, filesystem, restore, segment, snapshot_file
 from raftnode.storage.data_dir import DataDir
 from raftnode.storage.entry_index import EntryIndex
 from raftnode.storage.filesystem import Filesystem, RealFile
@@ -205,7 +205,7 @@ def a_snapshot_gets_its_name_before_its_fsync(patch: Patch) -> None:
 
 @noticed_by("snapshots::test_a_shortened_lengthened_or_renamed_snapshot_is_damaged")
 def half_a_snapshot_passes(patch: Patch) -> None:
-    patch.setattr("raftnode.storage.snapshot_file.BlockReader.finish", lambda self: None)
+    patch.setattr(snapshot_file.BlockReader, "finish", lambda self: None)
 
 
 @noticed_by("snapshots::test_only_the_newest_are_kept_and_a_pinned_one_stays")
@@ -252,12 +252,12 @@ def a_lost_log_is_a_new_log(patch: Patch) -> None:
 
 @noticed_by("data_dir::test_a_log_without_its_identity_is_not_formatted_over")
 def a_log_without_an_identity_is_formatted_over(patch: Patch) -> None:
-    patch.setattr("raftnode.storage.data_dir._log_untouched", lambda fs, directory: True)
+    patch.setattr(data_dir, "_log_untouched", lambda fs, directory: True)
 
 
 @noticed_by("restore::test_nothing_is_restored_over")
 def a_directory_is_restored_over(patch: Patch) -> None:
-    patch.setattr("raftnode.storage.restore.check_unused", lambda path: None)
+    patch.setattr(restore, "check_unused", lambda path: None)
 
 
 @noticed_by("filesystem::test_no_failure_of_the_disk_goes_unnoticed")

@@ -1,7 +1,8 @@
 """Planted bugs: the program with one of its rules broken, and the tests that must notice.
 
 A bug is a function that patches the program's behavior, so it survives every rewrite that keeps a function's name
-and meaning. Each package of tests has a list of bugs in `planted_bugs.py`; `planted_runner.py` judges them.
+and meaning. Each package of tests has a list of bugs in `planted_bugs.py`; `planted_runner.py` judges them in the
+deep run. Add no more of them: the mutants (`mutation.py`) ask the same question and need no upkeep.
 """
 
 import sys
@@ -16,6 +17,9 @@ import pytest
 F = TypeVar("F", bound=Callable[..., object])
 
 Patch = pytest.MonkeyPatch
+
+MODULES = [f"tests.{package}.planted_bugs" for package in ("core", "storage", "machine", "replica")]
+"""The modules that have a list of BUGS."""
 
 
 @dataclass(frozen=True)

@@ -2,13 +2,14 @@
 
 import pytest
 
-from tests.support.planted import Patch, PlantedBugs
+from tests.support.planted import MODULES, Patch, PlantedBugs
 from tests.support.planted_runner import judge_apart
-from tests.support.scale import SECONDS_MAX
+from tests.support.scale import DEEP, SECONDS_MAX
 
-pytestmark = pytest.mark.timeout(SECONDS_MAX)
-
-MODULES = [f"tests.{package}.planted_bugs" for package in ("core", "storage", "machine", "replica")]
+pytestmark = [
+    pytest.mark.skipif(not DEEP, reason="the deep run does this; test_bugs_fit.py checks that the bugs still apply"),
+    pytest.mark.timeout(SECONDS_MAX),
+]
 
 
 @pytest.mark.parametrize("module", MODULES)
