@@ -48,7 +48,13 @@ def yaml_text(value: Any, indent: int = 0) -> str:
         return "\n".join(f"{pad}{_yaml_key(k)}:{_yaml_child(v, indent)}" for k, v in value.items())
     if isinstance(value, list | tuple) and value:
         return "\n".join(f"{pad}- {yaml_text(item, indent + 1).lstrip()}" for item in value)
-    return pad + json_text(value)
+    return pad + _yaml_scalar(value)
+
+
+def _yaml_scalar(value: Any) -> str:
+    text = json_text(value)
+    # YAML 1.1 reads 1e-05 as a string: a float needs its point.
+    return text.replace("e", ".0e") if isinstance(value, float) and "." not in text else text
 
 
 def _yaml_key(key: str) -> str:
@@ -62,7 +68,7 @@ def _yaml_key(key: str) -> str:
 def _yaml_child(value: Any, indent: int) -> str:
     if isinstance(value, Mapping | list | tuple) and value:
         return "\n" + yaml_text(value, indent + 1)
-    return " " + json_text(value)
+    return " " + _yaml_scalar(value)
 
 
 T = TypeVar("T")

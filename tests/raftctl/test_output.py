@@ -1,11 +1,11 @@
 """Rules 2, 3 and 12: one report in every format."""
 
-import json
 import re
 import time
 
 import pytest
-from hypothesis import given
+import yaml
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from raftctl.output.formats import yaml_text
@@ -59,19 +59,20 @@ def test_no_color_switches_colour_off(capsys: pytest.CaptureFixture[str], monkey
     assert "\x1b[" not in capsys.readouterr().out
 
 
+TEXTS = st.text(CHARACTERS) | st.sampled_from(["no", "On", "NULL", "~", "1e3", "a: b", "- a", "a #b", "<<", "\x85"])
+"""Any text, and some that mean something else in YAML if they are not quoted."""
+
+
 @given(
     st.recursive(
-        st.none() | st.booleans() | st.integers() | st.text(CHARACTERS),
-        lambda inner: st.lists(inner) | st.dictionaries(st.text(CHARACTERS), inner),
+        st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False, allow_infinity=False) | TEXTS,
+        lambda inner: st.lists(inner) | st.dictionaries(TEXTS, inner),
         max_leaves=10,
     )
 )
-def test_yaml_scalars_are_json_scalars(value: object) -> None:
-    """Each line's value is JSON, which YAML reads as the same value."""
-    for line in yaml_text(value).split("\n"):
-        last = line.strip().removeprefix("- ").lstrip("- ")
-        if ": " not in last and not last.endswith(":"):
-            json.loads(last)
+@example({"seconds": [1e-05, 1e16], "no": 1e-07})
+def test_a_yaml_parser_reads_the_same_value(value: object) -> None:
+    assert yaml.safe_load(yaml_text(value)) == value
 
 
 def test_a_terminal_shows_local_time(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
