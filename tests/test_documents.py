@@ -115,12 +115,14 @@ def test_every_path_and_module_that_a_page_names_is_there(document: Path) -> Non
         assert any(map(Path.is_file, files)), f"{document} runs {name}"
 
 
-@every_document
+@pytest.mark.parametrize("document", [page for page in DOCUMENTS if page.name != "CHANGELOG.md"], ids=str)
 def test_every_command_in_a_page_is_one_that_the_programs_take(document: Path) -> None:
-    """A command line that a reader copies has a known command, known options and their arguments."""
-    if document.name != "CHANGELOG.md":  # its commands are those of their time
-        for program, arguments in document_commands((ROOT / document).read_text()):
-            check_command(program, arguments)
+    """A command line that a reader copies has a known command, known options and their arguments.
+
+    The changelog is left out, because it has the commands of earlier releases.
+    """
+    for program, arguments in document_commands((ROOT / document).read_text()):
+        check_command(program, arguments)
 
 
 def test_every_command_in_the_operators_manual_is_one_that_the_programs_take() -> None:

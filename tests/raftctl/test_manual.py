@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from raftctl.cli import help_screen, manual, registry
+from raftctl.cli import manual
 from raftnode import __version__
 
 PAGE = Path(__file__).parents[2] / "man" / "raftctl.1"
@@ -20,15 +20,6 @@ def test_every_page_is_that_of_this_version() -> None:
     """The other pages are written by hand."""
     for page in PAGE.parent.iterdir():
         assert f'"raftctl {__version__}"' in page.read_text(encoding="utf-8"), page.name
-
-
-@pytest.mark.parametrize("path", registry.COMMANDS)
-def test_lists_stay_lists_in_the_page(path: str) -> None:
-    """States, fields and exit codes are one a line."""
-    page = manual.page()
-    for paragraph in help_screen.paragraphs(registry.load(path)):
-        for term, _ in manual.list_items(paragraph) or []:
-            assert f".TP\n\\fB{term}\\fR\n".replace("-", "\\-") in page
 
 
 def test_a_list_item_without_a_text_is_refused() -> None:

@@ -42,10 +42,12 @@ def test_of_two_values_of_an_option_the_last_one_counts_and_the_other_is_named(
     assert f"{dropped} does not count" in cli(line).err
 
 
-@pytest.mark.parametrize("line", ["context list -o json -o name", "context list --timeout 1s -o json", "context list"])
-def test_options_that_all_commands_have_are_replaced_in_silence(cli: Cli, line: str) -> None:
-    """They are the defaults of aliases."""
-    assert "does not count" not in cli(line).err
+@pytest.mark.parametrize("options", ["-o name -o json", "--output=yaml -ojson", "--color always --color never -o json"])
+def test_options_that_all_commands_have_are_replaced_in_silence(cli: Cli, options: str) -> None:
+    """An alias may give them as defaults."""
+    done = cli(f"context list {options}")
+    assert (done.code, done.err) == (0, "")
+    assert done.json == cli("context list -o json").json
 
 
 @pytest.mark.parametrize(
