@@ -64,7 +64,7 @@ def test_acknowledgements_of_another_term_count_for_nothing() -> None:
 
 
 def test_acknowledgements_of_learners_observers_and_strangers_commit_nothing() -> None:
-    """DESIGN 3: learners move their progress only, observers are advisory, unknown peers are nothing."""
+    """Learners move their progress only, observers are advisory, unknown peers are nothing."""
     bench = Bench(term=1, learners=(4, 5), observers=(6, 7))
     bench.elect()
     for peer in (4, 5, 6, 7, 8, 9):

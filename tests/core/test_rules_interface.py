@@ -1,4 +1,4 @@
-"""The contract of each method and attribute that embedders rely on (DESIGN 3)."""
+"""The contract of each method and attribute that embedders rely on."""
 
 import random
 
@@ -39,7 +39,7 @@ from tests.support.bench import Bench, option
 
 
 def test_the_fixed_names_import_from_the_package() -> None:
-    """DESIGN 3: fixed names."""
+    """The public names stay, because programs import them."""
     for name in (
         "RaftNode",
         "RaftConfig",
@@ -62,7 +62,7 @@ def test_the_fixed_names_import_from_the_package() -> None:
 
 
 def test_the_errors_form_one_tree_and_carry_their_fields() -> None:
-    """DESIGN 3: errors."""
+    """A caller catches RaftError, and decides by fields instead of by the message."""
     for error in (
         NotLeader,
         LogCompacted,
@@ -85,7 +85,7 @@ def test_the_errors_form_one_tree_and_carry_their_fields() -> None:
 
 
 def test_the_messages_take_their_fields_in_order_and_default_the_rest() -> None:
-    """DESIGN 3: messages."""
+    """Programs build messages with positional arguments, so the order of the fields stays."""
     entry = LogEntry(1, 2, b"x")
     assert (entry.term, entry.index, entry.data, entry.kind) == (1, 2, b"x", EntryKind.COMMAND)
     append = AppendEntriesRequest(1, 2, 3, 4, [entry], 5)
@@ -115,7 +115,7 @@ def test_a_fresh_node_knows_nothing() -> None:
 
 
 def test_the_attributes_are_read_only() -> None:
-    """DESIGN 3: properties."""
+    """A program reads the node's state, and changes it only through methods."""
     node = Bench().node
     for name in ("node_id", "role", "leader_id", "current_term", "commit_index", "last_applied", "peers"):
         with pytest.raises(AttributeError):
@@ -172,7 +172,7 @@ def test_tick_drives_elections_by_the_clock() -> None:
 
 
 def test_the_same_clock_and_rng_give_the_same_node() -> None:
-    """DESIGN 3: deterministic."""
+    """The core is deterministic."""
     deadlines = set()
     for _ in range(3):
         node = RaftNode(RaftConfig(1, peers=(2, 3)), MemStorage(), clock=Clock(), rng=random.Random(5))
@@ -294,7 +294,7 @@ def test_answers_of_strangers_change_nothing() -> None:
 
 
 def test_a_storage_error_stops_the_node() -> None:
-    """DESIGN 3: it never acknowledges, votes or retries."""
+    """After the error, the node never acknowledges, votes or retries."""
 
     class Broken(MemStorage):
         def append(self, entries: object) -> None:

@@ -425,7 +425,7 @@ def noop(call: Callable[[RaftNode], object], bench: Bench) -> None:
 
 
 def test_the_primitives_change_this_nodes_view_at_once() -> None:
-    """DESIGN 3: no log entry."""
+    """They append no log entry."""
     bench = Bench(term=1)
     node = bench.node
     node.add_peer(4)
@@ -445,7 +445,7 @@ def test_the_primitives_change_this_nodes_view_at_once() -> None:
 
 
 def test_the_primitives_do_nothing_where_a_change_makes_no_sense() -> None:
-    """DESIGN 3: self, members, learners in add_peer, strangers."""
+    """They ignore the node itself, existing members, learners in add_peer(), and unknown nodes."""
     bench = Bench(term=1, learners=(4,), observers=(5,))
     calls: list[Callable[[RaftNode], object]] = [
         lambda n: n.add_peer(1), lambda n: n.add_peer(2), lambda n: n.add_peer(4), lambda n: n.add_peer(5),
@@ -482,7 +482,7 @@ def test_a_learner_promotes_itself() -> None:
 
 
 def test_a_promoted_learner_counts_at_once() -> None:
-    """DESIGN 3: commit is evaluated with it from then on."""
+    """From then on, it counts toward the commit index."""
     bench = Bench(term=1, peers=(2,), learners=(4,))
     bench.lead()
     bench.node.promote_learner(4)

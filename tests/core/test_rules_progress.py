@@ -166,7 +166,7 @@ def test_the_window_of_bytes_is_bounded() -> None:
 
 
 def test_an_observers_window_is_its_own_and_its_answers_release_it() -> None:
-    """DESIGN 3: a slow observer costs the leader neither memory nor commit latency."""
+    """A slow observer costs the leader neither memory nor commit latency."""
     bench = Bench(term=1, observers=(9,), observer_inflight_messages_max=2)
     bench.lead()
     bench.ack(9, 1)

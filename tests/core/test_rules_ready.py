@@ -1,4 +1,4 @@
-"""Ready: committed entries exactly once and in order, and what else it carries (DESIGN 3)."""
+"""Ready: committed entries exactly once and in order, and what else it carries."""
 
 import pytest
 

@@ -515,7 +515,7 @@ def test_no_node_is_compared_in_the_place_of_another(written: FakeCluster, cli: 
 
 
 def test_members_of_one_name_are_told_apart_by_their_ids(written: FakeCluster, cli: Cli) -> None:
-    """Rule 10: commands take the id as well."""
+    """Commands take the id as well."""
     written.members[1] = msgspec.structs.replace(written.members[1], name="n3")
     written.interfere = on(3, wire.GetLog, other_entry(8, data=b"x"))(written)
     got = cli("cluster verify -o json")

@@ -1,4 +1,4 @@
-"""Rule 6: every command that changes something says with --dry-run what it would do, and does nothing."""
+"""Every command that changes something says with --dry-run what it would do, and does nothing."""
 
 from pathlib import Path
 from typing import Any

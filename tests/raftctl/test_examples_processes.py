@@ -1,4 +1,4 @@
-"""Rule 18: every example in every --help is run as it is printed, one after the other, against a real cluster."""
+"""Every example in every --help is run as it is printed, one after the other, against a real cluster."""
 
 import os
 import shlex

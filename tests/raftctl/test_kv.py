@@ -1,4 +1,4 @@
-"""Rules 12 and 16 of the command line, and a write's outcome: raftctl kv against scripted nodes."""
+"""raftctl kv against scripted nodes: binary data, missing keys, and the outcome of a write."""
 
 import base64
 from pathlib import Path
@@ -56,7 +56,7 @@ def test_a_local_read_that_may_lack_entries_says_so(cluster: FakeCluster, cli: C
 
 
 def test_a_missing_key_is_exit_3_and_no_output(cluster: FakeCluster, cli: Cli) -> None:
-    """Rule 16: a missing key is not an empty line."""
+    """A missing key is not an empty line."""
     got = cli("kv get nothing")
     assert (got.code, got.out) == (3, "")
     assert got.err.splitlines()[0] == "error: there is no key 'nothing'  [E_NOT_FOUND, exit 3]"
@@ -69,7 +69,7 @@ def test_a_missing_key_is_exit_3_and_no_output(cluster: FakeCluster, cli: Cli) -
 
 
 def test_bytes_come_back_escaped_raw_hex_or_base64(cluster: FakeCluster, cli: Cli, tmp_path: Path) -> None:
-    """Rule 12: escaped in tables, base64 in JSON where it is no UTF-8, --raw and --hex as asked for."""
+    """Bytes are escaped in tables, base64 in JSON where it is no UTF-8, --raw and --hex as asked for."""
     value = b"\x00[red]\xff\n\\"
     (tmp_path / "value").write_bytes(value)
     assert cli("kv put bin --file", str(tmp_path / "value")).code == 0

@@ -1,4 +1,4 @@
-"""Rules 1, 4 and 5: exit codes and errors of the whole program."""
+"""Exit codes and errors of the whole program."""
 
 import ast
 import json
@@ -48,7 +48,7 @@ from tests.support.permissions import deny
     ],
 )
 def test_every_refusal_of_a_node_has_its_exit_code(code: ErrorCode, exit_code: int) -> None:
-    """Rule 4: nothing that failed exits 0."""
+    """Nothing that failed exits 0."""
     assert explain(failed_error(Failed(1, code, "text"))).exit_code == exit_code
 
 
@@ -59,7 +59,7 @@ def test_every_code_of_the_protocol_is_covered() -> None:
 
 
 def test_an_error_is_three_lines(cli: Cli) -> None:
-    """Rule 5: what with its code, why with the numbers, what to do next; standard output stays empty."""
+    """An error says what failed, why, and what to do next. Standard output stays empty."""
     got = cli("status -e 127.0.0.1:1")
     assert got.out == ""
     first, second, third = got.err.splitlines()
@@ -70,7 +70,7 @@ def test_an_error_is_three_lines(cli: Cli) -> None:
 
 @pytest.mark.parametrize("form", ["-o json", "-ojson", "--output=json", "--output jsonl"])
 def test_with_json_the_error_is_json(cli: Cli, form: str) -> None:
-    """Rule 5, also for a command line that is invalid."""
+    """This also holds for an invalid command line."""
     record = json.loads(cli(f"status -e 127.0.0.1:1 {form}").err)
     assert (record["schema"], record["code"], record["exit"]) == ("raftctl.error/1", "E_UNREACHABLE", 4)
     assert json.loads(cli(f"status --bogus {form}").err)["code"] == "E_USAGE"
@@ -150,7 +150,7 @@ def test_a_refused_connection_names_the_reason(cli: Cli) -> None:
 
 
 def test_a_closed_pipe_ends_quietly() -> None:
-    """Rule 14: `raftctl ... | head -1` leaves no message."""
+    """`raftctl ... | head -1` leaves no message."""
     script = f"{shlex.quote(sys.executable)} -c 'from raftctl.main import main; main()' completion words '' | true"
     done = subprocess.run(["sh", "-c", script], capture_output=True, text=True, check=True)
     assert (done.stdout, done.stderr) == ("", "")
@@ -158,7 +158,7 @@ def test_a_closed_pipe_ends_quietly() -> None:
 
 @pytest.mark.skipif(not os.path.exists("/dev/full"), reason="this system has no /dev/full")
 def test_output_that_cannot_be_written_is_not_exit_0() -> None:
-    """Rule 4: a full disk under standard output is a failure."""
+    """A full disk under standard output is a failure."""
     with open("/dev/full", "w", encoding="utf-8") as full:
         done = subprocess.run(
             [sys.executable, "-m", "raftctl.main", "version"],
@@ -342,7 +342,7 @@ def told(call: ast.Call) -> list[bool]:
 
 
 def test_every_error_says_what_why_and_what_to_do_next() -> None:
-    """Rule 5: the constructor asks for all three, and none of them is the empty text."""
+    """The constructor asks for all three, and none of them is the empty text."""
     calls = [
         (file.name, node)
         for file in sorted((ROOT / "raftctl").rglob("*.py"))

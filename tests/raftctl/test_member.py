@@ -1,4 +1,4 @@
-"""Rules 6 to 10: raftctl member, against scripted nodes."""
+"""raftctl member, against scripted nodes."""
 
 import io
 import threading
@@ -27,7 +27,7 @@ class Terminal(io.StringIO):
 
 
 def test_add_makes_a_learner_and_then_a_voter(cluster: FakeCluster, cli: Cli) -> None:
-    """Rule 9. The node does not answer yet, so the command says what to run on the new machine."""
+    """The node does not answer yet, so the command says what to run on the new machine."""
     got = cli("member add n4 --address", ADDRESS)
     assert got.code == 0
     assert got.out == f"changed: true  n4 at {ADDRESS} is a voter\n"
@@ -36,7 +36,7 @@ def test_add_makes_a_learner_and_then_a_voter(cluster: FakeCluster, cli: Cli) ->
 
 
 def test_add_repeated_is_changed_false(cluster: FakeCluster, cli: Cli) -> None:
-    """Rule 6: what is already true succeeds."""
+    """What is already true succeeds."""
     cli("member add n4 --address", ADDRESS)
     again = cli("member add n4 -o json --address", ADDRESS).json
     assert (again["changed"], again["kind"]) == (False, "voter")
@@ -156,7 +156,7 @@ def test_a_name_or_address_in_use_is_a_conflict(cluster: FakeCluster, cli: Cli) 
 
 
 def test_a_dry_run_changes_nothing_and_shows_the_arithmetic(cluster: FakeCluster, cli: Cli) -> None:
-    """Rule 6: voters, quorum and tolerance, before and after."""
+    """It shows voters, quorum and tolerance, before and after."""
     got = cli("member remove n3 --dry-run -o json").json
     assert got == {
         "schema": "raftctl.member.remove/1",
@@ -179,7 +179,7 @@ def test_a_dry_run_changes_nothing_and_shows_the_arithmetic(cluster: FakeCluster
 def test_remove_needs_yes_where_nobody_can_be_asked(
     cluster: FakeCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Rule 8: exit 2 at once, and no change was asked of the cluster."""
+    """The command exits 2 at once, and no change was asked of the cluster."""
     monkeypatch.setattr("sys.stdin", io.StringIO("y\n"))
     assert cli("member remove n3").code == 2
     assert cluster.count(wire.ChangeMembers) == 0
@@ -211,7 +211,7 @@ def test_no_yes_is_asked_for_where_nothing_would_change(cluster: FakeCluster, cl
 def test_remove_asks_on_a_terminal(
     cluster: FakeCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch, answer: str, code: int, left: int
 ) -> None:
-    """Rule 8: the question names the effect; anything but yes is no."""
+    """The question names the effect; anything but yes is no."""
     monkeypatch.setattr("sys.stdin", Terminal(answer))
     got = cli("member remove n3")
     assert got.code == code
@@ -251,7 +251,7 @@ def test_remove_of_a_stranger_is_exit_3_unless_that_is_fine(cluster: FakeCluster
 
 
 def test_a_refusal_carries_the_servers_arithmetic(cluster: FakeCluster, cli: Cli) -> None:
-    """Rule 9: exit 6, in three lines."""
+    """A refused change exits 6, with an error of three lines."""
     cluster.stop(3)
     got = cli("member remove n2 --yes")
     assert got.code == 6
@@ -339,7 +339,7 @@ def test_list_names_every_member(cluster: FakeCluster, cli: Cli) -> None:
 
 
 def test_an_ambiguous_name_is_an_error(cluster: FakeCluster, cli: Cli) -> None:
-    """Rule 10: the id decides."""
+    """The id decides."""
     cluster.members = [msgspec.structs.replace(m, name="same") if m.id > 1 else m for m in cluster.members]
     got = cli("member demote same")
     assert got.code == 2

@@ -41,7 +41,7 @@ def changes(cluster: FakeCluster) -> list[list[str]]:
 
 
 def test_the_old_voter_goes_in_the_change_that_promotes_the_new_one(cluster: FakeCluster, cli: Cli) -> None:
-    """Rule 9: a learner first; then one change with both, so that there is never a voter more or less."""
+    """A learner first; then one change with both, so that there is never a voter more or less."""
     got = cli(REPLACE)
     assert (got.code, got.out) == (0, f"changed: true  n4 at {ADDRESS} is a voter in place of n3\n")
     assert changes(cluster) == [["add_learner"], ["promote", "remove"]]
@@ -49,7 +49,7 @@ def test_the_old_voter_goes_in_the_change_that_promotes_the_new_one(cluster: Fak
 
 
 def test_a_repeated_replacement_is_changed_false(cluster: FakeCluster, cli: Cli) -> None:
-    """Rule 6: the old one is gone and the new one is there."""
+    """The old one is gone and the new one is there."""
     cli(REPLACE)
     again = cli(REPLACE + " -o json").json
     assert again == {
@@ -79,14 +79,14 @@ def test_it_goes_on_where_it_stands(cluster: FakeCluster, cli: Cli, before: str,
 
 
 def test_a_dry_run_evaluates_the_exchange(cluster: FakeCluster, cli: Cli) -> None:
-    """Rule 6: the leader says what it would come to, and nothing changes; no question is asked."""
+    """The leader says what it would come to, and nothing changes; no question is asked."""
     got = cli(REPLACE.replace("--yes", "--dry-run -o json")).json
     assert (got["voters"], got["would_change"], got["changed"]) == ({"before": 3, "after": 3}, True, False)
     assert len(cluster.members) == 3
 
 
 def test_what_makes_no_sense_is_refused_before_anything_changes(cluster: FakeCluster, cli: Cli) -> None:
-    """Rule 8: no terminal and no --yes; an unknown member, a learner, itself."""
+    """Without a terminal it needs --yes. It refuses an unknown member, a learner, and a member in place of itself."""
     assert cli(REPLACE.replace("--yes", "")).code == 2
     assert cli(REPLACE.replace("n3", "n9")).code == 3
     assert cli(f"member replace n3 n3 --yes --address {cluster.nodes[3].address}").code == 2
@@ -105,7 +105,7 @@ def test_a_voter_is_not_replaced_by_another_voter(cluster: FakeCluster, cli: Cli
 
 
 def test_a_member_that_does_not_catch_up_is_exit_7_and_how_to_go_on(cluster: FakeCluster, cli: Cli) -> None:
-    """Rule 7: the old voter is still one."""
+    """The old voter is still one."""
 
     cluster.interfere = never_promotable(cluster)
     got = cli(REPLACE + " --timeout 0.4s")
@@ -193,7 +193,7 @@ def test_a_removal_while_the_leader_waits_is_noticed(cluster: FakeCluster, cli: 
 
 
 def test_without_waiting_only_what_can_be_done_now_is_done(cluster: FakeCluster, cli: Cli) -> None:
-    """Rule 7, --no-wait: the addition, then what the repeated command can do; each says how to follow and go on."""
+    """With --no-wait: the addition, then what the repeated command can do; each says how to follow and go on."""
     cluster.interfere = never_promotable(cluster)
     got = cli(REPLACE + " --no-wait -o json")
     assert got.code == 0

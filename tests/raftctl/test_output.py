@@ -1,4 +1,4 @@
-"""Rules 2, 3 and 12: one report in every format."""
+"""One report in every format."""
 
 import re
 import time
@@ -37,13 +37,13 @@ REPORT = Report(
     ],
 )
 def test_a_report_in_every_form(capsys: pytest.CaptureFixture[str], form: str, text: str) -> None:
-    """Rule 2: ids are the same text in every format."""
+    """Ids are the same text in every format."""
     Output(form).emit(REPORT)
     assert capsys.readouterr().out == text
 
 
 def test_a_colour_table_reads_no_markup(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
-    """Rule 3: brackets in data stay, and a word stands beside every color."""
+    """Brackets in data stay, and a word stands beside every color."""
     monkeypatch.setenv("TERM", "xterm")
     Output("table", "always").emit(REPORT)
     text = capsys.readouterr().out

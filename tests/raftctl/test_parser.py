@@ -1,4 +1,4 @@
-"""Rule 17: the fast parser reads what typer reads, and leaves the rest to it."""
+"""The fast parser reads what typer reads, and leaves the rest to it."""
 
 import re
 from typing import Any

@@ -1,4 +1,4 @@
-"""Rule 11: which endpoints are used, and the contexts that name them."""
+"""Which endpoints are used, and the contexts that name them."""
 
 import os
 import stat

@@ -502,7 +502,7 @@ def test_a_restore_that_cannot_leave_settings_says_so(
 
 
 def test_progress_is_a_share_an_amount_and_a_speed() -> None:
-    """Rule 15: with a bar on a terminal, without one elsewhere."""
+    """Progress is shown with a bar on a terminal, without one elsewhere."""
     assert progress_text("saving", 512, 1024, 2.0) == "saving: 50%, 512 B of 1.0 KiB, 256 B/s"
     assert progress_line("saving: 50%", 0.5, 16) == "[##..] saving: 50%"
     assert progress_text("saving", 0, 0, 0.0) == "saving: 100%, 0 B of 0 B, 0 B/s"

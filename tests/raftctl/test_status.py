@@ -250,7 +250,7 @@ def test_voters_are_not_up_for_a_script_while_nobody_leads(cluster: FakeCluster,
 
 
 def test_a_member_is_named_by_name_id_or_address() -> None:
-    """Rule 10; an id wins over a name that looks like one."""
+    """An id wins over a name that looks like one."""
     members = build_view([LEADER]).members
     assert [m.id for which in ("n2", "2", "10.0.0.2:1") for m in find_member(members, which)] == [2, 2, 2]
     assert find_member(members, "n9") == []
@@ -429,7 +429,7 @@ def test_nobody_answering_is_exit_4(cli: Cli) -> None:
 
 
 def test_silent_nodes_cost_one_timeout_together(cluster: FakeCluster, cli: Cli) -> None:
-    """Rule 11: all are asked at the same time under one deadline."""
+    """All are asked at the same time under one deadline."""
     cluster.interfere = lambda node, request: SILENCE if node > 1 and isinstance(request, GetStatus) else None
     got = cli("status -o json --timeout 0.2s")
     assert got.code == 0

@@ -1,4 +1,4 @@
-"""Rule 14 and what reads without changing: raftctl log, snapshot and events, against scripted nodes."""
+"""raftctl log, snapshot and events against scripted nodes: they only read, and a stream reports its gaps."""
 
 import subprocess
 import sys
@@ -33,7 +33,7 @@ def test_what_a_node_has_escaped_is_not_escaped_again(cluster: FakeCluster, cli:
 
 
 def test_range_shows_entries_and_never_reads_markup(cluster: FakeCluster, cli: Cli) -> None:
-    """log range: both ends included, beyond the commit index it ends there; brackets stay (rule 3)."""
+    """log range: both ends included, beyond the commit index it ends there; brackets stay."""
     fill(cluster, 5)
     got = cli("log range 4 20")
     assert got.out.splitlines()[1:] == [
@@ -330,7 +330,7 @@ def test_a_stream_outlives_the_clusters_absence(
 
 
 def test_a_narrow_terminal_breaks_no_time(cluster: FakeCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Rule 3: what a person copies stays in one piece, and the terminal breaks the line."""
+    """What a person copies stays in one piece, and the terminal breaks the line."""
     monkeypatch.setenv("COLUMNS", "40")
     cluster.events = [event(1, 1)]
     assert "2026-11-23T03:10:01.000Z" in cli("events list --color always").out
@@ -441,7 +441,7 @@ def test_a_followed_stream_ends_with_its_last_moment(
 
 
 def test_lost_events_are_a_record(cluster: FakeCluster, cli: Cli) -> None:
-    """Rule 14: a gap is reported, never silent."""
+    """A gap is reported, never silent."""
 
     def lose(_node: int, request: Any) -> Reply | None:
         if isinstance(request, wire.GetEvents):
@@ -598,7 +598,7 @@ def test_a_cursor_may_name_members_that_were_removed(cluster: FakeCluster, cli: 
 
 
 def test_a_time_before_which_a_node_has_no_events_is_a_gap(cluster: FakeCluster, cli: Cli) -> None:
-    """Rule 14, for --since with a time: what a node has dropped since then is missing, and the command says so."""
+    """With a time for --since: what a node has dropped since then is missing, and the command says so."""
 
     def forget(node: int, request: Any) -> Reply | None:
         if isinstance(request, wire.GetEvents) and node == 2:

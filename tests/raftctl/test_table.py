@@ -1,4 +1,4 @@
-"""Rules 3 and 12: tables for people, from which nothing is cut off."""
+"""Tables for people, from which nothing is cut off."""
 
 import re
 
@@ -46,7 +46,7 @@ def test_a_long_text_is_broken_between_words() -> None:
 def test_nothing_is_left_out_on_a_terminal_however_narrow(
     columns: int, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Rule 3: a long cell goes on in the next line, and where that is not enough the terminal breaks the line."""
+    """A long cell goes on in the next line, and where that is not enough the terminal breaks the line."""
     monkeypatch.setenv("COLUMNS", str(columns))
     row = [
         "entry 596297 \u4e2d\u6587",

@@ -133,7 +133,7 @@ def test_what_is_no_duration_is_a_usage_error(text: str) -> None:
 
 
 def test_times_and_sizes_for_people() -> None:
-    """Rule 13: relative durations, binary sizes."""
+    """Durations are relative, and sizes are binary."""
     assert [human_duration(s) for s in (0.12, 59.9, 242, 11100, 187200)] == ["0.1s", "59.9s", "4m2s", "3h5m", "2d4h"]
     assert [format_bytes(n) for n in (275, 4096, 8 * 2**20)] == ["275 B", "4.0 KiB", "8.0 MiB"]
 

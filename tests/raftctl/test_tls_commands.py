@@ -61,7 +61,7 @@ def meet(dialing: Path, accepting: Path) -> tuple[Certificate | None, Certificat
 
 
 def test_a_node_and_a_client_accept_each_other(cli: Cli, pki: Path) -> None:
-    """The names, roles and prefixes arrive, whatever bytes a prefix has; the dates are those of SECURITY.md."""
+    """The names, roles and prefixes arrive, whatever bytes a prefix has; a node gets 365 days, a client 90."""
     assert cli("tls node n1 --pki", str(pki)).code == 0
     assert cli("tls client billing --role writer --prefix 'a b/' --prefix é --pki", str(pki)).code == 0
     node, client = meet(pki / "billing", pki / "n1")

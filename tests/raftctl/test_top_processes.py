@@ -133,7 +133,7 @@ def test_a_silent_cluster_is_said_and_asked_again(cluster: FakeCluster) -> None:
 
 
 def test_progress_stands_in_one_line_that_what_follows_wipes(cluster: FakeCluster) -> None:
-    """Rule 15, here cut to the terminal's width. Without a terminal it is a line every five seconds."""
+    """Progress is one line, here cut to the terminal's width. Without a terminal it is a line every five seconds."""
     with Terminal("wait", "--members", "4", "--timeout", "500ms", columns=30) as terminal:
         assert terminal.end() == 3
         first, *lines, last = terminal.output.split(b"\r\x1b[K")

@@ -1,4 +1,4 @@
-"""The reference model says what DESIGN and the protocol's docstrings say, without a line of the machines' code."""
+"""The reference model says what the protocol's docstrings say, without a line of the machines' code."""
 
 import pytest
 
