@@ -201,7 +201,7 @@ def _check_imports(module: str, imports: list[Import]) -> Iterator[str]:
         elif package.split(".")[0] in {"raftnode", "raftctl"}:
             if package not in rule.own and not (found.lazy and package in rule.lazily):
                 yield f"{where} imports {package}"
-        elif package in rule.forbidden:
+        elif package in rule.forbidden or (package.startswith("_") and package not in {"__future__", "_typeshed"}):
             yield f"{where} imports {package}"
 
 
@@ -346,6 +346,7 @@ def test_every_module_imports_only_what_its_room_may() -> None:
         ("raftnode/core/node.py", "import random\nx = random.random()", "calls random.random"),
         ("raftnode/core/node.py", "from random import choice", "imports a name from random"),
         ("raftnode/wire/frame.py", "from raftnode.machine.kv.machine import KvMachine", "imports raftnode.machine"),
+        ("raftnode/client/dialer.py", "import _socket as socket", "imports _socket"),
         ("raftnode/wire/frame.py", "import asyncio", "imports asyncio"),
         ("raftnode/machine/kv/machine.py", "from raftnode.storage import wal", "imports raftnode.storage"),
         ("raftnode/machine/kv/machine.py", "import time", "imports time"),

@@ -10,13 +10,11 @@
 
 Both parser.py and typer, which explains mistakes (typer_app.py), read a command line by these parameters. Both pass the
 texts to `Command.bind()`, so a value has the same meaning for both.
-
-Every command loads this module, so its classes are plain ones: a NamedTuple takes eight times as long to define.
 """
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
-from typing import Any, Final, get_args, get_origin
+from typing import Any, Final, NamedTuple, get_args, get_origin
 
 from raftctl.output.text import duration
 from raftnode.config.errors import UsageError
@@ -39,52 +37,32 @@ Bounds = tuple[int, int]
 """The least and the greatest value of a whole number."""
 
 
-class Arg:
+class Arg(NamedTuple):
     """A positional argument. `is_program`: it is the second and last one, a program to run that follows `--`."""
 
-    def __init__(
-        self,
-        metavar: str,
-        help: str,
-        choices: tuple[str, ...] = (),
-        bounds: Bounds = (0, WHOLE_MAX),
-        is_program: bool = False,
-    ) -> None:
-        self.metavar = metavar
-        self.help = help
-        self.choices = choices
-        self.bounds = bounds
-        self.is_program = is_program
+    metavar: str
+    help: str
+    choices: tuple[str, ...] = ()
+    bounds: Bounds = (0, WHOLE_MAX)
+    is_program: bool = False
 
 
-class Opt:
+class Opt(NamedTuple):
     """An option. `flags` is like "-e/--endpoint"; `negative` turns off a flag that is on by default.
 
     `bare` is the value of the option if it is given without one (`--watch` means `--watch=2s`). `once`: a second value
     is an error. Otherwise the last value counts.
     """
 
-    def __init__(
-        self,
-        flags: str,
-        help: str,
-        metavar: str = "TEXT",
-        choices: tuple[str, ...] = (),
-        negative: str = "",
-        bare: str = "",
-        convert: Callable[[str], Any] | None = None,
-        bounds: Bounds = (0, WHOLE_MAX),
-        once: bool = False,
-    ) -> None:
-        self.flags = flags
-        self.help = help
-        self.metavar = metavar
-        self.choices = choices
-        self.negative = negative
-        self.bare = bare
-        self.convert = convert
-        self.bounds = bounds
-        self.once = once
+    flags: str
+    help: str
+    metavar: str = "TEXT"
+    choices: tuple[str, ...] = ()
+    negative: str = ""
+    bare: str = ""
+    convert: Callable[[str], Any] | None = None
+    bounds: Bounds = (0, WHOLE_MAX)
+    once: bool = False
 
     @property
     def names(self) -> list[str]:
@@ -92,24 +70,15 @@ class Opt:
         return self.flags.split("/")
 
 
-class Param:
+class Param(NamedTuple):
     """One parameter of a command: its declaration, and what its annotation says."""
 
-    def __init__(
-        self,
-        name: str,
-        declaration: Arg | Opt,
-        kind: type,
-        required: bool = False,
-        many: bool = False,
-        default: Any = None,
-    ) -> None:
-        self.name = name
-        self.declaration = declaration
-        self.kind = kind
-        self.required = required
-        self.many = many
-        self.default = default
+    name: str
+    declaration: Arg | Opt
+    kind: type
+    required: bool = False
+    many: bool = False
+    default: Any = None
 
     @property
     def help(self) -> str:

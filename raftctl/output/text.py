@@ -1,7 +1,9 @@
 """Converts keys, durations, times, sizes and bytes to text, in the same way for every command."""
 
 import re
+from base64 import b64encode
 from collections.abc import Callable
+from datetime import datetime
 from typing import Final
 
 from raftnode.config.errors import UsageError
@@ -80,8 +82,6 @@ def bytes_field(name: str, data: bytes) -> dict[str, str]:
     try:
         return {name: data.decode("utf-8")}
     except UnicodeDecodeError:
-        from base64 import b64encode
-
         return {f"{name}_b64": b64encode(data).decode("ascii")}
 
 
@@ -139,8 +139,6 @@ def with_local_times(text: str) -> str:
 
 
 def _local(found: re.Match[str]) -> str:
-    from datetime import datetime
-
     try:
         return datetime.fromisoformat(found[0]).astimezone().strftime("%Y-%m-%d %H:%M:%S")
     except (ValueError, OverflowError):

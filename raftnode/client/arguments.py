@@ -106,7 +106,7 @@ def as_ttl_ms(ttl: Duration) -> int:
 
 def check_callback(name: str, callback: Callable[..., object], *, may_await: bool) -> None:
     """Raise TypeError unless this can be called with one argument. Otherwise the mistake would show too late."""
-    # Loaded here, because it takes longer than a short command.
+    # inspect is slow to import, and few programs pass a callback.
     import inspect
 
     if not callable(callback):

@@ -20,7 +20,7 @@ class Intake:
     def __init__(self) -> None:
         self.is_full = False
         """Whether the last `take()` reached a limit, so that answers must come before further requests."""
-        self._decoder = request_decoder
+        self._decoder = request_decoder()
         self._waiting: list[bytes] = []
         self._in_flight = 0
         self._large: dict[int, int] = {}

@@ -5,6 +5,7 @@ one answer. If that is `Failed`, its `outcome` says whether the request may have
 """
 
 import enum
+from functools import cache
 from typing import Annotated, Any, ClassVar, Final, Generic, TypeVar, get_args
 
 import msgspec
@@ -923,7 +924,12 @@ READ_ANSWERS: Final = tuple(answer for request, answer in ANSWERED_BY.items() if
 """The answers to requests that change nothing. If one is lost, nothing has happened."""
 
 _answers: msgspec.msgpack.Decoder[Answer] = msgspec.msgpack.Decoder(Answer)
-request_decoder: Final[msgspec.msgpack.Decoder[AnyRequest]] = msgspec.msgpack.Decoder(AnyRequest)
+
+
+@cache
+def request_decoder() -> msgspec.msgpack.Decoder[AnyRequest]:
+    """Return the decoder of requests. It is built at the first call, because only nodes need it."""
+    return msgspec.msgpack.Decoder(AnyRequest)
 
 
 class UnknownRequest(FrameError):
@@ -937,7 +943,7 @@ class UnknownRequest(FrameError):
 def decode_request(body: bytes) -> AnyRequest:
     """Return the request in a frame's body. Raises FrameError; UnknownRequest if it has the form of a request."""
     try:
-        return request_decoder.decode(body)
+        return request_decoder().decode(body)
     except UNREADABLE as error:
         beginning = beginning_of(body)
         if beginning is None:

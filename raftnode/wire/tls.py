@@ -64,7 +64,6 @@ _UNRECOGNIZED_NAME: Final = bytes((21, 3, 3, 0, 2, 2, 112))
 _OTHER_FORMS: Final = {b"0\x82": "DER", b"0\x81": "DER", b"0w": "DER", b"\xff\xfe": "UTF-16", b"\xfe\xff": "UTF-16"}
 """The first bytes of files that are not PEM text."""
 
-_MONTHS: Final = "JanFebMarAprMayJunJulAugSepOctNovDec"
 _DATES: Final = re.compile(rb"\x30[\x1e\x20\x22]" + 2 * rb"(?:\x17\x0d(\d{12})|\x18\x0f(\d{14}))Z")
 """In DER: when a certificate begins and ends, each as UTCTime or as GeneralizedTime (RFC 5280, section 4.1.2.5)."""
 
@@ -637,14 +636,11 @@ def _name(found: object) -> str:
 
 
 def _seconds(text: str) -> float:
-    """Parse a time such as `Jan  5 09:34:43 2018 GMT`. `ssl.cert_time_to_seconds` would take 4 ms to load."""
+    """Parse a time such as `Jan  5 09:34:43 2018 GMT`. Raises ValueError."""
     try:
-        month, day, clock, year, _ = text.split()
-        hour, minute, second = map(int, clock.split(":"))
-        date = datetime(int(year), _MONTHS.index(month) // 3 + 1, int(day), hour, minute, second, tzinfo=UTC)
+        return ssl.cert_time_to_seconds(text)
     except ValueError:
         raise ValueError(f"{text!r} is not a valid date") from None
-    return date.timestamp()
 
 
 def _der_seconds(digits: bytes) -> float:

@@ -8,17 +8,21 @@ import pytest
 
 from raftctl.cli import registry
 from raftctl.main import run
+from tests.raftctl.conftest import Cli
+from tests.support.fake_node import FakeCluster
 from tests.support.paths import ROOT
 
 UNUSED = {
     "asyncio",
     "raftnode.daemon",
+    "raftnode.machine",
     "raftnode.replica",
+    "raftnode.storage",
     "rich",
     "ssl",
     "typer",
 }
-"""Modules that no short command needs."""
+"""Heavy modules that no short command needs."""
 
 
 @pytest.mark.parametrize(
@@ -43,6 +47,13 @@ def loaded(line: str, names: set[str]) -> set[str]:
     program = "import sys; from raftctl.main import run; run(sys.argv[1:]); print(*sys.modules, file=sys.stderr)"
     done = subprocess.run([sys.executable, "-c", program, *line.split()], capture_output=True, text=True, check=True)
     return names & set(done.stderr.splitlines()[-1].split())
+
+
+def test_a_successful_get_loads_nothing_for_reports_or_errors(cluster: FakeCluster, cli: Cli) -> None:
+    """Scripts run it in loops, and imports take most of its time."""
+    assert cli("kv put k v").code == 0
+    others = {"raftctl.client_errors", "raftctl.output.report", "raftctl.view", "raftnode.client.client", "tomlkit"}
+    assert loaded("kv get k", UNUSED | others) == set()
 
 
 def test_completion_loads_the_command_and_no_more() -> None:
