@@ -38,20 +38,24 @@ Bounds = tuple[int, int]
 
 
 class Arg(NamedTuple):
-    """A positional argument. `is_program`: it is the second and last one, a program to run that follows `--`."""
+    """A positional argument. `is_program`: it is the second and last one, a program to run that follows `--`.
+
+    `default_text` is as in `Opt`.
+    """
 
     metavar: str
     help: str
     choices: tuple[str, ...] = ()
     bounds: Bounds = (0, WHOLE_MAX)
     is_program: bool = False
+    default_text: str = ""
 
 
 class Opt(NamedTuple):
     """An option. `flags` is like "-e/--endpoint"; `negative` turns off a flag that is on by default.
 
     `bare` is the value of the option if it is given without one (`--watch` means `--watch=2s`). `once`: a second value
-    is an error. Otherwise the last value counts.
+    is an error. Otherwise the last value counts. `default_text` describes a default that the command finds at run time.
     """
 
     flags: str
@@ -63,6 +67,7 @@ class Opt(NamedTuple):
     convert: Callable[[str], Any] | None = None
     bounds: Bounds = (0, WHOLE_MAX)
     once: bool = False
+    default_text: str = ""
 
     @property
     def names(self) -> list[str]:

@@ -22,9 +22,6 @@ HEIGHT: Final = 23
 NAMES_MAX: Final = 30
 """The greatest width of the column of names. The text of a longer name starts on the next line."""
 
-DEFAULT: Final = re.compile(r"[Ww]ithout it, (?:from |of |to )?([^.;]+)|; ([^.;]+) unless given")
-"""Finds the default in a parameter's help if only the command knows it."""
-
 HELP: Final = Param("help", Opt("-h/--help", "Show this help."), bool, default=False)
 
 
@@ -140,8 +137,7 @@ def _text(param: Param) -> str:
 def _default(command: Command, param: Param) -> str:
     """Return a parameter's default in brackets, after a space; empty if it has none, or is a flag."""
     default = {"timeout": format_duration(command.timeout), "output": FORMATS[0]}.get(param.name, param.default)
-    if default is None and (described := DEFAULT.search(param.declaration.help)) is not None:
-        default = described[1] or described[2]
+    default = param.declaration.default_text or default
     if isinstance(default, bool) or default in (None, (), ""):
         return ""
     return f" [{format_duration(default) if isinstance(default, float) else default}]"

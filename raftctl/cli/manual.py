@@ -86,6 +86,8 @@ def _option(param: Param) -> Iterator[str]:
     if not isinstance(param.default, bool) and param.default not in (None, (), ""):
         default = f"{param.default:g}" if isinstance(param.default, float) else param.default
         text += f" {default} unless given."
+    elif declaration.default_text:
+        text += f" Default: {declaration.default_text}."
     yield ".TP"
     if isinstance(declaration, Arg):
         yield f"\\fI{_escape(declaration.metavar)}\\fR"

@@ -153,7 +153,7 @@ def delete(
 @command("context show")
 def show(
     ctx: CommandContext,
-    name: Annotated[str | None, Arg("CONTEXT", "The context; without it, the current one.")] = None,
+    name: Annotated[str | None, Arg("CONTEXT", "The context.", default_text="the current one")] = None,
 ) -> None:
     """Show a context's endpoints and credentials.
 
@@ -288,7 +288,7 @@ SETTING_COLUMNS: Final = (
 
 @command("config effective", connects=True, from_bundle=True)
 def effective(
-    ctx: CommandContext, node: Annotated[str | None, Arg("MEMBER", "This member; without it, the leader.")] = None
+    ctx: CommandContext, node: Annotated[str | None, Arg("MEMBER", "This member.", default_text="the leader")] = None
 ) -> None:
     """Show the settings that a running node uses, the source of each, and the nodes that have another value.
 

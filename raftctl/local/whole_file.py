@@ -43,7 +43,7 @@ FORCE: Final = Opt("--force", "Replace FILE if it exists. A link stays; a device
 
 Write = Callable[[bytes], object]
 
-MODE: Final = Opt("--mode", "Who may read FILE, as for chmod(1); 600 unless given.", "MODE", ("600", "640", "644"))
+MODE: Final = Opt("--mode", "Who may read FILE, as for chmod(1).", "MODE", ("600", "640", "644"), default_text="600")
 
 
 class Writer:

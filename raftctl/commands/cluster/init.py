@@ -30,7 +30,7 @@ def init(
     ctx: CommandContext,
     directory: Annotated[str, Arg("DIR", "The directory to make; cluster.toml and the data go there.")],
     *,
-    name: Annotated[str | None, Opt("--name", "The cluster's name; without it, the directory's.", "NAME")] = None,
+    name: Annotated[str | None, Opt("--name", "The cluster's name.", "NAME", default_text="the directory's")] = None,
     nodes: Annotated[int, Opt("--nodes", "How many nodes.", "N", bounds=(1, 99))] = 3,
     host: Annotated[str, Opt("--host", "The address that the nodes listen at.", "HOST", once=True)] = "127.0.0.1",
     base_port: Annotated[

@@ -15,7 +15,7 @@ from raftnode.config.text import did_you_mean, nearest
 TYPE: Final = Opt("--type", "Only types that match, such as 'member.*'.", "GLOB")
 
 
-NODE: Final = Opt("--node", "Only what this member saw; without it, every member.", "MEMBER")
+NODE: Final = Opt("--node", "Only what this member saw.", "MEMBER", default_text="every member")
 
 
 def check_type(types: str) -> None:

@@ -21,7 +21,7 @@ from raftnode.config.errors import UsageError
 from raftnode.wire.counted import counted
 
 FORMAT = Opt("--format", "The file's format. For an edited export, give jsonl.", "WORD", ("export", *READERS))
-FROM = Opt("--from", "Only the keys that begin with this; without it, the export's prefix.", "PREFIX")
+FROM = Opt("--from", "Only the keys that begin with this.", "PREFIX", default_text="the export's prefix")
 TO = Opt("--to", "Replace that beginning with this.", "PREFIX")
 EXPIRING = Opt(
     "--expiring",

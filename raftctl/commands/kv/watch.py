@@ -39,7 +39,7 @@ def watch(
     prefix: Annotated[str, Arg("PREFIX", "What the keys begin with; without it, all keys.")] = "",
     words: Annotated[tuple[str, ...], PROGRAM] = (),
     *,
-    after: Annotated[int | None, Opt("--after", "Begin after this revision; without it, now.", "REVISION")] = None,
+    after: Annotated[int | None, Opt("--after", "Begin after this revision.", "REVISION", default_text="now")] = None,
     state: Annotated[str | None, STATE] = None,
     once: Annotated[bool, Opt("--once", "End after the changes that there are now.")] = False,
     latest: Annotated[bool, Opt("--latest", "Run COMMAND once for all changes since its last run.")] = False,

@@ -33,12 +33,13 @@ TTL = Opt(
 )
 GRACE = Opt(
     "--grace",
-    "The time between SIGTERM and SIGKILL; 5s unless given, or less if --ttl is short.",
+    "The time between SIGTERM and SIGKILL. A short --ttl lowers the default.",
     "DURATION",
     convert=duration,
+    default_text="5s",
 )
 WAIT = Opt(
-    "--wait", "How long to wait for the lock. Without it, for ever. 0 does not wait.", "DURATION", convert=duration
+    "--wait", "How long to wait for the lock. 0 does not wait.", "DURATION", convert=duration, default_text="forever"
 )
 HOLD = Opt(
     "--hold",
@@ -54,7 +55,7 @@ SLOTS = Opt(
     "N",
     bounds=(1, SLOTS_MAX),
 )
-VALUE = Opt("--value", "What the key holds; this host's name unless given.")
+VALUE = Opt("--value", "What the key holds.", default_text="this host's name")
 BUSY_EXIT = Opt("--busy-exit", "The exit code if the lock is taken. Nothing is printed then.", "N", bounds=(0, 255))
 
 

@@ -337,7 +337,7 @@ def discarded(error: NotFound) -> bool:
     return error.code == "E_COMPACTED"
 
 
-NODE: Final = Opt("--node", "Ask this member; without it, the leader, or any node that answers.", "MEMBER")
+NODE: Final = Opt("--node", "Ask this member.", "MEMBER", default_text="the leader, or any node that answers")
 
 
 def address_to_ask(cluster: Cluster, node: str | None) -> str:

@@ -172,7 +172,7 @@ def remove(
 @command("member transfer", connects=True, timeout=30.0)
 def transfer(
     ctx: CommandContext,
-    member: Annotated[str | None, Arg("MEMBER", "The voter to lead; without it, the most up-to-date one.")] = None,
+    member: Annotated[str | None, Arg("MEMBER", "The voter to lead.", default_text="the most up-to-date one")] = None,
     *,
     dry_run: Annotated[bool, DRY_RUN] = False,
     wait: Annotated[bool, WAIT] = True,

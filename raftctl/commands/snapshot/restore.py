@@ -35,7 +35,7 @@ def restore(
     cluster_file: Annotated[str, Opt("-f/--cluster-file", "The new cluster's file, with a new cluster id.", "FILE")],
     name: Annotated[str, Opt("--name", "The node of the cluster file to make.", "NODE")],
     data_dir: Annotated[
-        str | None, Opt("--data-dir", "The directory to make; without it, the one in the cluster file.", "DIR")
+        str | None, Opt("--data-dir", "The directory to make.", "DIR", default_text="the one in the cluster file")
     ] = None,
     skip_indexes: Annotated[
         int, Opt("--skip-indexes", "Start the new log this many indexes after the snapshot.", "N")

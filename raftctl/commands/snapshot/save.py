@@ -90,7 +90,7 @@ def save(
         Opt("--keep", "With --to: keep the newest N backups there, remove older ones.", "N", bounds=KEEP),
     ] = None,
     from_: Annotated[
-        str | None, Opt("--from", "Take it from this member; without it, from the leader if there is one.", "MEMBER")
+        str | None, Opt("--from", "Take it from this member.", "MEMBER", default_text="the leader if there is one")
     ] = None,
     existing: Annotated[
         bool, Opt("--existing", "Save the newest existing snapshot instead of taking a new one.")
@@ -101,7 +101,7 @@ def save(
     ] = None,
     entries: Annotated[
         str | None,
-        Opt("--entries", "With --data-dir: which entries; committed unless given.", "WHICH", (COMMITTED, ALL)),
+        Opt("--entries", "With --data-dir: which entries.", "WHICH", (COMMITTED, ALL), default_text="committed"),
     ] = None,
     accept_damage: Annotated[
         bool, Opt("--accept-damage", "With --data-dir: save the part that is not damaged.")

@@ -177,7 +177,13 @@ def renew(
     every: Annotated[bool, Opt("--all", "Every member, and every client whose certificate is still valid.")] = False,
     days: Annotated[
         int | None,
-        Opt("--days", "How long the certificates last; without it, as long as the former ones.", "N", bounds=(1, 3650)),
+        Opt(
+            "--days",
+            "How long the certificates last.",
+            "N",
+            bounds=(1, 3650),
+            default_text="as long as the former ones",
+        ),
     ] = None,
     cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml",
     pki: Annotated[str | None, DIRECTORY] = None,

@@ -25,7 +25,7 @@ def init(
     *,
     cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml",
     pki: Annotated[str | None, DIRECTORY] = None,
-    name: Annotated[str | None, Opt("--name", "The cluster's name; without it, the cluster file's.", "NAME")] = None,
+    name: Annotated[str | None, Opt("--name", "The cluster's name.", "NAME", default_text="the cluster file's")] = None,
     rotate: Annotated[
         str | None, Opt("--rotate", "Replace the authority of a running cluster, step by step.", "STEP", STEPS)
     ] = None,

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from raftctl.authority.pki import Pki
 
 DIRECTORY: Final = Opt(
-    "--pki", "The directory of the authority; without it, the directory pki beside the cluster file.", "DIR"
+    "--pki", "The directory of the authority.", "DIR", default_text="the directory pki beside the cluster file"
 )
 DRY_RUN: Final = Opt("--dry-run", "Say what would be done, and do nothing.")
 ROLE: Final = Opt("--role", "What it may do; may be repeated.", "ROLE", choices=tuple(ROLES))
