@@ -18,13 +18,7 @@ from raftnode.embedded.adapter import Adapter
 from raftnode.machine.protocol import CommandRefused
 from raftnode.wire.calls import MachineId, conflict
 from tests.embedded.adapters import box, call, exact, loaded
-
-
-def order(**fields: Any) -> type:
-    """Return a dataclass. Each field is given as a type, or as a type and a default."""
-    return dataclasses.make_dataclass(
-        "Order", [(name, *each) if isinstance(each, tuple) else (name, each) for name, each in fields.items()]
-    )
+from tests.embedded.samples import order
 
 
 def made_by(factory: Any) -> Any:

@@ -14,8 +14,7 @@ from raftnode.replica.levels import Levels
 from raftnode.storage.data_dir import DataDir, read_identity
 from tests.embedded.adapters import box
 from tests.embedded.nodes import Nodes, address, cluster, until
-from tests.embedded.test_declarations import order
-from tests.embedded.test_values import BERLIN, NEW_YEAR, REPEATED
+from tests.embedded.samples import BERLIN, NEW_YEAR, REPEATED, order
 
 
 class Calendar(Machine):

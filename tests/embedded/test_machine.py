@@ -24,6 +24,7 @@ from raftnode.machine.stream import CHUNK_BYTES, SLACK_BYTES
 from raftnode.wire import kv
 from raftnode.wire.calls import conflict
 from tests.embedded.adapters import call, check, loaded
+from tests.embedded.samples import One, Two
 
 
 @dataclasses.dataclass
@@ -377,35 +378,6 @@ def test_own_pieces_return_whole_and_show_their_moment(cls: type[Blobs]) -> None
 
 
 # Versions.
-
-
-class One(Machine):
-    machine_name = "Counters"
-    values: dict[str, int] = {}
-
-    @command
-    def add(self, name: str) -> int:
-        self.values[name] = self.values.get(name, 0) + 1
-        return self.values[name]
-
-
-class Two(Machine):
-    machine_previous = One
-    counts: dict[str, int] = {}
-    calls: int = 0
-
-    @command
-    def add(self, name: str) -> int:
-        self.calls += 1
-        self.counts[name] = self.counts.get(name, 0) + 10
-        return self.counts[name]
-
-    @command
-    def clear(self) -> None:
-        self.counts.clear()
-
-    def migrate(self, previous: One) -> None:
-        self.counts = previous.values
 
 
 class Edited(One):

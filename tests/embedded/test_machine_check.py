@@ -1,24 +1,20 @@
 """check_machine() finds each planted fault with a short sequence, and passes a correct machine."""
 
-import dataclasses
 import datetime
-import decimal
-import enum
-import logging
 import random
 import time
 import uuid
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from http import HTTPMethod
-from typing import Annotated, ClassVar, Literal, NamedTuple, Self, TypedDict
+from typing import Annotated, ClassVar, Self
 
 import msgspec
 import pytest
 
 from raftnode.embedded import Machine, command
 from raftnode.testing import check_machine
-from tests.embedded.test_machine import Two
+from tests.embedded.samples import Correct, Two
 
 SEEN: set[str] = set()
 
@@ -140,55 +136,6 @@ def test_examples_reach_what_random_arguments_do_not() -> None:
         check_machine(Bank)
     with pytest.raises(AssertionError, match='open "DE02"'):
         check_machine(Bank, examples=[(Bank.open, "DE02")])
-
-
-class Color(enum.Enum):
-    RED = "red"
-
-
-class Point(NamedTuple):
-    x: int
-    y: float
-
-
-class Options(TypedDict):
-    mode: Literal["a", "b"]
-
-
-@dataclasses.dataclass(frozen=True)
-class Label:
-    names: frozenset[str]
-
-
-class Tree(msgspec.Struct, tag=True, rename="camel"):
-    sub_trees: list["Tree"]
-    label: Label | None
-
-
-Times = tuple[datetime.datetime, datetime.date, datetime.time, datetime.timedelta]
-
-
-class Correct(Machine):
-    trees: list[Tree] = []
-    labels: set[Label] = set()
-    points: dict[Point, tuple[Color, Options, Times]] = {}
-    money: dict[uuid.UUID, decimal.Decimal] = {}
-
-    @command
-    def plant(self, tree: Tree, label: Label) -> set[Label]:
-        logging.getLogger(__name__).warning("a log record has a time")
-        self.trees[:] = [tree]
-        self.labels.add(label)
-        return self.labels
-
-    @command
-    def mark(self, point: Point, color: Color, *, options: Options, times: Times) -> None:
-        self.points[point] = (color, options, times)
-
-    @command
-    def pay(self, who: uuid.UUID, amount: decimal.Decimal, count: Annotated[int, msgspec.Meta(gt=5000)]) -> float:
-        self.money[who] = self.money.get(who, amount) / amount
-        return random.Random(count).random()
 
 
 def test_a_correct_machine_with_every_kind_of_type_passes() -> None:

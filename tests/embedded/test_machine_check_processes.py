@@ -8,7 +8,7 @@ import pytest
 
 from raftnode.embedded import Machine, command
 from raftnode.testing import check_machine
-from tests.embedded.test_machine_check import Correct
+from tests.embedded.samples import Correct
 
 
 class Unique(Machine):

@@ -23,11 +23,8 @@ from raftnode.embedded.values import Codec, Use
 from raftnode.machine.errors import StateNotSaved
 from raftnode.machine.protocol import LevelNeeded
 from tests.embedded.adapters import box, call, exact, loaded
+from tests.embedded.samples import BERLIN, NEW_YEAR, REPEATED, SKIPPED
 from tests.support.scale import VALUE_SEEDS
-
-BERLIN = ZoneInfo("Europe/Berlin")
-REPEATED = datetime(2026, 10, 25, 2, 30, tzinfo=BERLIN)
-SKIPPED = datetime(2026, 3, 29, 2, 30, tzinfo=BERLIN)
 
 
 class Color(enum.StrEnum):
@@ -379,9 +376,6 @@ class Billing(Machine):
     def plan(self, at: datetime) -> datetime:
         self.due = at.astimezone(BERLIN)
         return self.due
-
-
-NEW_YEAR = datetime(2026, 12, 31, 23, 30, tzinfo=UTC)
 
 
 def test_below_the_level_results_and_snapshots_are_those_of_the_release_before_with_a_warning(caplog) -> None:
