@@ -4,8 +4,8 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from raftctl.diagnosis.findings import MANUAL_PAGE, Facts, Finding, Severity
+from raftctl.incidents.fields import seconds_of
 from raftctl.output.text import human_duration
-from raftctl.story.timeline import seconds_of
 from raftctl.view.damage import Damage, find_damage
 from raftctl.view.problems import DAMAGED, describe_damage
 from raftnode.config.text import quote

@@ -9,10 +9,10 @@ from typing import Final
 from raftctl.cluster import Cluster
 from raftctl.diagnosis.findings import Facts, usual_clock
 from raftctl.diagnosis.record import REFUSED_S
+from raftctl.incidents.clocks import clock_offsets, with_right_times
+from raftctl.incidents.ordering import in_order
 from raftctl.inspect.node_directory import NodeProcess, find_process
 from raftctl.local.cluster_files import holder_of, is_surely_here
-from raftctl.story.clocks import clock_offsets, with_right_times
-from raftctl.story.timeline import in_order
 from raftctl.view.cluster_view import Member, View, view_of
 from raftctl.view.take import ROUND_S, Described, ahead_by_id, ask_details
 from raftnode.client.errors import ConnectionDenied
@@ -53,7 +53,7 @@ def gather(cluster: Cluster, cluster_file: ClusterFile | None = None, access: st
     found |= ask_details(cluster, late, cluster.deadline.capped(REMOVED_S))[0]
     strangers = ask_details(cluster, asked.foreign_ids, cluster.deadline.capped(DETAILS_S), any_cluster=True)[0]
     live = {} if cluster.is_recorded else {m.id: nodes[m.name] for m in view.members if m.name in nodes}
-    offsets = clock_offsets(streams, ahead_by_id(live))
+    offsets = clock_offsets(ahead_by_id(live))
     # A bundle may be from another machine, or old.
     machine = "" if cluster.is_recorded else machine_id()
     processes = dict(_find_processes(view, nodes, machine, cluster_file)) if machine else {}

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from raftctl.story.timeline import node_id_of
+from raftctl.incidents.fields import node_id_of
 from raftctl.view.problems import describe_damage
 from raftnode.wire.client import EventRecord
 

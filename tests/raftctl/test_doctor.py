@@ -24,10 +24,10 @@ from raftctl.diagnosis.diagnose import CHECKS, HEALTH, diagnose
 from raftctl.diagnosis.findings import Facts
 from raftctl.diagnosis.gather import _find_processes
 from raftctl.diagnosis.record import find_failed_snapshots
+from raftctl.incidents.fields import seconds_of
+from raftctl.incidents.grouping import find_incidents
 from raftctl.inspect import node_directory
 from raftctl.inspect.node_directory import NodeProcess
-from raftctl.story.incidents import find_incidents
-from raftctl.story.timeline import seconds_of
 from raftctl.view.cluster_view import build_view
 from raftctl.view.problems import replaced_problems
 from raftctl.view.take import Described
@@ -45,8 +45,7 @@ from raftnode.wire.details import Durations, NodeDetails, Place
 from raftnode.wire.tls import Credentials
 from tests.raftctl.conftest import Cli
 from tests.raftctl.data_dirs import make_data_dir, tree
-from tests.raftctl.test_incidents import quiet_cluster, restarted, timeline, took_turns
-from tests.raftctl.test_missing_events import story
+from tests.raftctl.scenarios import quiet_cluster, restarted, story, timeline, took_turns
 from tests.support.certificates import authority
 from tests.support.fake_node import CLUSTER_ID, FakeCluster, FakeNode, make_status
 from tests.support.processes import free_ports, python_module
@@ -467,7 +466,7 @@ def test_elections_that_have_ended_are_no_trouble() -> None:
 def test_a_lost_leader_that_comes_back_does_not_renew_the_warning(monkeypatch: pytest.MonkeyPatch) -> None:
     facts = flapping()
     later = facts.now + 600.0
-    lost = [replace(incident, end=rfc3339(later)) for incident in record.find_incidents(facts.events)]
+    lost = [replace(incident, ended=later) for incident in record.find_incidents(facts.events)]
     monkeypatch.setattr(record, "find_incidents", lambda _: lost)
     assert [found.severity for found in record.find_flapping(replace(facts, now=later))] == ["note"]
 
@@ -634,7 +633,7 @@ def test_a_contact_a_moment_ago_is_not_the_reason_why_a_node_is_down() -> None:
 
 def test_the_listed_elections_add_up_to_their_number(monkeypatch: pytest.MonkeyPatch) -> None:
     facts = flapping()
-    one = next(i for i in record.find_incidents(facts.events) if i.elections and i.code not in record.INTENDED)
+    one = next(i for i in record.find_incidents(facts.events) if i.winners and i.code not in record.INTENDED)
     lost = [replace(one, unplanned_at=one.unplanned_at * count) for count in (1, 1, 2, 1)]
     monkeypatch.setattr(record, "find_incidents", lambda _: lost)
     (found,) = record.find_flapping(facts)

@@ -6,7 +6,6 @@ import signal
 from pathlib import Path
 
 from raftnode.client.transport import Deadline
-from tests.raftctl.test_incidents import KILLED, undated
 from tests.support.processes import running_cluster
 
 SETTINGS: dict[str, dict[str, object]] = {
@@ -37,9 +36,9 @@ def test_a_killed_and_a_stopped_leader_are_told_in_a_line_each(tmp_path: Path) -
     start, first, second = told["cluster.started", None], told["node.crashed", killed], told["node.paused", paused]
     assert start["start"] < first["start"] < second["start"]
     assert re.fullmatch(
-        rf"{killed} {re.escape(KILLED)}; {paused} was elected; "
-        rf"nobody could write for about [0-9.]+m?s; {killed} was away for [0-9.]+s",
-        undated(first["text"]),
+        rf"{killed} crashed or was killed, and was started again; {paused} became the leader; "
+        rf"no writes for [0-9.]+m?s; {killed} was away for [0-9.]+m?s",
+        first["text"],
     )
-    assert re.fullmatch(rf"the process of {paused} did not run for .*; n\d was elected; nobody .*", second["text"])
+    assert re.fullmatch(rf"the process of {paused} did not run .*; n\d became the leader; no writes .*", second["text"])
     assert {"node.paused", "leader.ready"} <= {event["type"] for event in second["events"]}

@@ -5,22 +5,24 @@ The events are those that the nodes' own code records on a simulated clock, netw
 
 import functools
 from collections.abc import Callable, Iterable
-from datetime import datetime
 from itertools import pairwise
 
 import pytest
 from msgspec.structs import replace
 
-from raftctl.story.activity import find_activities
-from raftctl.story.incidents import find_incidents, outages_of
-from raftctl.story.outages import INF
-from raftctl.story.own import find_own_incidents
+from raftctl.incidents.fields import INF
+from raftctl.incidents.grouping import find_incidents
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import Answer, EventRecord, TransferLeadership, Written
-from tests.raftctl.test_incidents import KILLED, UNCLEAN, quiet_cluster, timeline, undated
+from tests.raftctl.histories import History
+from tests.raftctl.scenarios import outages_in, quiet_cluster, timeline
+from tests.raftctl.scenarios import story as scripted
 from tests.support.replicas import change, put, remove
+from tests.support.scale import HISTORIES
 
 TOLERANCE_S = 0.3
+EDGE_S = 0.5
+"""How far each end of an outage in a random history may be off."""
 STEP_S = 0.1
 NEW_FIELDS = {"no_writes_seconds", "silent_seconds", "alive_until", "leads", "code", "voters"}
 
@@ -188,9 +190,9 @@ def night(fault: Fault) -> tuple[list[EventRecord], list[tuple[float, float]]]:
 
 def told(events: list[EventRecord], lost: int | None = None) -> list[tuple[float, float]]:
     """Return the outages that would matter to a writer. `lost`: a former leader whose events are missing."""
-    outages = outages_of(find_incidents(events))
+    outages = outages_in(events)
     assert not any(outage.since_unknown for outage in outages)
-    assert {outage.missing for outage in outages if outage.at_least} == ({(f"n{lost}",)} if lost else set())
+    assert {outage.missing for outage in outages if outage.missing} == ({(f"n{lost}",)} if lost else set())
     return [(outage.begun, outage.ended) for outage in outages if outage.seconds > TOLERANCE_S]
 
 
@@ -206,7 +208,7 @@ def test_explain_knows_what_a_writer_measures(fault: Fault) -> None:
     events, measured = night(fault)
     assert_near(told(events), measured)
     for incident in find_incidents(events):
-        assert ("nobody could write for about" in incident.text) == bool(incident.outages)
+        assert ("no writes for" in incident.text) == bool(incident.outages)
 
 
 def as_recorded_before(events: list[EventRecord]) -> list[EventRecord]:
@@ -218,13 +220,17 @@ def as_recorded_before(events: list[EventRecord]) -> list[EventRecord]:
     ]
 
 
-@pytest.mark.parametrize(
-    "fault", [leader_killed, followers_killed, leader_stopped, follower_stopped, followers_stopped, leader_cut_off]
-)
-def test_the_events_of_an_earlier_release_tell_nearly_the_same(fault: Fault) -> None:
-    """They do not say since when a majority was missing, but that the leader waited for an election timeout."""
+@pytest.mark.parametrize("fault", [leader_killed, leader_stopped, follower_stopped])
+def test_the_events_of_an_earlier_release_show_the_same_outages(fault: Fault) -> None:
     events, measured = night(fault)
     assert_near(told(as_recorded_before(events)), measured)
+
+
+@pytest.mark.parametrize("fault", [followers_killed, followers_stopped, leader_cut_off])
+def test_an_earlier_release_did_not_record_when_a_leader_lost_its_majority(fault: Fault) -> None:
+    events, ((_, ended),) = night(fault)
+    (outage,) = outages_in(as_recorded_before(events))
+    assert (outage.since_unknown, outage.ended) == (True, pytest.approx(ended, abs=TOLERANCE_S))
 
 
 @pytest.mark.parametrize("fault", [leader_killed, leader_stopped, leader_cut_off, follower_stopped])
@@ -234,7 +240,7 @@ def test_the_events_of_one_node_never_tell_more_than_a_writer_measures(fault: Fa
     longest = max((b - a for a, b in measured), default=0.0)
     for node in ("n1", "n2", "n3"):
         own = [event for event in events if event.node == node]
-        for outage in outages_of(find_own_incidents(own)):
+        for outage in outages_in(own):
             assert outage.since_unknown or outage.seconds < longest + TOLERANCE_S, (node, outage)
 
 
@@ -246,11 +252,10 @@ def test_an_outage_that_still_lasts_has_no_end() -> None:
     story.cluster.network.cut(story.leader, story.followers[1])
     story.write_for(10.0)
     events = timeline(story.cluster)
-    *_, outage = outages_of(find_incidents(events))
+    *_, outage = outages_in(events)
     assert (outage.begun, outage.ended) == (pytest.approx(gone_at, abs=TOLERANCE_S), INF)
     (text,) = [incident.text for incident in find_incidents(events) if incident.outages]
-    since = f"; nobody could write since {rfc3339(outage.begun)} (the events of n1 are missing)"
-    assert text.endswith(f"{since}; nobody has been elected since")
+    assert text.endswith(f"; no writes since {rfc3339(outage.begun)}; this may still last")
 
 
 def test_a_removed_leader_hides_no_outage() -> None:
@@ -266,7 +271,6 @@ def test_a_removed_leader_hides_no_outage() -> None:
     story.cluster.kill(removed)
     events = timeline(story.cluster)
     assert_near(told(events, removed), before)
-    assert [activity.node for activity in find_activities(events)] == ["n1", "n2", "n3"]
 
 
 def test_a_node_that_led_twice_and_does_not_answer_has_led_twice() -> None:
@@ -284,107 +288,6 @@ def test_a_node_that_led_twice_and_does_not_answer_has_led_twice() -> None:
     others = [event for event in timeline(story.cluster) if event.node != f"n{first}"]
     assert len(story.measured) == 2
     assert_near(told(others, first), story.measured)
-
-
-@pytest.mark.parametrize("fault", [followers_killed, followers_stopped])
-def test_a_leader_that_lost_its_majority_says_which_nodes_did_not_run(fault: Fault) -> None:
-    """The events of those nodes say why, so the sentence must not say that none does."""
-    (text,) = [i.text for i in find_incidents(night(fault)[0]) if i.code == "quorum.lost"]
-    assert "and later stopped leading; n1 and n3 did not run; " in text
-
-
-def one_stopped_and_one_cut_off(story: Story) -> None:
-    first, second = story.followers
-    story.cluster.network.cut(second, first, story.leader)
-    story.hold([first], 8.0)
-    story.cluster.heal()
-
-
-def both_cut_off(story: Story) -> None:
-    first, second = story.followers
-    story.cut([(first, second), (first, story.leader), (second, story.leader)], 8.0)
-
-
-def all_cut_off_and_leader_back_last(story: Story) -> None:
-    first, second = story.followers
-    story.cluster.network.cut(story.leader, first, second)
-    story.cluster.network.cut(first, second)
-    story.write_for(8.0)
-    story.cluster.heal()
-    story.cluster.network.cut(story.leader, first, second)
-    story.write_for(6.0)
-    story.cluster.heal()
-
-
-def all_killed_and_leader_back_last(story: Story) -> None:
-    story.cluster.kill(story.leader)
-    story.kill(story.followers, 4.0)
-    story.write_for(6.0)
-    story.cluster.restart(story.leader)
-
-
-def one_full_and_one_stopped(story: Story) -> None:
-    first, second = story.followers
-    story.cluster.nodes[second].paused = True
-    story.fill_disks([first], 8.0)
-    story.hold([second], 0.0)
-
-
-def one_full_and_leader_killed(story: Story) -> None:
-    story.cluster.kill(story.leader)
-    story.fill_disks(story.followers[:1], 8.0)
-    story.cluster.restart(story.leader)
-
-
-def one_cut_off_and_leader_killed(story: Story) -> None:
-    story.cluster.network.cut(*story.followers)
-    story.kill([story.leader], 8.0)
-    story.cluster.heal()
-
-
-@pytest.mark.parametrize(
-    ("fault", "text"),
-    [
-        (
-            one_stopped_and_one_cut_off,
-            "n2 had no answer from a majority of the voters, and later stopped leading; n1 did not run, and n2 had no "
-            "contact with n3; n2 was elected",
-        ),
-        (
-            both_cut_off,
-            "n2 had no answer from a majority of the voters, and later stopped leading; n1, n2 and n3 had no contact "
-            "with each other; n1 was elected",
-        ),
-        (
-            all_cut_off_and_leader_back_last,
-            "n2 had no answer from a majority of the voters, and later stopped leading; it was cut off, and in contact "
-            "again after 14.0s; n1 had no contact with n3; n1 was elected",
-        ),
-        (
-            all_killed_and_leader_back_last,
-            f"n1 and n3 were away for up to 4.2s, and started again {UNCLEAN}; n2 did not run either; n3 was elected",
-        ),
-        (
-            one_full_and_one_stopped,
-            "the disk of n1 was full: cannot write to /data/wal/segment-000000000001.wal: No space left on device; "
-            "n3 did not run",
-        ),
-        (
-            one_full_and_leader_killed,
-            f"n2 {KILLED}; n1 had reported a full disk; n3 was elected",
-        ),
-        (
-            one_cut_off_and_leader_killed,
-            f"n2 {KILLED}; n1 had no contact with n3; n1 was elected",
-        ),
-    ],
-)
-def test_one_missing_node_of_three_is_never_the_whole_cause(fault: Fault, text: str) -> None:
-    """The incident of the outage says what happened to each of the two."""
-    events, ((begun, ended),) = night(fault)
-    (found,) = [i for i in find_incidents(events) if any(o.seconds > TOLERANCE_S for o in i.outages)]
-    assert undated(found.text).partition("; nobody could write for about ")[0] == text
-    assert sum(outage.seconds for outage in found.outages) == pytest.approx(ended - begun, abs=TOLERANCE_S)
 
 
 @pytest.mark.parametrize("lone", [0, 1])
@@ -407,46 +310,59 @@ def test_a_leader_led_until_the_last_node_lost_it(lone: int) -> None:
         assert_near(told(events, lost), story.measured)
         *_, cut, stopped = find_incidents(events)
         assert (cut.code, cut.node, stopped.node) == ("node.unreachable", f"n{follower}", f"n{leader}")
-        assert datetime.fromisoformat(stopped.start).timestamp() == pytest.approx(stopped_at, abs=TOLERANCE_S)
+        assert stopped.begun == pytest.approx(stopped_at, abs=TOLERANCE_S)
 
 
-@pytest.mark.parametrize(
-    ("missing", "others"),
-    [("n1", "n1 did not answer, and n2 had no contact with n3"), ("n3", "n1 did not run, and n3 did not answer")],
-)
-def test_a_voter_without_its_events_still_belongs_to_the_cause(missing: str, others: str) -> None:
-    """The leader had no answer from it."""
-    events = [event for event in night(one_stopped_and_one_cut_off)[0] if event.node != missing]
-    (text,) = [incident.text for incident in find_incidents(events) if incident.outages]
-    assert f", and later stopped leading; {others}; n2 was elected" in text
+def test_an_outage_is_reported_after_both_of_its_leaders_events_are_gone() -> None:
+    """All nodes were stopped, and n3, which led before and afterwards, was removed."""
+    (outage,) = outages_in(
+        scripted("""
+         1 n1 1 leader.changed from=null to=n3
+         1 n2 1 leader.changed from=null to=n3
+        10 n1 1 node.stopped
+        11 n2 1 node.stopped
+        19 n1 1 node.started   after=stop
+        19 n2 1 node.started   after=stop
+        20 n1 2 leader.changed from=null to=n3
+        20 n2 2 leader.changed from=null to=n3
+        30 n1 2 member.removed member=n3 id=3 index=9
+    """)
+    )
+    assert (outage.begun, outage.ended, outage.missing) == (11.0, 20.0, ("n3",))
 
 
-def test_nodes_that_were_all_killed_are_named_once() -> None:
-    """They are what the incident is about."""
-    _, found = find_incidents(night(all_killed)[0])
-    assert found.text == (
-        f"n1, n2 and n3 were away for up to 4.2s, and started again {UNCLEAN}; n2 was elected; "
-        "nobody could write for about 5.2s"
+def test_the_restart_of_the_last_original_member_was_no_outage() -> None:
+    """The other two had a majority then, and were replaced later."""
+    assert not outages_in(
+        scripted("""
+         1 n1 1 peer.connected peer=n2
+         1 n1 1 leader.changed from=null to=n3
+        10 n1 1 node.stopped
+        19 n1 1 node.started   after=stop
+        20 n1 1 leader.changed from=null to=n3
+        30 n1 1 member.removed member=n2 id=2 index=9
+        31 n1 1 member.added   member=n4 id=4 index=10 kind=voter
+        32 n4 1 leader.changed from=null to=n3
+    """)
     )
 
 
-@pytest.mark.parametrize("is_leader_first", [False, True])
-def test_a_node_that_was_down_before_all_others_is_not_part_of_their_incident(*, is_leader_first: bool) -> None:
-    """Writes went on without it, so the outage has its own time, and each start is told once."""
-    story = Story()
-    first = story.leader if is_leader_first else story.followers[0]
-    story.cluster.kill(first)
-    story.write_for(4.0)
-    killed_at, others = story.cluster.clock.now, [node for node in story.cluster.nodes if node != first]
-    for node in others:
-        story.cluster.kill(node)
-    story.write_for(3.0)
-    for node in (first, *others):
-        story.cluster.restart(node)
-    story.write_for(3.0)
-    _, *found = find_incidents(timeline(story.cluster))
-    (outage,) = [incident for incident in found if any(outage.seconds > 3.0 for outage in incident.outages)]
-    assert datetime.fromisoformat(outage.start).timestamp() == pytest.approx(killed_at, abs=TOLERANCE_S)
-    assert outage.text.startswith("for some or all of an outage, n1, n2 and n3 did not run; ")
-    starts = [event.node for incident in found for event in incident.events if event.type == "node.started"]
-    assert sorted(starts) == ["n1", "n2", "n3"]
+@pytest.mark.parametrize("seed", range(HISTORIES))
+def test_the_outages_of_a_random_history_are_those_of_its_writer(seed: int) -> None:
+    """No outage is false, at any time and in the events of any single node. Each of a second or more is timed."""
+    history = History(seed)
+    for now, events in history.views:
+        for known in (events, *([event for event in events if event.node == node] for node in ("n1", "n2", "n3"))):
+            for outage in outages_in(known):
+                begun, ended = outage.begun + EDGE_S, min(outage.ended, now) - EDGE_S
+                assert not [(a, b) for a, b in history.writable if max(a, begun) < min(b, ended)], outage
+    _, events = history.views[-1]
+    # n4 is never started if the answer to its addition is lost.
+    assert all(incident.is_over for incident in find_incidents(events) if incident.node != "n4")
+    outages = outages_in(events)
+    for (_, begun), (ended, _) in pairwise(history.writable):
+        if ended - begun >= 1.0:
+            found = [outage for outage in outages if outage.begun < ended and outage.ended > begun]
+            assert found, (begun, ended)
+            if not any(outage.missing or outage.since_unknown for outage in found):
+                assert sum(outage.seconds for outage in found) == pytest.approx(ended - begun, rel=0.2, abs=1.0)

@@ -218,8 +218,8 @@ def test_an_incident_that_began_before_the_period_is_told_whole(cluster: FakeClu
     cluster.events[1].data["after"] = cluster.events[3].data["after"] = "stop"
     got = cli("events explain --since 2026-11-23T03:10:05Z -o jsonl").lines
     assert [(told["start"], told["text"]) for told in got] == [
-        ("2026-11-23T03:10:01.000Z", "n3 was stopped; no event says that it was started again"),
-        ("2026-11-23T03:10:02.000Z", "n1 was stopped and started again; n1 was away for 4.0s"),
+        ("2026-11-23T03:10:01.000Z", "n3 was stopped; this may still last"),
+        ("2026-11-23T03:10:02.000Z", "n1 was restarted; n1 was away for 4.0s"),
     ]
     assert [e["type"] for e in got[1]["events"]] == ["node.stopped", "node.started"]
 

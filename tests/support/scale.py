@@ -98,11 +98,8 @@ CRASHES_MIN = scaled(500, 8000)
 FAULTS_EVERY = scaled(13, 1)
 """At which bits of a file or lines of a module a fault is tried: each of them, or every thirteenth one."""
 
-NIGHTS = counted(2, 100)
-"""Random nights whose incidents are told (tests/raftctl/test_incidents.py). Each has every kind of fault."""
-
-HISTORIES = counted(2, 100)
-"""Random histories with overlapping faults, against which each claim is held (tests/raftctl/test_claims.py)."""
+HISTORIES = counted(2, 240)
+"""Random histories with overlapping faults, whose outages are checked (tests/raftctl/test_outages.py)."""
 
 ODD_TIMELINES = counted(60, 3000)
 """Timelines with ten wrong values each that have to be told without an error (tests/raftctl/test_incidents.py)."""

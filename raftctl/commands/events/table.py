@@ -8,10 +8,10 @@ from typing import Final
 from raftctl.commands.events.routine import Routine
 from raftctl.commands.events.sentences import fields_text, sentence
 from raftctl.commands.events.stream import LostEvents, StreamedEvent
+from raftctl.incidents.fields import seconds_of
 from raftctl.output.output import Output, note_wrapped
 from raftctl.output.terminal import Row
 from raftctl.output.text import escape_text, with_local_times
-from raftctl.story.timeline import seconds_of
 from raftnode.config.event_types import EVENT_LEVELS
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import EventRecord

@@ -2,24 +2,24 @@
 
 import functools
 import re
+from collections.abc import Callable
 
 import pytest
 from msgspec.structs import replace
 
-from raftctl.story.activity import find_activities
-from raftctl.story.incidents import find_incidents, outages_of
-from raftctl.story.picture import draw
-from raftctl.story.timeline import seconds_of
+from raftctl.incidents.fields import seconds_of
+from raftctl.incidents.timeline import draw
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import EventRecord
-from tests.raftctl.test_incidents import Night, all_killed, killed, killed_for_good, quiet_cluster, timeline
+from tests.raftctl.scenarios import all_killed, killed, killed_for_good, quiet_cluster, timeline
+from tests.support.replicas import Cluster
 
 DAY_S = 86400.0
 NAME = "raft-node-in-the-cellar-no-"
 
 
 @functools.cache
-def night(fault: Night = killed) -> tuple[list[EventRecord], float]:
+def night(fault: Callable[[Cluster, int], None] = killed) -> tuple[list[EventRecord], float]:
     """Return the events of a cluster whose leader n2 was killed, and the time at the end."""
     cluster, leader = quiet_cluster()
     fault(cluster, leader)
@@ -30,7 +30,7 @@ def night(fault: Night = killed) -> tuple[list[EventRecord], float]:
 def picture(events: list[EventRecord], end: float, *, begin: float | None = None, columns: int = 80) -> list[str]:
     """Return the lines of a picture. Its rows must fit, and with 80 columns all of it."""
     begin = seconds_of(events[0]) if begin is None else begin
-    drawn = draw(find_activities(events), outages_of(find_incidents(events)), begin, end, columns=columns, clock=str)
+    drawn = draw(events, begin, end, columns=columns, clock=str)
     lines = drawn.splitlines()
     assert max(map(len, lines)) <= 80
     assert max(map(len, lines[1:-2])) <= columns
@@ -47,12 +47,12 @@ def test_each_node_has_a_row_and_one_marks_when_writes_were_impossible() -> None
     assert picture(*night()) == [
         "1970-01-01T00:16:40.000Z to 1970-01-01T00:17:06.154Z, a column is 0.38s",
         "           |00:16:40         |00:16:47         |00:16:54          |00:17:01",
-        "n1         ???-------------------LLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLL",
+        "n1         ???------------------?LLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLL",
         "n2         ???LLLLLLLLLLLLLLLLLL......................--------------------------",
-        "n3         ???------------------------------------------------------------------",
+        "n3         ???------------------?-----------------------------------------------",
         "no writes                       XX",
         "L leads, - follows, . absent, ? without a leader, X no writes",
-        "no writes from 1970-01-01T00:16:48.148Z for 0.2s",
+        "1970-01-01T00:16:48.148Z: no writes for 0.2s",
     ]
 
 
@@ -91,24 +91,21 @@ def test_long_names_leave_room_for_the_picture(columns: int) -> None:
 def test_nine_nodes_and_one_stand_in_the_order_of_their_numbers() -> None:
     """n10 comes after n9."""
     events, end = night()
-    (own,) = {event.node for event in events} & {"n1"}
-    alone = [event for event in events if event.node == own and not event.type.startswith(("peer.", "leader.ch"))]
-    assert picture(alone, end)[-1].startswith("the events of n2 are missing")
+    alone = [event for event in events if event.node == "n1" and not event.type.startswith(("peer.", "leader.ch"))]
     many = [renamed(event, {"n1": f"n{number}"}) for event in alone for number in range(2, 11)]
     rows = [line.split()[0] for line in picture(many, end)[2:11]]
     assert rows == [f"n{number}" for number in range(2, 11)]
 
 
-def test_a_node_that_is_still_down_is_absent_to_the_end() -> None:
+def test_a_node_that_is_still_down_is_drawn_while_it_led() -> None:
     """Its own events are missing; those of the others show when it led."""
     (row,) = [line for line in picture(*night(killed_for_good)) if line.startswith("n2")]
-    assert "LLLL" in row
-    assert row.endswith("...")
+    assert set(row[2:].strip()) == {"L"}
 
 
 def test_an_outage_whose_beginning_no_node_knows_has_none() -> None:
     """An idle cluster writes nothing, so it does not know when it was killed."""
-    assert picture(*night(all_killed))[-1].endswith("no event says since when")
+    assert picture(*night(all_killed))[-1].startswith("no writes from an unknown time until ")
 
 
 @pytest.mark.parametrize(
@@ -125,24 +122,12 @@ def test_a_node_that_answers_is_drawn_by_its_own_events(type: str, data: dict[st
     last = EventRecord(f"2:{10**12}", rfc3339(end), "n2", type, 2, data)
     rows = {line[:2]: line[11:] for line in picture([*events, last], end + 10.0)[2:5]}
     assert (rows["n1"][-1], rows["n2"][-1], rows["n3"][-1]) == ("L", "-", "-")
-    # Without its own events, it leads until it is lost.
-    others = [event for event in events if event.node != "n1"]
-    lost = "L" if type == "peer.connected" else "."
-    assert picture([*others, last], end + 10.0)[2][-1] == lost
 
 
 def test_outages_at_other_times_are_not_listed() -> None:
     """An incident is shown completely, but the picture only has its range."""
     events, end = night()
     assert picture(events, end, begin=end - 5.0)[-1] == "no event shows a time without writes"
-
-
-def test_a_long_list_of_missing_nodes_is_wrapped() -> None:
-    """The notes fit into 80 columns too."""
-    events, end = night()
-    names = {"n2": f"{NAME}002", "n3": f"{NAME}003"}
-    lines = picture([renamed(event, names) for event in events if event.node == "n1"], end)
-    assert f"the events of {NAME}002 and {NAME}003 are missing" in " ".join(lines)
 
 
 @pytest.mark.parametrize(("node", "sign"), [("n1", "-"), ("n2", "L")])

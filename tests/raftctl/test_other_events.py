@@ -4,13 +4,11 @@ from typing import Any
 
 import pytest
 
-from raftctl.commands.events.unexplained import with_unexplained
-from raftctl.story.incidents import find_incidents
-from raftctl.story.own import find_own_incidents
+from raftctl.incidents.grouping import find_incidents
 from raftnode.config.event_types import EVENT_LEVELS
 from tests.raftctl.conftest import Cli
+from tests.raftctl.scenarios import quiet_cluster, restarted, timeline
 from tests.raftctl.scripted import record, start
-from tests.raftctl.test_incidents import quiet_cluster, restarted, timeline
 from tests.support.fake_node import FakeCluster
 from tests.support.replicas import change, remove
 
@@ -76,10 +74,6 @@ def test_a_rolling_restart_and_a_removal_add_no_line() -> None:
     removed = cluster.followers(leader)[0]
     client.ask(leader, change(client, remove(removed)))
     cluster.run_for(10.0)
-    events = timeline(cluster)
-    known = find_incidents(events)
-    shown = with_unexplained(known, events, is_blind=False)
-    assert [incident.text for incident in shown] == [incident.text for incident in known]
-    assert [i.code for i in shown if any(e.type == "node.removed" for e in i.events)] == ["members.changed"]
-    own = [event for event in events if event.node == f"n{leader}"]
-    assert len(with_unexplained(find_own_incidents(own), own, is_blind=True)) == len(find_own_incidents(own))
+    found = find_incidents(timeline(cluster))
+    assert [incident.code for incident in found] == ["cluster.started", *["node.restarted"] * 3, "members.changed"]
+    assert "node.removed" in [event.type for event in found[-1].events]

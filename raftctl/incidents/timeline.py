@@ -7,25 +7,30 @@
     no writes             XX
     L leads, - follows, . absent, ? without a leader, X no writes
 
-A column shows the shortest of the things that happened in it, so that short events stay visible on a long timeline.
-An absence of less than half a column has a sign of its own.
+A column shows an absence, or else a leadership, however short it was, so that it stays visible on a long timeline.
 """
 
 from bisect import bisect_right
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from itertools import pairwise
 from math import ceil
 from textwrap import wrap
 from typing import Final
 
+from raftctl.incidents.activity import Activity, Span, find_activities, with_ends
+from raftctl.incidents.fields import INF
+from raftctl.incidents.incident import describe_outages, lasting
+from raftctl.incidents.leaderships import Leadership, find_leaderships
+from raftctl.incidents.members import Members, with_names
+from raftctl.incidents.outages import Outage, blind_times, find_outages
 from raftctl.output.table import cell_width
 from raftctl.output.text import escape_text
-from raftctl.story.activity import MOMENT_S, Doing, NodeSpans
-from raftctl.story.incident_texts import lasting
-from raftctl.story.outages import INF, Outage, joined
 from raftnode.config.text import name_list
 from raftnode.config.values import rfc3339
+from raftnode.wire.client import EventRecord
 
+MOMENT_S: Final = 0.001
 WIDTH_MIN: Final = 40
 """If there are fewer columns beside the names, the names are printed above their rows."""
 WIDTH_MAX: Final = 160
@@ -39,32 +44,27 @@ _SIGN: Final = "X"
 _BLIND: Final = "~"
 _BRIEFLY: Final = ":"
 _MEANING: Final = {
-    Doing.LEADS: "leads",
-    Doing.FOLLOWS: "follows",
-    Doing.ABSENT: "absent",
+    Activity.LEADS: "leads",
+    Activity.FOLLOWS: "follows",
+    Activity.ABSENT: "absent",
     _BRIEFLY: "absent for part of a column",
-    Doing.SEEKS: "without a leader",
+    Activity.LEADERLESS: "without a leader",
 }
-_NOTABLE: Final[Sequence[Doing]] = (Doing.ABSENT, Doing.LEADS)
-"""What a column shows even if it was short, in this order."""
 
 
-def draw(
-    activities: Sequence[NodeSpans],
-    outages: Sequence[Outage],
-    begin: float,
-    end: float,
-    *,
-    columns: int,
-    clock: Callable[[str], str],
-    blind: Sequence[tuple[float, float]] = (),
-) -> str:
+def draw(events: Sequence[EventRecord], begin: float, end: float, *, columns: int, clock: Callable[[str], str]) -> str:
     """Return the timeline from `begin` to `end`, for a terminal with this many `columns`.
 
-    `clock` formats a time from `rfc3339()` for people. `blind`: when no event shows whether anybody could write.
+    `clock` formats a time from `rfc3339()` for people.
     """
-    outages = [outage for outage in joined(outages) if outage.begun <= end and outage.ended >= begin]
-    names = [escape_text(activity.node) for activity in activities]
+    events = with_names(events)
+    members, leaderships, activities = Members(events), find_leaderships(events), find_activities(events)
+    outages = [o for o in find_outages(leaderships, members) if o.begun <= end and o.ended >= begin]
+    blind = [(-INF, INF)] if members.is_minority(begin) or members.is_minority(end) else blind_times(leaderships)
+    missing = [] if members.is_minority() else members.missing()
+    activities |= {node: _as_seen_by_followers(node, leaderships) for node in missing}
+    nodes = sorted(activities, key=lambda node: (len(node), node))
+    names = [escape_text(node) for node in nodes]
     margin = max(map(cell_width, [*names, NO_WRITES])) + 2
     is_beside = columns - margin >= WIDTH_MIN
     if not is_beside:
@@ -73,11 +73,11 @@ def draw(
     end = max(end, begin + MOMENT_S * width)
     step = (end - begin) / width
     times = [begin + step * column for column in range(width + 1)]
-    if any(end - step < span.begun <= end for activity in activities for span in activity.spans):
+    if any(end - step < span.begun <= end for spans in activities.values() for span in spans):
         # What a node began to do at the end would be hidden, so the last column is that moment.
         step = (end - begin) / (width - 1)
         times = [*(begin + step * column for column in range(width - 1)), end, end + MOMENT_S]
-    rows = [_row(activity, times) for activity in activities]
+    rows = [_row(activities[node], times) for node in nodes]
     cut = [(outage.begun, max(outage.ended, outage.begun + MOMENT_S)) for outage in outages]
     signs = (_SIGN if _overlaps(cut, a, b) else _BLIND if _overlaps(blind, a, b) else " " for a, b in pairwise(times))
     rows.append("".join(signs))
@@ -92,52 +92,49 @@ def draw(
             lines.append((name + " " * (margin - cell_width(name)) + row).rstrip())
         else:
             lines += [name, (" " * margin + row).rstrip()]
-    used = [f"{sign} {meaning}" for sign, meaning in _MEANING.items() if any(sign in row for row in rows[:-1])]
-    notes = [", ".join([*used, f"{_SIGN} {NO_WRITES}"] if outages else used)]
-    if _BLIND in rows[-1]:
-        notes.append(f"{_BLIND} these events do not show whether anybody could write")
-    elif not outages:
-        notes.append("no event shows a time without writes")
-    if any(" " in row.lstrip() for row in rows[:-1]):
-        notes.append("a blank in a node's row: no event shows what it did")
-    if untold := [
-        name
-        for name, a in zip(names, activities, strict=True)
-        if _overlaps([time[:2] for time in a.untold], begin, end)
-    ]:
-        notes.append(f"no event says when {name_list(untold)} went down: blank until the next start")
-    notes += _listed(outages, clock)
-    missing: dict[float, list[str]] = {}
-    for name, activity in zip(names, activities, strict=True):
-        if activity.missing_until > begin:
-            missing.setdefault(activity.missing_until, []).append(name)
-    for until, absent in sorted(missing.items(), reverse=True):
-        when = "" if until == INF else f" until {clock(rfc3339(until))}"
-        notes.append(f"the events of {name_list(absent)} are missing{when}: what is known of them is what others saw")
+    notes = [*_legend(rows, has_outages=bool(outages)), *_listed(outages, clock)]
+    if missing:
+        notes.append(f"the events of {escape_text(name_list(missing))} are missing: only leadership is drawn")
     width = max(columns, NOTES_WIDTH_MIN)
     return "\n".join([*lines, *(line for note in notes for line in wrap(note, width, break_on_hyphens=False))])
 
 
-def _row(activity: NodeSpans, times: Sequence[float]) -> str:
+def _as_seen_by_followers(node: str, leaderships: Iterable[Leadership]) -> list[Span]:
+    """Return the spans of a node whose events are missing."""
+    spans = []
+    for period in (period for leadership in leaderships if leadership.leader == node for period in leadership.periods):
+        spans += [Span(period.begun, Activity.LEADS), Span(period.ended, Activity.UNKNOWN)]
+    return spans
+
+
+def _legend(rows: Sequence[str], *, has_outages: bool) -> list[str]:
+    """Return the lines that explain the signs. The last row is that of the outages."""
+    used = [f"{sign} {meaning}" for sign, meaning in _MEANING.items() if any(sign in row for row in rows[:-1])]
+    notes = [", ".join([*used, f"{_SIGN} {NO_WRITES}"] if has_outages else used)]
+    if _BLIND in rows[-1]:
+        notes.append(f"{_BLIND} these events do not show whether writes were possible")
+    elif not has_outages:
+        notes.append("no event shows a time without writes")
+    if any(" " in row.lstrip() for row in rows[:-1]):
+        notes.append("a blank in a node's row: no event shows what it did")
+    return notes
+
+
+def _row(spans: Sequence[Span], times: Sequence[float]) -> str:
     """Return a node's signs, one for each column."""
-    spans = [*activity.spans, (INF, Doing.UNKNOWN)]
-    row, at = "", -1
+    row, periods = "", list(with_ends(spans))
     for begin, end in pairwise(times):
-        while spans[at + 1][0] <= begin:
-            at += 1
-        lasted: dict[Doing, float] = {}
-        current, longest_absence = at, 0.0
-        while current < len(spans) - 1 and (current < 0 or spans[current][0] < end):
-            since = begin if current < 0 else max(begin, spans[current][0])
-            doing = Doing.UNKNOWN if current < 0 else spans[current][1]
-            # This way, a node that has just started or ended is shown as well.
-            weight = 1e-9 if doing is Doing.UNKNOWN else 1.0
-            lasted[doing] = lasted.get(doing, 0.0) + weight * (min(end, spans[current + 1][0]) - since)
-            if doing is Doing.ABSENT:
-                longest_absence = max(longest_absence, lasted[doing], spans[current + 1][0] - spans[current][0])
-            current += 1
-        sign = next((doing for doing in _NOTABLE if doing in lasted), max(lasted, key=lasted.__getitem__))
-        row += _BRIEFLY if sign is Doing.ABSENT and longest_absence < (end - begin) / 2 else sign
+        inside = [(span, ended) for span, ended in periods if span.begun < end and ended > begin]
+        lasted: dict[Activity, float] = defaultdict(float)
+        for span, ended in inside:
+            lasted[span.activity] += min(ended, end) - max(span.begun, begin)
+        absent_s = sum(ended - span.begun for span, ended in inside if span.activity is Activity.ABSENT)
+        if Activity.ABSENT in lasted:
+            row += _BRIEFLY if absent_s < (end - begin) / 2 else Activity.ABSENT
+        elif Activity.LEADS in lasted:
+            row += Activity.LEADS
+        else:
+            row += max(sorted(lasted.keys() - {Activity.UNKNOWN}), key=lasted.__getitem__, default=Activity.UNKNOWN)
     return row
 
 
@@ -165,15 +162,8 @@ def _listed(outages: Sequence[Outage], clock: Callable[[str], str]) -> list[str]
     longest = sorted(outages, key=lambda outage: outage.seconds, reverse=True)[:LISTED_MAX]
     lines = []
     for outage in sorted(longest, key=lambda outage: outage.begun):
-        since = clock(rfc3339(outage.begun))
-        if outage.ended == INF:
-            lines.append(f"{NO_WRITES} since {since}")
-        elif outage.since_unknown:
-            lines.append(f"{NO_WRITES} until {clock(rfc3339(outage.ended))}; no event says since when")
-        else:
-            lines.append(
-                f"{NO_WRITES} from {since} for {'at least ' if outage.at_least else ''}{lasting(outage.seconds)}"
-            )
+        is_timed = outage.ended < INF and not outage.since_unknown
+        lines.append((f"{clock(rfc3339(outage.begun))}: " if is_timed else "") + describe_outages([outage], clock))
     if len(outages) > len(lines):
         lines.append(f"and {len(outages) - len(lines)} shorter times; -o json lists them all")
     return lines
