@@ -278,10 +278,7 @@ class LoopSignal:
 
     def release(self) -> None:
         """Wake the task. A second call does nothing."""
-        if asyncio._get_running_loop() is not self._loop:
-            # The garbage collector replaces a lost token, and may run in any thread.
-            self._loop.call_soon_threadsafe(self.release)
-        elif not self._given.done():
+        if not self._given.done():
             self._given.set_result(None)
 
     @staticmethod

@@ -159,8 +159,9 @@ class ThreadSignal:
         self._lock.acquire(timeout=min(deadline.remaining(), TIMEOUT_MAX))
 
     def release(self) -> None:
-        """Wake the thread. Called once."""
-        self._lock.release()
+        """Wake the thread. A second call does nothing."""
+        if self._lock.locked():
+            self._lock.release()
 
     @staticmethod
     def caller() -> object:

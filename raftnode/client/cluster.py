@@ -421,7 +421,6 @@ class Dispatcher:
 
     async def _sleep(self, deadline: Deadline) -> bool:
         """Sleep for a moment, but not past the deadline. Returns whether time is left."""
-        # Even a sleep of no time gives up the interpreter, and thousands of threads may be waiting for it.
         if left := deadline.remaining():
             await self.network.sleep(min(PAUSE_S, left))
         return not deadline.passed

@@ -1,9 +1,10 @@
-"""Sends commands and queries to the key-value store. Each call waits for its turn, and ends within its timeout."""
+"""Sends commands and queries to the key-value store. Each call needs a permit, and ends within its timeout."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from typing import Any, TypeVar
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+from typing import TypeVar
 
 from raftnode.client.activity import log_warning
 from raftnode.client.arguments import Duration, Text, as_bytes, check_callback, check_integer, check_seconds
@@ -14,22 +15,20 @@ from raftnode.client.iterators import ChangeQueue
 from raftnode.client.lag import LagMonitor
 from raftnode.client.network import ClientNetwork
 from raftnode.client.reading import PartReader, expect
-from raftnode.client.sharing import CallPermit, Signal, Turns
+from raftnode.client.sharing import Signal
 from raftnode.client.transport import Deadline
 from raftnode.client.watching import WatchReader
 from raftnode.wire import kv
-from raftnode.wire.client import Consistency, Read, ReadResult, Request, Written
+from raftnode.wire.client import Consistency, Read, Request
 
 T = TypeVar("T")
 R = TypeVar("R")
-
-Send = Callable[[Dispatcher, T, Deadline], Awaitable[Written | ReadResult]]
 
 
 class Store:
     """The store of one client, over any network. `timeout` is the default for its calls.
 
-    `blocks`: the callers are threads, so `write()` and `read()` wait for their turn before they return a coroutine.
+    `blocks`: the callers are threads, so their callbacks cannot be coroutines.
     """
 
     def __init__(
@@ -46,57 +45,33 @@ class Store:
         """Return the deadline of a call that begins now."""
         return Deadline(self.timeout if timeout is None else check_seconds("timeout", timeout))
 
-    def write(self, command: kv.KvCommand, expected: type[R], timeout: Duration | None) -> Coroutine[Any, Any, R]:
-        """Apply a command exactly once, and return its result. Await it at once."""
-        return self._in_turn(Dispatcher.write, kv.encode(command), expected, timeout)
+    async def write(self, command: kv.KvCommand, expected: type[R], timeout: Duration | None) -> R:
+        """Apply a command exactly once, and return its result."""
+        data, deadline = kv.encode(command), self.deadline(timeout)
+        with self.activity:
+            written = await with_permit(self.dispatcher, partial(self.dispatcher.write, data, deadline), deadline)
+            return expect(written.result, expected)
 
-    def read(
+    async def read(
         self,
         query: kv.KvQuery,
         expected: type[R],
         timeout: Duration | None,
         consistency: Consistency = Consistency.LINEARIZABLE,
-    ) -> Coroutine[Any, Any, R]:
-        """Return the result of a query. Await it at once."""
-        return self._in_turn(Dispatcher.call, Read(0, kv.encode(query), consistency), expected, timeout)
-
-    def _in_turn(
-        self, send: Send[T], request: T, expected: type[R], timeout: Duration | None
-    ) -> Coroutine[Any, Any, R]:
-        deadline = self.deadline(timeout)
-        turns = self.dispatcher.network.scope().turns
-        token = turns.take_free()
-        # Thousands of threads may wait, and only one runs at a time, so the work of each delays them all. Waiting in
-        # nested coroutines would cost each thread a page of stack, and more objects for the garbage collector to scan.
-        if token is None and self.blocks and (token := turns.take_blocking(deadline)) is None:
-            with self.activity:
-                raise _not_sent(deadline)
-        return self._send(send, request, expected, deadline, turns, token)
-
-    async def _send(
-        self, send: Send[T], request: T, expected: type[R], deadline: Deadline, turns: Turns, token: CallPermit | None
     ) -> R:
+        """Return the result of a query."""
+        request, deadline = Read(0, kv.encode(query), consistency), self.deadline(timeout)
         with self.activity:
-            token = token or await _wait_for_turn(turns, deadline)
-            try:
-                return expect((await send(self.dispatcher, request, deadline)).result, expected)
-            finally:
-                turns.give_back(token)
+            answer = await with_permit(self.dispatcher, partial(self.dispatcher.call, request, deadline), deadline)
+            return expect(answer.result, expected)
 
     async def call(self, request: Request[T], timeout: Duration | None) -> T:
         """Send any request to a node that can answer it."""
         deadline = self.deadline(timeout)
-        if request.wait_s() != 0.0:
-            # Such a request can take long, so it does not take a turn from other calls.
-            with self.activity:
-                return await self.dispatcher.call(request, deadline)
-        turns = self.dispatcher.network.scope().turns
+        send = partial(self.dispatcher.call, request, deadline)
         with self.activity:
-            token = await _wait_for_turn(turns, deadline)
-            try:
-                return await self.dispatcher.call(request, deadline)
-            finally:
-                turns.give_back(token)
+            # A request that waits at its node can take long, so it must not take a permit from other calls.
+            return await (with_permit(self.dispatcher, send, deadline) if request.wait_s() == 0.0 else send())
 
     def parts(
         self, prefix: Text, *, start: Text, limit: int | None, keys_only: bool, timeout: Duration | None
@@ -143,11 +118,8 @@ class Store:
         return WatchReader(self.dispatcher, self._monitor, as_bytes("prefix", prefix), self.timeout, silence)
 
 
-async def _wait_for_turn(turns: Turns, deadline: Deadline) -> CallPermit:
-    if (token := await turns.take(deadline)) is None:
-        raise _not_sent(deadline)
-    return token
-
-
-def _not_sent(deadline: Deadline) -> NotDone:
-    return NotDone(f"not sent within {deadline.seconds:g} s, because other calls of this client were under way")
+async def with_permit(dispatcher: Dispatcher, send: Callable[[], Awaitable[T]], deadline: Deadline) -> T:
+    """Call `send` once the client has room for another call. Raises NotDone if it has none by the deadline."""
+    if (answer := await dispatcher.network.scope().semaphore.run(send, deadline)) is None:
+        raise NotDone(f"not sent within {deadline.seconds:g} s, because other calls of this client were under way")
+    return answer

@@ -13,6 +13,7 @@ from typing import Any, Concatenate, Final, Generic, ParamSpec, Self, TypeVar
 from raftnode.client.arguments import Duration, check_seconds
 from raftnode.client.cluster import Dispatcher
 from raftnode.client.errors import ClientClosed, NotDone, OutcomeUnknown, Refused
+from raftnode.client.store import with_permit
 from raftnode.client.transport import Deadline
 from raftnode.config.text import quote
 from raftnode.embedded.adapter import Adapter
@@ -239,13 +240,7 @@ class Node(Generic[M]):
 
     async def _write(self, dispatcher: Dispatcher, deadline: Deadline, call: bytes) -> bytes:
         try:
-            turns = dispatcher.network.scope().turns
-            if (token := turns.take_free() or await turns.take(deadline)) is None:
-                raise NotDone(f"not sent within {deadline.seconds:g} s, because other calls were under way")
-            try:
-                return (await dispatcher.write(call, deadline)).result
-            finally:
-                turns.give_back(token)
+            return (await with_permit(dispatcher, partial(dispatcher.write, call, deadline), deadline)).result
         except (ClientClosed, NotDone, OutcomeUnknown) as error:
             raise self._lifecycle.explained(error) from None
 

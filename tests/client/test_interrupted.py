@@ -1,13 +1,19 @@
 """Signal handlers interrupt a call anywhere: with an exception, or with a call of their own."""
 
+import asyncio
+import itertools
 import sys
 from collections.abc import Callable
+from contextlib import ExitStack
 from types import FrameType
 from typing import Any
 
 import pytest
 
 from raftnode.client import Client
+from raftnode.client.async_network import LoopSignal
+from raftnode.client.sharing import Semaphore
+from raftnode.client.transport import Deadline
 from tests.support.fake_node import FakeCluster
 from tests.support.programs import run_program
 from tests.support.scale import FAULTS_EVERY
@@ -46,10 +52,10 @@ class Interrupted:
         return self._trace
 
 
-# A socket or a coroutine may be lost at the moment when it is made, and Python ignores exceptions in `__del__()`.
+# A socket or a coroutine may be lost at the moment when it is made.
 @pytest.mark.filterwarnings("ignore::ResourceWarning", "ignore::pytest.PytestUnraisableExceptionWarning")
 def test_an_exception_at_any_line_leaves_the_client_usable() -> None:
-    """The first write looks for the leader, opens a session and takes its turn: none of that may stay taken."""
+    """The first write looks for the leader, opens a session and takes a permit: none of that may stay taken."""
 
     def stop() -> None:
         raise TimeIsUp
@@ -63,8 +69,7 @@ def test_an_exception_at_any_line_leaves_the_client_usable() -> None:
                         client.put("k", "v")
                 except TimeIsUp:
                     pass
-                turns = client._network.scope().turns
-                assert (number, len(turns._free)) == (number, 100)
+                assert (number, client._network.scope().semaphore._holders) == (number, set())
                 assert client.put("k", "v", timeout=2.0).revision > 0, number
             if not interrupted.came:
                 break
@@ -92,6 +97,40 @@ def test_an_exception_at_any_line_loses_no_key_of_a_listing() -> None:
             if not interrupted.came:
                 break
         assert number > 50
+
+
+def test_an_exception_at_any_line_of_a_release_leaves_the_permit_to_a_waiter() -> None:
+    """The program keeps the exception, and with it the frames of the call."""
+    kept: list[TimeIsUp] = []
+
+    def stop() -> None:
+        raise TimeIsUp
+
+    async def succeed() -> bool:
+        return True
+
+    async def story(interrupted: Interrupted) -> None:
+        semaphore = Semaphore(1, LoopSignal)
+        waiter = asyncio.create_task(semaphore.run(succeed, Deadline(60.0)))
+        with ExitStack() as stack:
+
+            async def hold() -> None:
+                await asyncio.sleep(0)
+                stack.enter_context(interrupted)
+                # The frame of `run()` began before the tracing.
+                sys._getframe(1).f_trace = sys.gettrace()
+
+            try:
+                await semaphore.run(hold, Deadline(0.0))
+            except TimeIsUp as error:
+                kept.append(error)
+        assert await asyncio.wait_for(waiter, 10.0)
+
+    for number in itertools.count(1):
+        asyncio.run(story(interrupted := Interrupted(number, stop)))
+        if not interrupted.came:
+            break
+    assert len(kept) > 10
 
 
 def test_a_call_of_a_signal_handler_does_not_wait_for_the_call_that_it_interrupts() -> None:

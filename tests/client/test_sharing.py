@@ -1,203 +1,139 @@
-"""Turns and joint work, with threads and in an event loop: nobody waits beyond its deadline, and nothing is lost."""
+"""The semaphore and single flight, with threads and in an event loop: no wait outlasts its deadline."""
 
 import asyncio
-import inspect
-import sys
 import threading
 import time
-import weakref
-from collections.abc import Callable
-from types import FrameType
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 
 import pytest
 
-from raftnode.client import Client, blocking
+from raftnode.client import Client
 from raftnode.client.async_network import LoopSignal
 from raftnode.client.blocking import ThreadSignal, run
-from raftnode.client.errors import ConnectionFailed, NotDone
-from raftnode.client.sharing import CallPermit, Joint, Turns
+from raftnode.client.errors import NotDone
+from raftnode.client.sharing import Joint, Semaphore
 from raftnode.client.transport import Deadline
 from tests.support.fake_node import FakeCluster
 from tests.support.programs import in_threads
 
 
-def take_in_coroutine(turns: Turns, seconds: float = 0.0) -> CallPermit | None:
-    return run(turns.take(Deadline(seconds)))
+async def succeed() -> bool:
+    return True
 
 
-def take_blocking(turns: Turns, seconds: float = 0.0) -> CallPermit | None:
-    return turns.take_free() or turns.take_blocking(Deadline(seconds))
+@asynccontextmanager
+async def exhausted() -> AsyncIterator[Semaphore]:
+    """Give a semaphore whose only permit is taken. After the block, it is released, but no waiter has run yet."""
+    semaphore, acquired, done = Semaphore(1, LoopSignal), asyncio.Event(), asyncio.Event()
+
+    async def hold() -> None:
+        acquired.set()
+        await done.wait()
+
+    holder = asyncio.create_task(semaphore.run(hold, Deadline(0.0)))
+    await acquired.wait()
+    yield semaphore
+    await asyncio.sleep(0)
+    done.set()
+    await asyncio.sleep(0)
+    assert holder.done()
 
 
-Take = Callable[..., CallPermit | None]
-both_ways = pytest.mark.parametrize("take", [take_in_coroutine, take_blocking])
-
-
-@both_ways
-def test_threads_take_turns(take: Take) -> None:
-    """Never more than there are, and everybody comes."""
-    turns = Turns(3, ThreadSignal)
+def test_no_more_threads_run_than_there_are_permits() -> None:
+    semaphore = Semaphore(3, ThreadSignal)
     inside: list[int] = []
-    most: list[int] = []
 
-    def work() -> int:
-        done = 0
-        for _ in range(300):
-            token = take(turns, 30.0)
-            assert token is not None
-            inside.append(1)
-            most.append(len(inside))
-            inside.pop()
-            turns.give_back(token)
-            done += 1
-        return done
+    async def count() -> int:
+        inside.append(1)
+        time.sleep(0)
+        running = len(inside)
+        inside.pop()
+        return running
 
-    assert in_threads(*[work] * 12) == [300] * 12
-    assert max(most) <= 3
+    def work() -> set[int | None]:
+        return {run(semaphore.run(count, Deadline(30.0))) for _ in range(100)}
+
+    assert set().union(*in_threads(*[work] * 12)) <= {1, 2, 3}
 
 
-@both_ways
-def test_a_turn_that_does_not_become_free_is_waited_for_until_the_deadline(take: Take) -> None:
-    """And a caller that gave up takes none later."""
-    turns = Turns(1, ThreadSignal)
-    token = take(turns)
-    assert token is not None
-    began = time.monotonic()
-    assert take(turns, 0.05) is None
-    assert 0.05 <= time.monotonic() - began < 5.0
-    turns.give_back(token)
-    token = take(turns)
-    assert token is not None
-    assert take(turns) is None
+def test_a_caller_waits_until_its_deadline_and_gets_no_permit_later() -> None:
+    async def story() -> None:
+        async with exhausted() as semaphore:
+            deadline = Deadline(0.02)
+            assert await semaphore.run(succeed, deadline) is None
+            assert deadline.passed
+        assert await semaphore.run(succeed, Deadline(0.0))
+
+    asyncio.run(asyncio.wait_for(story(), 10.0))
 
 
-@pytest.mark.parametrize("call", [lambda c: c.put("k", "v"), lambda c: c.get("k")], ids=["write", "read"])
-def test_a_thread_waits_for_its_turn_in_one_coroutine(call: Callable[[Client], object]) -> None:
-    """Each further coroutine costs stack and garbage collection. With 10,000 threads, that delayed every call."""
-    coroutines: set[str] = set()
-
-    def note(frame: FrameType, event: str, _: object) -> None:
-        if frame.f_code.co_flags & inspect.CO_COROUTINE:
-            coroutines.add(frame.f_code.co_qualname)
-
+def test_a_call_without_a_permit_is_not_done(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("raftnode.client.blocking.CALLS_MAX", 0)
     with FakeCluster() as nodes, Client(nodes.endpoints, timeout=0.001) as client:
-        taken = list(iter(client._network.scope().turns.take_free, None))
-        sys.setprofile(note)
-        try:
-            with pytest.raises(NotDone, match="other calls"):
-                call(client)
-        finally:
-            sys.setprofile(None)
-        assert len(taken) == blocking.CALLS_MAX
-        assert len(coroutines) == 1, coroutines
+        with pytest.raises(NotDone, match="other calls"):
+            client.put("k", "v")
         assert {name: count for name, count in client.counters.items() if count} == {"calls": 1, "not_done": 1}
 
 
-def test_a_call_does_not_sleep_after_its_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
-    """After any sleep, a thread waits for the interpreter again, behind thousands of others."""
-    deadline, sleeps = Deadline(60.0), []
+@pytest.mark.parametrize(("waited_s", "order"), [(0.0, [0, 1, 2]), (40.0, [2, 1, 0])])
+def test_the_oldest_caller_comes_first_unless_it_has_little_time_left(waited_s: float, order: list[int]) -> None:
+    """Otherwise each would get its permit just before its deadline, and none could use it."""
+    came: list[int] = []
 
-    async def time_out(address: str, *_: object) -> None:
-        deadline.at -= 60.0
-        raise ConnectionFailed(address, "no answer")
+    async def call(semaphore: Semaphore, number: int, deadline: Deadline) -> None:
+        async def note() -> None:
+            came.append(number)
 
-    with FakeCluster() as nodes, Client(nodes.endpoints) as client:
-        client.put("k", "v")
-        monkeypatch.setattr(client._network, "call", time_out)
-        monkeypatch.setattr(blocking, "pause", lambda seconds, _: sleeps.append(seconds))
-        with pytest.raises(NotDone):
-            run(client._store.dispatcher.write(b"", deadline))
-    assert sleeps == []
-
-
-def test_a_turn_that_is_lost_comes_back() -> None:
-    """An exception from a signal handler may end a call at any instruction, also before it could give the turn back."""
-    turns = Turns(1, ThreadSignal)
-    for _ in range(3):
-        assert take_in_coroutine(turns) is not None
-    unused = weakref.ref(turns)
-    del turns
-    assert unused() is None
-
-
-def test_the_oldest_caller_comes_first_unless_it_has_little_time_left() -> None:
-    """Else each would get its turn just before its deadline, and none could use it."""
+        await semaphore.run(note, deadline)
 
     async def story() -> None:
-        turns = Turns(1, LoopSignal)
-        came: list[str] = []
+        deadlines = [Deadline(60.0) for _ in order]
+        deadlines[0].at -= waited_s
+        async with asyncio.TaskGroup() as group, exhausted() as semaphore:
+            for number, deadline in enumerate(deadlines):
+                group.create_task(call(semaphore, number, deadline))
 
-        async def call(name: str, deadline: Deadline) -> None:
-            if (token := await turns.take(deadline)) is not None:
-                came.append(name)
-                turns.give_back(token)
-
-        async def all_call(**deadlines: Deadline) -> None:
-            first = turns.take_free()
-            assert first is not None
-            async with asyncio.TaskGroup() as group:
-                for name, deadline in deadlines.items():
-                    group.create_task(call(name, deadline))
-                    await asyncio.sleep(0)
-                turns.give_back(first)
-
-        late = Deadline(60.0)
-        late.at -= 40.0
-        await all_call(late=late, second=Deadline(60.0), third=Deadline(60.0))
-        assert came == ["third", "second", "late"]
-        await all_call(fourth=Deadline(60.0), fifth=Deadline(60.0))
-        assert came[3:] == ["fourth", "fifth"]
-
-    asyncio.run(story())
+    asyncio.run(asyncio.wait_for(story(), 10.0))
+    assert came == order
 
 
-def test_a_caller_that_wakes_after_its_deadline_passes_its_turn_on() -> None:
-    """Among thousands of threads, a woken thread may wait seconds for the interpreter. It must not send then."""
+def test_a_caller_that_wakes_after_its_deadline_passes_its_permit_on() -> None:
+    """A request without time would have an unknown outcome."""
 
     async def story() -> None:
-        turns, deadline = Turns(1, LoopSignal), Deadline(60.0)
-        token = turns.take_free()
-        assert token is not None
-        waiting = [asyncio.create_task(turns.take(each)) for each in (deadline, Deadline(60.0))]
-        await asyncio.sleep(0)
-        turns.give_back(token)
+        deadline = Deadline(60.0)
+        async with exhausted() as semaphore:
+            waiting = [asyncio.create_task(semaphore.run(succeed, each)) for each in (deadline, Deadline(60.0))]
         deadline.at -= 60.0
-        assert await waiting[0] is None
-        assert await waiting[1] is not None
+        assert await asyncio.gather(*waiting) == [None, True]
 
     asyncio.run(asyncio.wait_for(story(), 10.0))
 
 
-def test_a_turn_is_not_kept_for_a_caller_whose_deadline_has_passed() -> None:
-    """Other calls could not use the turn until that caller runs again."""
+def test_a_permit_is_not_kept_for_a_caller_whose_deadline_has_passed() -> None:
+    """Other calls could not use the permit until that caller runs again."""
 
     async def story() -> None:
-        turns, deadlines = Turns(1, LoopSignal), [Deadline(60.0) for _ in range(3)]
-        token = turns.take_free()
-        assert token is not None
-        waiting = [asyncio.create_task(turns.take(deadline)) for deadline in deadlines]
-        await asyncio.sleep(0)
-        for deadline in deadlines:
+        deadline = Deadline(60.0)
+        async with exhausted() as semaphore:
+            waiting = asyncio.create_task(semaphore.run(succeed, deadline))
+            await asyncio.sleep(0)
             deadline.at -= 60.0
-        turns.give_back(token)
-        assert turns.take_free() is token
-        assert await asyncio.gather(*waiting) == [None] * 3
+        assert await semaphore.run(succeed, Deadline(0.0))
+        assert await waiting is None
 
     asyncio.run(asyncio.wait_for(story(), 10.0))
 
 
-def test_a_cancelled_caller_passes_its_turn_on() -> None:
-    """Also if it was given one at the same moment."""
+def test_a_cancelled_caller_passes_its_permit_on() -> None:
+    """It was given the permit at the same moment."""
 
     async def story() -> None:
-        turns = Turns(1, LoopSignal)
-        token = turns.take_free()
-        assert token is not None
-        waiting = [asyncio.create_task(turns.take(Deadline(30.0))) for _ in range(2)]
-        await asyncio.sleep(0)
-        turns.give_back(token)
+        async with exhausted() as semaphore:
+            waiting = [asyncio.create_task(semaphore.run(succeed, Deadline(30.0))) for _ in range(2)]
         waiting[0].cancel()
-        assert await waiting[1] is not None
+        assert await waiting[1]
 
     asyncio.run(asyncio.wait_for(story(), 10.0))
 
