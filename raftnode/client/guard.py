@@ -6,6 +6,7 @@ import math
 import os
 import time
 from collections.abc import Callable
+from threading import RLock
 from typing import TYPE_CHECKING, Final
 
 from raftnode import __version__
@@ -43,8 +44,10 @@ class ClusterGuard:
     """
 
     def __init__(self, cluster_id: str = "", *, any_cluster: bool = False, trust: Trust | None = None) -> None:
-        self._admitted = {"": cluster_id} if cluster_id else {}
-        """The cluster's id, once it is known. A dictionary, because `setdefault()` is one step for other threads."""
+        self.cluster_id = cluster_id
+        """The id of the cluster; "" while no node has been admitted."""
+        self._lock = RLock()
+        """Held while `cluster_id` changes. It is reentrant, because a signal handler may make a call."""
         self.trust = trust
         self.activity = Activity()
         self.membership = Membership()
@@ -58,17 +61,12 @@ class ClusterGuard:
         """Called with a warning that names the endpoints of other clusters, once for each set of them."""
         self._any_cluster = any_cluster
 
-    @property
-    def cluster_id(self) -> str:
-        """The id of the cluster; "" while no node has been admitted."""
-        return self._admitted.get("", "")
-
     def decide(self, cluster_id: str) -> None:
         """Admit only nodes of this cluster from now on. Open connections to other clusters refuse further requests."""
-        if self.cluster_id != cluster_id:
-            self.mistaken_id = self.cluster_id
-            self._admitted[""] = cluster_id
-        self.is_decided = True
+        with self._lock:
+            if self.cluster_id != cluster_id:
+                self.mistaken_id, self.cluster_id = self.cluster_id, cluster_id
+            self.is_decided = True
 
     def learn(self, status: NodeStatus) -> None:
         """Remember the members in a node's status, for all dispatchers and connections that share this guard."""
@@ -119,7 +117,8 @@ class ClusterGuard:
             raise ConnectionFailed(address, f"refused the connection: {answer.reason}")
         if self._any_cluster:
             return answer
-        self._admitted.setdefault("", answer.cluster_id)
+        with self._lock:
+            self.cluster_id = self.cluster_id or answer.cluster_id
         self.check(address, answer)
         self.activity.connected(address, answer.node_id)
         return answer
