@@ -180,7 +180,7 @@ class SharedKeeper(Keeper):
     async def _release_again(self, held: HeldKey) -> None:
         """Make a last, short try after an interruption. It has its own connection, because the client may be closed."""
         store = self._store
-        endpoints = [*dict.fromkeys(filter(None, [store.activity.leader, *store.endpoints]))]
+        endpoints = [*dict.fromkeys(filter(None, [store.activity.leader, *store.dispatcher.endpoints]))]
         with closing(self.network_type(store.dispatcher.network.guard)) as network:
             try:
                 await _delete(Dispatcher(endpoints, network, explain_s=0.0), held, Deadline(min(store.timeout, LAST_S)))

@@ -35,7 +35,6 @@ class Store:
         self, endpoints: Sequence[str], network: ClientNetwork, timeout: Duration, *, blocks: bool = False
     ) -> None:
         self.blocks = blocks
-        self.endpoints = endpoints
         self.timeout = check_seconds("timeout", timeout)
         self.dispatcher = Dispatcher(endpoints, network, explain_s=0.0)
         self.activity = network.guard.activity

@@ -81,6 +81,19 @@ def test_asyncio_calls_follow_the_replacement(nodes: FakeCluster, always_due: No
     asyncio.run(story())
 
 
+def test_the_last_try_to_release_a_lock_asks_the_added_members(always_due: None) -> None:
+    """The client is closed, and its only endpoint is gone."""
+    with FakeCluster(level=2) as nodes:
+        configure(nodes, 1)
+        with Client(nodes.nodes[1].address) as client, client.lock("job"):
+            configure(nodes, 1, 2)
+            client.get("job")
+            client.close()
+            nodes.stop(1)
+            configure(nodes, 2)
+        assert nodes.machine.record(b"job") is None
+
+
 def test_frequent_calls_do_not_ask_for_the_members(nodes: FakeCluster, client: Client) -> None:
     """At most once a second for the leader, and once for the node of local reads."""
     client.get("k")
