@@ -23,6 +23,7 @@ The modules, from the bottom up:
     detector        decides when a silent node has failed
     long_poll       requests that wait at their node
     transport       deadlines, addresses and forks
+    backoff         the delays between retries
     dialer          looks up a host in the background, and connects to its first address that accepts
     connection      one node, over a socket, and open connections that wait for their next request
     fanout          many nodes at once

@@ -17,6 +17,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Final, TypeVar
 
+from raftnode.client.backoff import Backoff
 from raftnode.client.detector import SlowTransfer
 from raftnode.client.dialer import DIAL_S
 from raftnode.client.errors import (
@@ -39,7 +40,7 @@ from raftnode.client.network import ClientNetwork
 from raftnode.client.nodes import KnownNodes, StatusAnswers, leader_as_told, leader_itself
 from raftnode.client.protocol import is_for_leader
 from raftnode.client.session import WriteSession
-from raftnode.client.transport import PAUSE_S, Deadline, Patience
+from raftnode.client.transport import Deadline, Patience
 from raftnode.wire.client import (
     STATUS_PROBE_S,
     UNKNOWN,
@@ -140,11 +141,14 @@ class Dispatcher:
 
     # Requests to the leader.
 
-    async def call_leader(self, request: Request[T], deadline: Deadline) -> T:
+    async def call_leader(self, request: Request[T], deadline: Deadline, backoff: Backoff | None = None) -> T:
         """Send a request to the leader, and return its answer. If the leader changes before the deadline, follow it.
+
+        Each retry after a try that may have had an effect takes a delay from `backoff`.
 
         Raises NoNodeAnswers, NoLeader, OutcomeUnknown, Refused, WrongCluster.
         """
+        backoff = backoff or Backoff()
         is_repeatable, is_write = request.is_repeatable(), isinstance(request, Write)
         doubt = ""  # Why an earlier try of a write may have taken effect.
         said = ""
@@ -177,7 +181,8 @@ class Dispatcher:
                     if error.sent and is_write and limit.passed:
                         # The write may still be on its way to the followers, and each repetition adds to their load.
                         silence_s *= 2
-                    await self._pause(deadline, str(error) if isinstance(error, SlowTransfer) else said, str(error))
+                    cause = str(error) if isinstance(error, SlowTransfer) else said
+                    await self._pause(backoff, deadline, cause, str(error))
                     continue
                 if not isinstance(answer, Failed):
                     self._activity.answered(address)
@@ -202,7 +207,7 @@ class Dispatcher:
                     raise failed_error(answer)
                 elif answer.code in (ErrorCode.SHUTTING_DOWN, ErrorCode.NO_LEADER):
                     self._lose_leader(address)
-                await self._pause(deadline, said, f"{address}: {said}")
+                await self._pause(backoff, deadline, said, f"{address}: {said}")
         except (NotDone, Refused, SessionLost, ClientClosed) as error:
             if doubt:
                 # The later tries do not show whether that earlier try had an effect.
@@ -234,19 +239,20 @@ class Dispatcher:
             return leader_itself(found) != "" or isinstance(told, ConnectionDenied)
 
         async def search() -> StatusAnswers | None:
-            is_first = quick
+            is_first, backoff = quick, Backoff()
             while True:
                 found = await self._nodes.look_for(deadline, is_clear, quick=is_first)
                 if leader_itself(found) or leader_as_told(found):
                     return found
                 is_first = False
-                if not await self._sleep(deadline):
+                if not await self._sleep(backoff, deadline):
                     return None
 
         return await self.network.scope().searches.do(search, deadline)
 
     async def leader_status(self, deadline: Deadline) -> NodeStatus:
         """Return the leader's status. Raises as `call_leader` does."""
+        backoff = Backoff()
         is_first = True
         moved = False
         while True:
@@ -272,7 +278,7 @@ class Dispatcher:
                 self._leader = address
                 return answer.status
             self._lose_leader(address)
-            await self._pause(deadline, "", f"{address} does not lead")
+            await self._pause(backoff, deadline, "", f"{address} does not lead")
 
     def _check_denial(self, denial: ConnectionDenied, *, again: bool) -> None:
         """Raise the error for a leader that refuses this client, or that the client refuses.
@@ -308,6 +314,7 @@ class Dispatcher:
         if poll is None and self._node and time.monotonic() >= self._check_node_at:
             await self._check_node(deadline)
         tried: dict[str, int] = {}
+        backoff = Backoff()
         while True:
             preferred = self._node
             address = preferred or await self._find_any(deadline, poll, tried)
@@ -324,7 +331,8 @@ class Dispatcher:
                 if error.sent and poll is not None and poll.until is None:
                     deadline = poll.deadline(deadline.seconds)
                 if error.sent or not preferred:
-                    await self._pause(deadline, str(error) if isinstance(error, SlowTransfer) else "", str(error))
+                    cause = str(error) if isinstance(error, SlowTransfer) else ""
+                    await self._pause(backoff, deadline, cause, str(error))
                 continue
             # Another call may have chosen a better node while this one waited.
             if not self._node:
@@ -334,7 +342,7 @@ class Dispatcher:
             if not answer.code.is_temporary:
                 raise failed_error(answer)
             self._lose_node(address)
-            await self._pause(deadline, answer.message, f"{address}: {answer.message}")
+            await self._pause(backoff, deadline, answer.message, f"{address}: {answer.message}")
 
     async def _check_node(self, deadline: Deadline) -> None:
         """Prefer another node if this one gets no entries: its keys and its list of members become stale."""
@@ -356,6 +364,7 @@ class Dispatcher:
 
     async def call_node(self, address: str, request: Request[T], deadline: Deadline) -> T:
         """Send a request to the node at this address, and return the answer. Raises as `call_leader` does."""
+        backoff = Backoff()
         while True:
             try:
                 answer = await self._attempt(address, request, deadline)
@@ -363,14 +372,14 @@ class Dispatcher:
                 if isinstance(error, ConnectionDenied):
                     raise denied_error(error) from error
                 is_hopeless = not error.sent and (error.refused or error.foreign)
-                if is_hopeless or not await self._sleep(deadline):
+                if is_hopeless or not await self._sleep(backoff, deadline):
                     raise NoNodeAnswers({address: error}) from error
                 continue
             if not isinstance(answer, Failed):
                 return answer
             if not answer.code.is_temporary:
                 raise failed_error(answer)
-            await self._pause(deadline, answer.message, f"{address}: {answer.message}")
+            await self._pause(backoff, deadline, answer.message, f"{address}: {answer.message}")
 
     async def _attempt(
         self, address: str, request: Request[T], deadline: Deadline, poll: LongPoll | None = None
@@ -400,7 +409,7 @@ class Dispatcher:
             able = fit(found)
             return any(address not in tried for address in able) or (bool(able) and moment.passed)
 
-        is_first = True
+        is_first, backoff = True, Backoff()
         while True:
             moment = Deadline(OTHER_S)
             look = partial(self._nodes.look_for, deadline, enough, quick=is_first)
@@ -417,20 +426,20 @@ class Dispatcher:
                 poll.is_cut_off = not able
             if able or found.answers:
                 return min(able or found.answers, key=lambda address: tried.get(address, 0))
-            await self._pause(deadline, "", "no node answers")
+            await self._pause(backoff, deadline, "", "no node answers")
 
-    async def _sleep(self, deadline: Deadline) -> bool:
-        """Sleep for a moment, but not past the deadline. Returns whether time is left."""
+    async def _sleep(self, backoff: Backoff, deadline: Deadline) -> bool:
+        """Sleep for the next delay, but not past the deadline. Returns whether time is left."""
         if left := deadline.remaining():
-            await self.network.sleep(min(PAUSE_S, left))
+            await self.network.sleep(min(backoff.next_delay(), left))
         return not deadline.passed
 
-    async def _pause(self, deadline: Deadline, said: str, reason: str) -> None:
-        """Sleep for a moment before the next try. If no time is left, raise a NotDone error.
+    async def _pause(self, backoff: Backoff, deadline: Deadline, said: str, reason: str) -> None:
+        """Back off before the next try. If no time is left, raise a NotDone error.
 
         `said` is the last error message of a node, and `reason` says why another try is necessary.
         """
-        if not await self._sleep(deadline):
+        if not await self._sleep(backoff, deadline):
             raise await self._nodes.no_leader(deadline, said, reason)
         self._activity.repeats(reason)
 

@@ -8,6 +8,7 @@ from threading import RLock
 from typing import Final
 
 from raftnode.client.activity import log
+from raftnode.client.backoff import Backoff
 from raftnode.client.errors import ClientClosed, ClientError, NotAllowed, NotDone
 from raftnode.client.reading import PartReader
 from raftnode.client.sharing import Signal
@@ -15,8 +16,8 @@ from raftnode.client.transport import Deadline
 from raftnode.client.watching import WatchReader
 from raftnode.wire import kv
 
-REST_S: Final = (0.05, 2.0)
-"""How long to rest before all keys are read again: the first time, and at most."""
+RELOAD_BACKOFF_S: Final = (0.05, 2.0)
+"""How long to wait before all keys are read again: the first time, and at most."""
 
 LOOK_S: Final = 1.0
 """How often to look for a revision that is not written yet."""
@@ -77,11 +78,10 @@ class Copy:
 
     async def load(self) -> bool:
         """Read all keys, and return True. Until that is done, the copy stays as it was."""
-        rest_s, rest_max = REST_S
+        backoff = Backoff(*RELOAD_BACKOFF_S)
         while (found := await self._read_all()) is None:
-            # Keys change faster than they can be read: reading without a rest would make it worse.
-            await self._sleep(rest_s)
-            rest_s = min(2 * rest_s, rest_max)
+            # Keys change faster than they can be read: reading again at once would make it worse.
+            await self._sleep(backoff.next_delay())
         items, revision = found
         with self.lock:
             # A signal handler may have loaded it while this call was interrupted.
@@ -120,7 +120,7 @@ class Copy:
 
         After an error, the copy stays as it is, `failure` has the error, and another try follows.
         """
-        rest_s, rest_max = REST_S
+        backoff = Backoff(*RELOAD_BACKOFF_S)
         while not self._changes.is_stopped and not isinstance(self._failure, ClientClosed):
             try:
                 result = await self._changes.next(self.revision)
@@ -128,14 +128,13 @@ class Copy:
                 if not self._take(result):
                     await self.load()
                 self._failure = None
-                rest_s = REST_S[0]
+                backoff.reset()
             except ClientError as error:
                 if self._changes.is_stopped:
                     # The error only says that the copy was stopped. It can still be read.
                     break
                 self._failure = error
-                await self._sleep(rest_s)
-                rest_s = min(2 * rest_s, rest_max)
+                await self._sleep(backoff.next_delay())
             except BaseException:
                 self._failure = self._failure or ClientError("an internal error ended the copy")
                 raise
