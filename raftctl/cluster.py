@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from raftctl.output.output import note
 from raftnode.client.blocking import BlockingNetwork, pause, run
-from raftnode.client.cluster import Dispatcher
+from raftnode.client.cluster import Applied, Dispatcher
 from raftnode.client.errors import ClientError, NoNodeAnswers
 from raftnode.client.fanout import Answers, Round
 from raftnode.client.guard import ClusterGuard
 from raftnode.client.transport import Deadline
 from raftnode.config.errors import CommandError
-from raftnode.wire.client import GetStatus, NodeStatus, Request, StatusResult, Written
+from raftnode.wire.client import GetStatus, NodeStatus, Request, StatusResult
 
 if TYPE_CHECKING:
     from raftctl.bundle.recording import Recording
@@ -183,7 +183,7 @@ class Cluster:
         """Return the result of a call of the client library that uses `dispatcher()`. Raises CommandError."""
         return _run(call)
 
-    def write(self, command: bytes) -> Written:
+    def write(self, command: bytes) -> Applied:
         """Have the state machine apply `command` exactly once."""
         return _run(self._dispatcher.write(command, self.deadline))
 

@@ -17,6 +17,8 @@ from contextlib import suppress
 from functools import partial
 from typing import Final, TypeVar
 
+import msgspec
+
 from raftnode.client.backoff import Backoff
 from raftnode.client.detector import SlowTransfer
 from raftnode.client.dialer import DIAL_S
@@ -72,6 +74,15 @@ CHECK_NODE_S: Final = 1.0
 """How long local reads go to a node before it is checked again whether it gets entries."""
 
 T = TypeVar("T")
+
+
+class Applied(msgspec.Struct, frozen=True, gc=False):
+    """The outcome of `Dispatcher.write`: the command's log index, and the state machine's result."""
+
+    index: int
+    result: bytes
+    was_retried: bool
+    """Whether the write was sent again. If so, the session may have answered with the result of an earlier try."""
 
 
 class Dispatcher:
@@ -452,28 +463,30 @@ class Dispatcher:
         return 0 if session is None else session.number
 
     async def write(
-        self, command: bytes, deadline: Deadline, *, if_interrupted: Callable[[Written], None] | None = None
-    ) -> Written:
+        self, command: bytes, deadline: Deadline, *, if_interrupted: Callable[[bytes], None] | None = None
+    ) -> Applied:
         """Apply `command` to the state machine exactly once. Raises as `call_leader` does.
 
         If a cancellation or a signal handler's exception interrupts the write, it may still be applied. To undo it, a
         caller can get the result with `if_interrupted`. That delays the exception by up to INTERRUPTED_S.
         """
+        backoff = Backoff()
         try:
-            return await self._write_once(command, deadline, if_interrupted)
+            written = await self._write_once(command, deadline, backoff, if_interrupted)
         except SessionLost:
             # Every try of this write was answered with a refusal, so it may be sent again in a new session.
-            return await self._write_once(command, deadline, if_interrupted)
+            written = await self._write_once(command, deadline, backoff, if_interrupted)
+        return Applied(written.index, written.result, backoff.retries > 0)
 
     async def _write_once(
-        self, command: bytes, deadline: Deadline, if_interrupted: Callable[[Written], None] | None
+        self, command: bytes, deadline: Deadline, backoff: Backoff, if_interrupted: Callable[[bytes], None] | None
     ) -> Written:
         scope = self.network.scope()
         session = scope.session or await self._open_session(None, deadline)
         while (write := session.begin(command)) is None:
             session = await self._open_session(session, deadline)
         try:
-            return await self.call_leader(write, deadline)
+            return await self.call_leader(write, deadline, backoff)
         except SessionLost:
             if scope.session is session:
                 scope.session = None
@@ -484,12 +497,12 @@ class Dispatcher:
             # Large results of other open writes may have filled the session. In its own session, a write is refused
             # only if something is wrong with it.
             opened = await self.call_leader(OpenSession(0), deadline)
-            return await self.call_leader(Write(0, opened.session, 1, 0, command), deadline)
+            return await self.call_leader(Write(0, opened.session, 1, 0, command), deadline, backoff)
         except BaseException as error:
             if if_interrupted is not None and not isinstance(error, ClientError | GeneratorExit):
                 # The session answers a repetition with the first result. Without an answer, it stays unknown.
                 with suppress(ClientError):
-                    if_interrupted(await self.call_leader(write, Deadline(INTERRUPTED_S)))
+                    if_interrupted((await self.call_leader(write, Deadline(INTERRUPTED_S))).result)
             raise
         finally:
             session.end(write)

@@ -18,7 +18,7 @@ from raftnode.client.locking import LAST_S, REST_S, HeldKey, renew
 from raftnode.client.reading import LONG_POLL_S, SILENCE_S, ChangeReader, expect
 from raftnode.client.transport import Deadline
 from raftnode.wire import kv
-from raftnode.wire.client import ErrorCode, Read, Written
+from raftnode.wire.client import ErrorCode, Read
 from raftnode.wire.slots import slot_keys
 
 
@@ -112,27 +112,26 @@ class KeyContender:
 
     async def _create(self, key: bytes, command: kv.PutExpiring | kv.Transact, deadline: Deadline) -> HeldKey | None:
         """Create a key with this command, and return it; None: the command's condition does not hold."""
-        activity = self._dispatcher.network.guard.activity
         take = partial(self._take_result, key, command)
         while True:
-            retries, sent = activity.retries, now()
-            take(await self._dispatcher.write(kv.encode(command), deadline, if_interrupted=take))
+            sent = now()
+            applied = await self._dispatcher.write(kv.encode(command), deadline, if_interrupted=take)
+            take(applied.result)
             if self.own is None:
                 return None
-            # The answer to a repeated write may be old: the key may have expired since then. If another call of this
-            # client was repeated, that only costs a renewal.
-            time = HoldTime(self._ttl, self._grace, sent) if activity.retries == retries else None
+            # The answer to a repeated write may be old: the key may have expired since then.
+            time = None if applied.was_retried else HoldTime(self._ttl, self._grace, sent)
             if (held := await self._claim(*self.own, time, deadline)) is not None:
                 return held
 
-    def _take_result(self, key: bytes, command: kv.PutExpiring | kv.Transact, written: Written) -> None:
+    def _take_result(self, key: bytes, command: kv.PutExpiring | kv.Transact, result: bytes) -> None:
         self._has_answered = True
         if isinstance(command, kv.Transact):
-            done = expect(written.result, kv.Transacted)
+            done = expect(result, kv.Transacted)
             self.own = (key, done.revision) if done.held else None
             return
         try:
-            self.own = key, expect(written.result, kv.PutResult).revision
+            self.own = key, expect(result, kv.PutResult).revision
         except Conflict as conflict:
             if conflict.current is None:
                 raise OutcomeUnknown("the store refuses to create a key that is absent", ErrorCode.INTERNAL) from None

@@ -144,6 +144,12 @@ def test_a_repeated_acquisition_is_renewed_before_it_counts(nodes: FakeCluster, 
     assert nodes.count(wire.KeepAlive) == 1
 
 
+def test_the_retry_of_another_call_does_not_delay_an_acquisition(nodes: FakeCluster, dispatcher: Dispatcher) -> None:
+    nodes.interfere = lambda _node, _request: dispatcher.network.guard.activity.repeats("another call")
+    acquire(dispatcher)
+    assert nodes.count(wire.KeepAlive) == 0
+
+
 def test_an_acquisition_with_a_late_answer_is_renewed_before_it_counts(
     nodes: FakeCluster, dispatcher: Dispatcher, monkeypatch: pytest.MonkeyPatch
 ) -> None:
