@@ -11,6 +11,7 @@ from raftnode.client.arguments import Duration, Text, check_text, parse_endpoint
 from raftnode.client.async_iterators import AsyncListing, AsyncMirror, AsyncWatcher
 from raftnode.client.async_locks import AsyncKept, AsyncLock
 from raftnode.client.async_network import AsyncioNetwork, LoopSignal
+from raftnode.client.copying import Copy
 from raftnode.client.errors import ClientClosed, LockLost
 from raftnode.client.guard import ClusterGuard, load_trust
 from raftnode.client.holding import TTL_S
@@ -174,5 +175,5 @@ class AsyncClient(Operations):
         mirror waits for it.
         """
         return AsyncMirror(
-            partial(self._store.copy, prefix, timeout=timeout, silence=silence, signal=LoopSignal, on_change=on_change)
+            partial(Copy, self._store, prefix, timeout=timeout, silence=silence, signal=LoopSignal, on_change=on_change)
         )

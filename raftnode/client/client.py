@@ -13,6 +13,7 @@ from typing import TypeVar
 
 from raftnode.client.arguments import Duration, Reading, Text, check_text, parse_endpoints
 from raftnode.client.blocking import BlockingNetwork, ThreadSignal, run
+from raftnode.client.copying import Copy
 from raftnode.client.errors import LockLost
 from raftnode.client.guard import ClusterGuard, load_trust
 from raftnode.client.history import History
@@ -251,7 +252,7 @@ class Client:
         """
         return Mirror(
             partial(
-                self._store.copy, prefix, timeout=timeout, silence=silence, signal=ThreadSignal, on_change=on_change
+                Copy, self._store, prefix, timeout=timeout, silence=silence, signal=ThreadSignal, on_change=on_change
             )
         )
 

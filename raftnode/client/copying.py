@@ -8,12 +8,12 @@ from threading import RLock
 from typing import Final
 
 from raftnode.client.activity import log
+from raftnode.client.arguments import Duration, Text, check_callback, check_seconds
 from raftnode.client.backoff import Backoff
 from raftnode.client.errors import ClientClosed, ClientError, NotAllowed, NotDone
-from raftnode.client.reading import PartReader
 from raftnode.client.sharing import Signal
+from raftnode.client.store import Store
 from raftnode.client.transport import Deadline
-from raftnode.client.watching import WatchReader
 from raftnode.wire import kv
 
 RELOAD_BACKOFF_S: Final = (0.05, 2.0)
@@ -38,23 +38,30 @@ class Copy:
 
     def __init__(
         self,
-        parts: Callable[[], PartReader],
-        read: Callable[[kv.Changes, float | None], Awaitable[kv.ChangesResult]],
-        changes: WatchReader,
-        sleep: Callable[[float], Awaitable[None]],
+        store: Store,
+        prefix: Text,
+        *,
+        timeout: Duration | None,
+        silence: Duration,
         signal: type[Signal],
-        on_change: OnChange | None = None,
+        on_change: OnChange | None,
     ) -> None:
-        """`follow()` calls `on_change` for each change after the first read, and awaits its result if it can."""
+        """The copy is empty until `load()`. `timeout` is for each part that it reads.
+
+        `follow()` calls `on_change` for each change after the first read, and awaits its result if it can.
+        """
+        if timeout is not None:
+            check_seconds("timeout", timeout)
+        if on_change is not None:
+            check_callback("on_change", on_change, may_await=not store.blocks)
         self.items: dict[bytes, bytes] = {}
         self.revision = -1
         """-1: nothing was read yet."""
         self.lock = RLock()
         """Held while `items` and `revision` change."""
-        self._parts = parts
-        self._read = read
-        self._changes = changes
-        self._sleep = sleep
+        self._store = store
+        self._timeout = timeout
+        self._changes = store.changes(prefix, silence)
         self._signal = signal
         self._waiting: list[Signal] = []
         self._failure: ClientError | None = None
@@ -81,7 +88,7 @@ class Copy:
         backoff = Backoff(*RELOAD_BACKOFF_S)
         while (found := await self._read_all()) is None:
             # Keys change faster than they can be read: reading again at once would make it worse.
-            await self._sleep(backoff.next_delay())
+            await self._store.dispatcher.network.sleep(backoff.next_delay())
         items, revision = found
         with self.lock:
             # A signal handler may have loaded it while this call was interrupted.
@@ -95,7 +102,7 @@ class Copy:
     async def _read_all(self) -> tuple[dict[bytes, bytes], int] | None:
         """Return all keys at one revision, and the revision; None: the node forgot changes before they were read."""
         items: dict[bytes, bytes] = {}
-        parts = self._parts()
+        parts = self._store.parts(self._changes.prefix, start=b"", limit=None, keys_only=False, timeout=self._timeout)
         through = -1
         while True:
             part = await parts.next()
@@ -105,7 +112,7 @@ class Copy:
             if through < 0:
                 through = last.revision
             while through < last.revision:
-                result = await self._read(kv.Changes(self._changes.prefix, through), None)
+                result = await self._read_changes(through, None)
                 if result.lost_before > through:
                     return None
                 for change in result.changes:
@@ -114,6 +121,9 @@ class Copy:
                 through = max(through, result.through)
             if not last.more:
                 return items, through
+
+    async def _read_changes(self, after: int, timeout: float | None) -> kv.ChangesResult:
+        return await self._store.read(kv.Changes(self._changes.prefix, after), kv.ChangesResult, timeout)
 
     async def follow(self) -> None:
         """Apply all changes until `stop()`, or until the client is closed.
@@ -134,7 +144,7 @@ class Copy:
                     # The error only says that the copy was stopped. It can still be read.
                     break
                 self._failure = error
-                await self._sleep(backoff.next_delay())
+                await self._store.dispatcher.network.sleep(backoff.next_delay())
             except BaseException:
                 self._failure = self._failure or ClientError("an internal error ended the copy")
                 raise
@@ -180,7 +190,7 @@ class Copy:
             before = self.revision
             try:
                 # If only other keys change, `follow()` learns the new revision only now and then.
-                self._take(await self._read(kv.Changes(self._changes.prefix, before), deadline.remaining()))
+                self._take(await self._read_changes(before, deadline.remaining()))
             except NotDone:
                 return self.revision >= revision
             if self.revision == before:

@@ -103,11 +103,11 @@ class Answers(Generic[T]):
 class Round(Generic[T]):
     """One request to many addresses: decides which to ask now, and how long to wait. The caller sends the requests.
 
-    `more` returns further addresses that an answer names. `enough` ends the round at once, and may depend on the time.
-    `suffices` ends it GRACE_S after the last node was asked, unless a node has sent its Welcome but no answer yet.
+    `enough` ends the round at once, and may depend on the time. A subclass can give the answers more influence, with
+    `named_in()`, `referral()` and `suffices()`.
 
-    For the first `head_start` seconds, one address is asked at a time: the first, then the address that its answer
-    `refers` to ("": none), and so on. If one fails or refers to none, all others are asked at once.
+    For the first `head_start` seconds, one address is asked at a time: the first, then its answer's `referral()`, and
+    so on. If one fails or refers to none, all others are asked at once.
     """
 
     def __init__(
@@ -115,10 +115,7 @@ class Round(Generic[T]):
         addresses: Iterable[str],
         deadline: Deadline,
         *,
-        more: Callable[[T], Iterable[str]] | None = None,
         enough: Callable[[Answers[T]], bool] | None = None,
-        suffices: Callable[[Answers[T]], bool] | None = None,
-        refers: Callable[[T], str] | None = None,
         head_start: float = 0.0,
     ) -> None:
         self.deadline = deadline
@@ -129,10 +126,7 @@ class Round(Generic[T]):
         """The addresses whose nodes have sent a Welcome. The caller adds them."""
         self._waiting = dict.fromkeys(addresses)
         self._known = set(self._waiting)
-        self._more = more
         self._enough = enough
-        self._suffices = suffices
-        self._refers = refers
         self._grace = deadline
         """When to stop waiting for silent nodes if the answers suffice."""
         self._is_sufficient = False
@@ -141,6 +135,18 @@ class Round(Generic[T]):
         self._alone = Deadline(head_start) if head_start and len(self._waiting) > 1 else None
         self._next = next(iter(self._waiting), "")
         """The address to ask alone next."""
+
+    def named_in(self, answer: T) -> Iterable[str]:
+        """Return further addresses to ask, which an answer names. Called once for each answer."""
+        return ()
+
+    def referral(self, answer: T) -> str:
+        """Return the address to ask next during the head start, or "" to ask all."""
+        return ""
+
+    def suffices(self) -> bool:
+        """Return whether the round may end GRACE_S after the last node was asked, unless a node has begun to answer."""
+        return False
 
     def due(self) -> list[str]:
         """Return the addresses to ask now; each is returned once."""
@@ -163,13 +169,11 @@ class Round(Generic[T]):
             self.answers.failed[address] = answer
             return
         self.answers.answers[address] = answer
-        if self._refers is not None:
-            self._next = self._refers(answer)
-        if self._more is not None:
-            for named in self._more(answer):
-                if named not in self._known:
-                    self._known.add(named)
-                    self._waiting[named] = None
+        self._next = self.referral(answer)
+        for named in self.named_in(answer):
+            if named not in self._known:
+                self._known.add(named)
+                self._waiting[named] = None
 
     def on_failure(self, failure: ConnectionFailed) -> None:
         """Note why a node will not answer."""
@@ -187,8 +191,7 @@ class Round(Generic[T]):
             return True
         if self._refused is not None and self._refused.passed and self.answers.denial and not self._is_awaited:
             return True
-        if not self._is_sufficient and self._suffices is not None:
-            self._is_sufficient = self._suffices(self.answers)
+        self._is_sufficient = self._is_sufficient or self.suffices()
         return self._in_grace and self._grace.passed
 
     @property

@@ -24,6 +24,7 @@ from raftnode.client.errors import (
     denied_error,
 )
 from raftnode.client.fanout import HEAD_START_S, Answers, Round
+from raftnode.client.guard import ClusterGuard
 from raftnode.client.network import ClientNetwork
 from raftnode.client.transport import Deadline
 from raftnode.wire.address import same_address
@@ -55,6 +56,39 @@ SKIP_S: Final = (5.0, 60.0)
 
 NEVER_MS: Final = -1
 """The `last_contact_ms` of a member that the leader has not heard from."""
+
+
+class _MembersRound(Round[StatusResult]):
+    """Also asks the members that the answers name."""
+
+    def named_in(self, answer: StatusResult) -> list[str]:
+        return [member.address for member in answer.status.members if member.address]
+
+
+class _SurveyRound(_MembersRound):
+    """Follows the answers to the leader, and lets the guard learn the members."""
+
+    def __init__(
+        self,
+        guard: ClusterGuard,
+        addresses: Iterable[str],
+        deadline: Deadline,
+        *,
+        enough: Callable[[StatusAnswers], bool],
+        head_start: float,
+    ) -> None:
+        super().__init__(addresses, deadline, enough=enough, head_start=head_start)
+        self._guard = guard
+
+    def named_in(self, answer: StatusResult) -> list[str]:
+        self._guard.learn(answer.status)
+        return super().named_in(answer)
+
+    def referral(self, answer: StatusResult) -> str:
+        return answer.status.leader_address
+
+    def suffices(self) -> bool:
+        return _suffices(self.answers)
 
 
 class KnownNodes:
@@ -178,15 +212,8 @@ class KnownNodes:
             return self._is_unclear(found) or (enough is not None and enough(found))
 
         left = deadline.remaining()
-        round_ = Round(
-            self._known,
-            deadline.capped(left - min(PLAIN_S, left / 4)) if probe else deadline,
-            more=self._learn,
-            enough=is_enough,
-            suffices=_suffices,
-            refers=lambda answer: answer.status.leader_address,
-            head_start=head_start,
-        )
+        limit = deadline.capped(left - min(PLAIN_S, left / 4)) if probe else deadline
+        round_ = _SurveyRound(self._network.guard, self._known, limit, enough=is_enough, head_start=head_start)
         found = await self._network.ask_all(round_, GetStatus(0, probe))
         if probe and not _suffices(found) and not self._is_unclear(found):
             await self._ask_again(found, deadline)
@@ -253,16 +280,8 @@ class KnownNodes:
         def is_clear(every: StatusAnswers) -> bool:
             return all(map(every.is_settled, self.endpoints)) and meant_cluster(self.endpoints, every) != ""
 
-        every = await self._network.ask_all(
-            Round(
-                self.endpoints,
-                self._time_to_explain(deadline),
-                more=lambda answer: [m.address for m in answer.status.members if m.address],
-                enough=is_clear,
-            ),
-            GetStatus(0),
-            any_cluster=True,
-        )
+        round_ = _MembersRound(self.endpoints, self._time_to_explain(deadline), enough=is_clear)
+        every = await self._network.ask_all(round_, GetStatus(0), any_cluster=True)
         for address in filter(every.answers.__contains__, self.endpoints):
             status = every.answers[address].status
             whose.setdefault((status.cluster_name, status.cluster_id), []).append(address)
@@ -316,10 +335,6 @@ class KnownNodes:
         patient = moment is None or not moment.passed
         unheard = {m.address for m in members if m.last_contact_ms == NEVER_MS} if patient else set()
         return all(found.is_settled(e) or (e in listed and e not in unheard) for e in self.endpoints)
-
-    def _learn(self, answer: StatusResult) -> list[str]:
-        self._network.guard.learn(answer.status)
-        return [m.address for m in answer.status.members if m.address]
 
     async def no_leader(self, deadline: Deadline, said: str, reason: str = "") -> NotDone:
         """Return the error for a request that no leader took by the deadline.

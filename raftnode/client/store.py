@@ -7,15 +7,13 @@ from functools import partial
 from typing import TypeVar
 
 from raftnode.client.activity import log_warning
-from raftnode.client.arguments import Duration, Text, as_bytes, check_callback, check_integer, check_seconds
+from raftnode.client.arguments import Duration, Text, as_bytes, check_integer, check_seconds
 from raftnode.client.cluster import Dispatcher
-from raftnode.client.copying import Copy, OnChange
 from raftnode.client.errors import NotDone
 from raftnode.client.iterators import ChangeQueue
 from raftnode.client.lag import LagMonitor
 from raftnode.client.network import ClientNetwork
 from raftnode.client.reading import PartReader, expect
-from raftnode.client.sharing import Signal
 from raftnode.client.transport import Deadline
 from raftnode.client.watching import WatchReader
 from raftnode.wire import kv
@@ -88,31 +86,10 @@ class Store:
         """Return the changes of keys that begin with `prefix`, one by one."""
         check_integer("after", after, least=0)
         until = None if timeout is None else self.deadline(timeout)
-        return ChangeQueue(self._changes(prefix, silence), after, until)
+        return ChangeQueue(self.changes(prefix, silence), after, until)
 
-    def copy(
-        self,
-        prefix: Text,
-        *,
-        timeout: Duration | None,
-        silence: Duration,
-        signal: type[Signal],
-        on_change: OnChange | None,
-    ) -> Copy:
-        """Return an empty copy of the keys that begin with `prefix`. `timeout` is for each part that it reads."""
-        self.deadline(timeout)
-        if on_change is not None:
-            check_callback("on_change", on_change, may_await=not self.blocks)
-        return Copy(
-            lambda: self.parts(prefix, start=b"", limit=None, keys_only=False, timeout=timeout),
-            lambda query, timeout: self.read(query, kv.ChangesResult, timeout),
-            self._changes(prefix, silence),
-            self.dispatcher.network.sleep,
-            signal,
-            on_change,
-        )
-
-    def _changes(self, prefix: Text, silence: Duration) -> WatchReader:
+    def changes(self, prefix: Text, silence: Duration) -> WatchReader:
+        """Return a reader for the changes of keys that begin with `prefix`."""
         silence = check_seconds("silence", silence)
         return WatchReader(self.dispatcher, self._monitor, as_bytes("prefix", prefix), self.timeout, silence)
 

@@ -32,6 +32,21 @@ class Answered:
         return len(found.answers) >= self._count
 
 
+class Naming(Round[str]):
+    """An answer is a list of addresses, and refers to the first."""
+
+    def named_in(self, answer: str) -> list[str]:
+        return answer.split()
+
+    def referral(self, answer: str) -> str:
+        return answer.split()[0]
+
+
+class OneSuffices(Round[str]):
+    def suffices(self) -> bool:
+        return bool(self.answers.answers)
+
+
 def test_all_are_asked_at_once_and_each_once() -> None:
     """A repeated address is one."""
     round_: Round[str] = Round(["a", "b", "a"], Deadline(5.0))
@@ -59,7 +74,7 @@ def test_those_that_are_silent_at_the_deadline_are_failures(clock: Clock) -> Non
 
 def test_more_addresses_are_asked_as_answers_name_them() -> None:
     """Each once, whoever names it."""
-    round_: Round[str] = Round(["a"], Deadline(5.0), more=lambda answer: answer.split())
+    round_ = Naming(["a"], Deadline(5.0))
     assert round_.due() == ["a"]
     round_.on_answer("a", "a b c")
     assert not round_.is_over
@@ -70,7 +85,7 @@ def test_more_addresses_are_asked_as_answers_name_them() -> None:
 
 def test_enough_ends_the_round_before_more_is_asked() -> None:
     """What the answer names is not needed then."""
-    round_: Round[str] = Round(["a", "b"], Deadline(5.0), more=lambda answer: ["c"], enough=Answered(1))
+    round_ = Naming(["a", "b"], Deadline(5.0), enough=Answered(1))
     round_.due()
     round_.on_answer("a", "yes")
     assert round_.is_over
@@ -78,7 +93,7 @@ def test_enough_ends_the_round_before_more_is_asked() -> None:
 
 def test_silent_nodes_get_a_grace_period_once_the_answers_suffice(clock: Clock) -> None:
     """After that, they are not waited for."""
-    round_: Round[str] = Round(["a", "b"], Deadline(5.0), suffices=Answered(1))
+    round_ = OneSuffices(["a", "b"], Deadline(5.0))
     round_.due()
     round_.on_answer("a", "yes")
     assert not round_.is_over
@@ -91,7 +106,7 @@ def test_silent_nodes_get_a_grace_period_once_the_answers_suffice(clock: Clock) 
 
 def test_a_node_that_has_welcomed_us_has_the_whole_deadline(clock: Clock) -> None:
     """It is there, only slow."""
-    round_: Round[str] = Round(["a", "b"], Deadline(5.0), suffices=Answered(1))
+    round_ = OneSuffices(["a", "b"], Deadline(5.0))
     round_.due()
     round_.on_answer("a", "yes")
     round_.welcomed.add("b")
@@ -137,7 +152,7 @@ def test_after_a_head_start_an_answer_that_is_enough_ends_the_round() -> None:
 
 def test_in_a_head_start_the_address_that_an_answer_refers_to_is_asked_alone() -> None:
     """A follower refers to the leader, which refers to itself."""
-    round_: Round[str] = Round(["a", "b", "c"], Deadline(5.0), enough=Answered(3), refers=str, head_start=60.0)
+    round_ = Naming(["a", "b", "c"], Deadline(5.0), enough=Answered(3), head_start=60.0)
     assert round_.due() == ["a"]
     round_.on_answer("a", "c")
     assert round_.due() == ["c"]
@@ -148,9 +163,7 @@ def test_in_a_head_start_the_address_that_an_answer_refers_to_is_asked_alone() -
 
 def test_an_answer_may_refer_to_an_address_that_only_it_names() -> None:
     """The leader need not be among the endpoints."""
-    round_: Round[str] = Round(
-        ["a", "b"], Deadline(5.0), more=lambda answer: [answer], enough=Answered(2), refers=str, head_start=60.0
-    )
+    round_ = Naming(["a", "b"], Deadline(5.0), enough=Answered(2), head_start=60.0)
     assert round_.due() == ["a"]
     round_.on_answer("a", "d")
     assert round_.due() == ["d"]
