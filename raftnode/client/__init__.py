@@ -22,7 +22,9 @@ The modules, from the bottom up:
     protocol        one connection without I/O: bytes in, answers out; also with nodes of other versions
     detector        decides when a silent node has failed
     long_poll       requests that wait at their node
-    transport       deadlines, addresses and forks
+    transport       deadlines
+    sockets         socket options, and the reasons why sockets fail
+    forks           notices that the process was forked
     backoff         the delays between retries
     dialer          looks up a host in the background, and connects to its first address that accepts
     connection      one node, over a socket, and open connections that wait for their next request

@@ -13,11 +13,12 @@ from raftnode.client.arguments import Duration, check_integer, check_seconds
 from raftnode.client.async_network import LoopSignal
 from raftnode.client.copying import Copy
 from raftnode.client.errors import NotDone
+from raftnode.client.forks import forks
 from raftnode.client.iterators import AsyncSteps, ChangeQueue
 from raftnode.client.mirror import CopiedMapping
 from raftnode.client.reading import Gap, PartReader
 from raftnode.client.sharing import Joint
-from raftnode.client.transport import TIMEOUT_S, Deadline, forks
+from raftnode.client.transport import TIMEOUT_S, Deadline
 from raftnode.wire.kv import Change, KeyValue
 
 

@@ -20,11 +20,12 @@ from typing import Final, TypeAlias, TypeVar
 from raftnode.client.dialer import DIAL_S
 from raftnode.client.errors import ClientClosed, ClientError, ConnectionFailed
 from raftnode.client.fanout import Answers, Round
+from raftnode.client.forks import forks
 from raftnode.client.guard import ClusterGuard
 from raftnode.client.link import Link, connect
 from raftnode.client.long_poll import LongPoll
-from raftnode.client.sharing import Scope
-from raftnode.client.transport import TIMEOUT_S, Deadline, forks
+from raftnode.client.network import Scope
+from raftnode.client.transport import TIMEOUT_S, Deadline
 from raftnode.wire.client import Failed, Request
 
 CALLS_MAX: Final = 1000

@@ -14,10 +14,11 @@ from raftnode.client import fanout
 from raftnode.client.connection import POLL_MS_MAX, Connection, KeptConnections
 from raftnode.client.errors import ClientClosed
 from raftnode.client.fanout import Answers, Round
+from raftnode.client.forks import forks
 from raftnode.client.guard import ClusterGuard
 from raftnode.client.long_poll import LongPoll
-from raftnode.client.sharing import Scope
-from raftnode.client.transport import Deadline, forks
+from raftnode.client.network import Scope
+from raftnode.client.transport import Deadline
 from raftnode.wire.client import Failed, Request
 
 CALLS_MAX: Final = 100
@@ -178,7 +179,3 @@ def pause(seconds: float, pipe: int | None) -> None:
     poll.register(pipe, 0)
     if poll.poll(min(seconds * 1000, POLL_MS_MAX)):
         raise BrokenPipeError(errno.EPIPE, "the reader of the output has closed it")
-
-
-class _NoLock:
-    """The result of `lock()` in networks that were written for version 0.1.0. Nothing calls it now."""

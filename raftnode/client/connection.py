@@ -16,7 +16,8 @@ from raftnode.client.errors import ConnectionFailed
 from raftnode.client.guard import ClusterGuard
 from raftnode.client.long_poll import LongPoll
 from raftnode.client.protocol import ClientProtocol
-from raftnode.client.transport import RECEIVE_BYTES, Deadline, host_and_port, os_reason, send_promptly
+from raftnode.client.sockets import RECEIVE_BYTES, host_and_port, os_reason, send_promptly
+from raftnode.client.transport import Deadline
 from raftnode.wire.client import Answer, Failed, Request
 
 # Not `socket`: see dialer.py.

@@ -13,9 +13,10 @@ from typing import Any, NamedTuple, Self, TypeVar
 from raftnode.client.arguments import Duration, check_seconds
 from raftnode.client.blocking import ThreadSignal, run
 from raftnode.client.errors import ClientClosed, NotDone
+from raftnode.client.forks import forks
 from raftnode.client.reading import Gap, ListPart, PartReader
 from raftnode.client.sharing import Joint
-from raftnode.client.transport import Deadline, forks
+from raftnode.client.transport import Deadline
 from raftnode.client.watching import WatchReader
 from raftnode.wire.kv import Change, KeyValue
 

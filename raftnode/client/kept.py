@@ -12,13 +12,14 @@ from raftnode.client.arguments import Duration, Text
 from raftnode.client.blocking import run
 from raftnode.client.errors import ClientClosed, ClientError, Conflict, LockLost, OutcomeUnknown
 from raftnode.client.fencing import as_transaction, fenced
+from raftnode.client.forks import this_process
 from raftnode.client.holding import now
 from raftnode.client.key_contender import KeyContender
 from raftnode.client.locking import LAST_S, REST_S, HeldKey
 from raftnode.client.locks import Claim, why_not_acquired
 from raftnode.client.shared_keeper import SharedKeeper
 from raftnode.client.store import Store
-from raftnode.client.transport import Deadline, this_process
+from raftnode.client.transport import Deadline
 from raftnode.wire import kv
 
 

@@ -18,8 +18,9 @@ from raftnode.client.errors import ClientClosed, ConnectionFailed
 from raftnode.client.guard import ClusterGuard
 from raftnode.client.long_poll import LongPoll
 from raftnode.client.protocol import ClientProtocol
+from raftnode.client.sockets import host_and_port, os_reason, send_promptly
 from raftnode.client.timeouts import Timeouts
-from raftnode.client.transport import Deadline, host_and_port, os_reason, send_promptly
+from raftnode.client.transport import Deadline
 from raftnode.wire.client import Answer, Failed, GetStatus, KeepAlive, Request
 
 PIECE_BYTES: Final = 64 * 1024

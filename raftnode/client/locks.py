@@ -12,12 +12,12 @@ from raftnode.client.arguments import Duration, Text, as_bytes, check_callback, 
 from raftnode.client.blocking import run
 from raftnode.client.contender import Contender
 from raftnode.client.errors import ClientError, LockLost, LockTaken
+from raftnode.client.forks import this_process
 from raftnode.client.holding import GRACE_S, TTL_S_MAX, grace_max, now
 from raftnode.client.key_contender import KeyContender
 from raftnode.client.locking import HeldKey
 from raftnode.client.shared_keeper import SharedKeeper
 from raftnode.client.store import Store
-from raftnode.client.transport import this_process
 from raftnode.wire import kv
 from raftnode.wire.slots import SLOTS_MAX
 

@@ -4,7 +4,8 @@ from collections.abc import Callable
 from typing import Final
 
 from raftnode.client.errors import ClientClosed
-from raftnode.client.transport import Deadline, forks
+from raftnode.client.forks import forks
+from raftnode.client.transport import Deadline
 
 SILENCE_S_MIN: Final = 0.1
 """The shortest silence that counts, which limits how often a node is asked."""

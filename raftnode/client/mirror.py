@@ -12,8 +12,9 @@ from raftnode.client.arguments import Duration, Text, as_bytes, check_integer, c
 from raftnode.client.blocking import ThreadSignal, run
 from raftnode.client.copying import Copy
 from raftnode.client.errors import ClientClosed, ClientError
+from raftnode.client.forks import this_process
 from raftnode.client.sharing import Joint
-from raftnode.client.transport import TIMEOUT_S, Deadline, this_process
+from raftnode.client.transport import TIMEOUT_S, Deadline
 
 
 class CopiedMapping(Mapping[Text, bytes]):

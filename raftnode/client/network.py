@@ -4,13 +4,33 @@ from collections.abc import Awaitable, Callable
 from typing import Protocol, TypeVar
 
 from raftnode.client.fanout import Answers, Round
+from raftnode.client.forks import forks
 from raftnode.client.guard import ClusterGuard
 from raftnode.client.long_poll import LongPoll
-from raftnode.client.sharing import Scope
+from raftnode.client.session import WriteSession
+from raftnode.client.sharing import Joint, Semaphore, Signal
 from raftnode.client.transport import Deadline
-from raftnode.wire.client import Failed, Request
+from raftnode.wire.client import Failed, Request, StatusResult
 
 T = TypeVar("T")
+
+
+class Scope:
+    """State that the calls of a client share within one process and, with asyncio, within one event loop."""
+
+    def __init__(self, calls_max: int, signal: type[Signal]) -> None:
+        self.forks = forks()
+        self.signal = signal
+        self.keeper: object = None
+        """The `SharedKeeper` that renews the locks; None: there was none yet."""
+        self.semaphore = Semaphore(calls_max, signal)
+        self.searches: Joint[Answers[StatusResult]] = Joint(signal)
+        """Searches for the leader."""
+        self.poll_searches: Joint[Answers[StatusResult]] = Joint(signal)
+        """Searches for a node for long polls. Thousands of watches lose their node at the same moment."""
+        self.openings: Joint[WriteSession] = Joint(signal)
+        self.session: WriteSession | None = None
+        """The session of the writes; None: there was no write yet, or the cluster forgot it."""
 
 
 class ClientNetwork(Protocol):

@@ -21,10 +21,7 @@ from threading import RLock
 from typing import Generic, Protocol, TypeVar
 
 from raftnode.client.errors import ClientError
-from raftnode.client.fanout import Answers
-from raftnode.client.session import WriteSession
-from raftnode.client.transport import Deadline, forks
-from raftnode.wire.client import StatusResult
+from raftnode.client.transport import Deadline
 
 T = TypeVar("T")
 
@@ -166,21 +163,3 @@ class Joint(Generic[T]):
             raise
         finally:
             self._last = outcome
-
-
-class Scope:
-    """State that the calls of a client share within one process and, with asyncio, within one event loop."""
-
-    def __init__(self, calls_max: int, signal: type[Signal]) -> None:
-        self.forks = forks()
-        self.signal = signal
-        self.keeper: object = None
-        """The `SharedKeeper` that renews the locks; None: there was none yet."""
-        self.semaphore = Semaphore(calls_max, signal)
-        self.searches: Joint[Answers[StatusResult]] = Joint(signal)
-        """Searches for the leader."""
-        self.poll_searches: Joint[Answers[StatusResult]] = Joint(signal)
-        """Searches for a node for long polls. Thousands of watches lose their node at the same moment."""
-        self.openings: Joint[WriteSession] = Joint(signal)
-        self.session: WriteSession | None = None
-        """The session of the writes; None: there was no write yet, or the cluster forgot it."""

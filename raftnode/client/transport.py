@@ -1,16 +1,9 @@
-"""Shared by the networks: deadlines, addresses, forks of the process, and the reasons why sockets fail."""
+"""The time limits of calls and of their tries."""
 
 from __future__ import annotations
 
-import contextlib
-import errno
-import os
-import socket
 import time
 from typing import Final
-
-from raftnode.client.errors import ConnectionFailed
-from raftnode.wire.address import parse_address
 
 TIMEOUT_S: Final = 5.0
 """How long a client's call may take, by default."""
@@ -19,12 +12,6 @@ PAUSE_S: Final = 0.05
 """How long a client waits before it asks again."""
 TRY_S_MIN: Final = 0.5
 """The least time for one try, unless the deadline comes first: an fsync can delay an answer."""
-
-RECEIVE_BYTES: Final = 1024 * 1024
-"""How much to read at once. Most large answers fit, which saves copies."""
-
-UNSENT_BYTES_MAX: Final = 128 * 1024
-"""How many unsent bytes the system may hold for a socket. It would take megabytes, which hides their progress."""
 
 
 class Deadline:
@@ -106,47 +93,3 @@ class Patience(Deadline):
     def _move(self, at: float) -> None:
         self.seconds += at - self.at
         self.at = at
-
-
-def send_promptly(connected: socket.socket) -> None:
-    """Make a socket send small requests at once, and take large ones only as fast as it can send them."""
-    connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    if (option := getattr(socket, "TCP_NOTSENT_LOWAT", None)) is not None:
-        # Some kernels lack the option. The node's reports still show the progress.
-        with contextlib.suppress(OSError):
-            connected.setsockopt(socket.IPPROTO_TCP, option, UNSENT_BYTES_MAX)
-
-
-def host_and_port(address: str) -> tuple[str, int]:
-    """Return host and port of an address. Raises ConnectionFailed."""
-    try:
-        return parse_address(address)
-    except ValueError as error:
-        raise ConnectionFailed(address, f"an address {error}") from error
-
-
-def os_reason(error: OSError) -> tuple[str, bool]:
-    """Return why a socket failed, and whether the reason is that nothing listens there."""
-    reason = error.strerror or str(error) or type(error).__name__
-    return reason[:1].lower() + reason[1:], error.errno == errno.ECONNREFUSED
-
-
-_count = 0
-
-
-def _count_fork() -> None:
-    global _count
-    _count += 1
-
-
-os.register_at_fork(after_in_child=_count_fork)
-
-
-def forks() -> int:
-    """Return how many forks led to this process: a child's number is higher than its parent's."""
-    return _count
-
-
-def this_process() -> tuple[int, int]:
-    """Return what identifies this process. Some servers fork without telling Python, so both numbers are needed."""
-    return _count, os.getpid()

@@ -11,7 +11,7 @@ from typing import Final, TypeAlias
 
 from raftnode.client.async_dialer import dial, look_up
 from raftnode.client.dialer import Dialer
-from raftnode.client.transport import os_reason
+from raftnode.client.sockets import os_reason
 from raftnode.config import data_files
 from raftnode.config.errors import CommandError, ConflictError
 from raftnode.daemon.connections import address_text

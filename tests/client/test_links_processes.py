@@ -22,7 +22,7 @@ def node(tmp_path: Path) -> Iterator[ProcessCluster]:
 def test_a_large_request_that_sits_in_buffers_is_sent_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The sockets take the value at once, and the node receives it for two seconds."""
     monkeypatch.setattr("raftnode.client.cluster.ATTEMPT_S", 1.0)
-    monkeypatch.setattr("raftnode.client.transport.UNSENT_BYTES_MAX", 8 * 1024 * 1024)
+    monkeypatch.setattr("raftnode.client.sockets.UNSENT_BYTES_MAX", 8 * 1024 * 1024)
     value = bytes(1280 * 1024)
 
     async def put(endpoints: list[str]) -> int:
