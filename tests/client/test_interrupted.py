@@ -154,19 +154,24 @@ def test_a_call_of_a_signal_handler_does_not_wait_for_the_call_that_it_interrupt
 
 def test_greenlets_share_a_client() -> None:
     """gevent replaces threads, locks and sockets before it loads the program: `gunicorn -k gevent` does so."""
-    with FakeCluster() as nodes:
+    with FakeCluster(level=2) as nodes:
         printed = run_program(
             nodes,
             """
             from gevent import monkey; monkey.patch_all()
             import os
-            import gevent
+            import gevent, gevent.queue
             from raftnode.client import Client
 
             with Client(os.environ["ENDPOINTS"].replace("127.0.0.1", "localhost")) as client:
                 calls = [gevent.spawn(client.incr, "n") for _ in range(50)]
                 gevent.joinall(calls)
                 print(sorted(call.value for call in calls) == list(range(1, 51)))
+                # These start background threads, which are greenlets here.
+                changes = gevent.queue.Queue()
+                with client.lock("job"), client.mirror("n", on_change=changes.put):
+                    client.incr("n")
+                    print(changes.get(timeout=30).value)
             """,
         )
-    assert printed == ["True"]
+    assert printed == ["True", "b'51'"]
