@@ -152,7 +152,7 @@ COSTS: Final = (
     Cost("1000 in flight with 10,000 idle connections, against none", overload.idle_connections, "", Target("≥", 0.95)),
     Cost("processor of an idle node", costs.idle_processor, "% of a core", Target("≤", 0.5)),
     Cost("`kv get` against `python -c pass`", costs.start_of_get, "", Target("≤", 4.5)),
-    Cost("`kv put`, `status`, `wait` against `python -c pass`", costs.start_of_scripts, "", Target("≤", 5.5)),
+    Cost("`kv put`, `status`, `wait` against `python -c pass`", costs.start_of_scripts, "", Target("≤", 4.5)),
     Cost("`--help` and usage errors against `python -c pass`", costs.start_of_help, "", Target("≤", 6)),
 )
 
