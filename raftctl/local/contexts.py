@@ -243,7 +243,7 @@ def changing_contexts(path: str, *, dry_run: bool) -> Iterator[Contexts]:
     if dry_run:
         yield load_contexts(path)
         return
-    # Loaded here because every command reads contexts, and few change them.
+    # tomlkit is slow to import, and most commands only read contexts.
     from raftctl.local.toml_edit import change_toml
     from raftctl.local.whole_file import locked, whole_file
 

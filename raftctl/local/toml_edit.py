@@ -1,120 +1,51 @@
 """Changes values in a TOML file that people also edit: comments, order and layout stay."""
 
 import tomllib
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping, MutableMapping
+from itertools import takewhile
 from typing import Any
 
 import tomli_w
-
-TablePath = tuple[str, ...]
-"""The names that lead to a table; () is the top of the file."""
+import tomlkit
+from tomlkit.exceptions import TOMLKitError
+from tomlkit.items import Table
 
 
 def change_toml(text: str, wanted: Mapping[str, Any]) -> str:
     """Return `text`, which is valid TOML, changed so that it holds `wanted`.
 
-    If the file has forms that this function does not know, such as inline tables, it is rewritten without comments.
+    tomlkit gets some rare layouts wrong, such as a new table among dotted keys. The file is then written anew, without
+    its comments.
     """
     try:
-        changed = _changed(text.replace("\r\n", "\n"), wanted)
+        document = tomlkit.parse(text.replace("\r\n", "\n"))
+        _update(document, wanted)
+        changed = tomlkit.dumps(document)
         is_right = tomllib.loads(changed) == wanted
-    except ValueError:
+    except (TOMLKitError, LookupError, ValueError):
         is_right = False
     if not is_right:
         changed = tomli_w.dumps(wanted)
     return changed.replace("\n", "\r\n") if "\r\n" in text else changed
 
 
-def _changed(text: str, wanted: Mapping[str, Any]) -> str:
-    tables = dict(_tables(wanted, ()))
-    result = ""
-    for path, heading, body in _sections(text.splitlines(keepends=True)):
-        if path in tables:
-            result += heading + _with_values(body, tables.pop(path))
-        else:
-            # The comments at the end belong to the next table.
-            content = [number for number, line in enumerate(body) if not _is_comment(line)]
-            result += "".join(body[content[-1] + 1 if content else 0 :])
-    for path, values in tables.items():
-        if values:
-            result += "" if result.endswith("\n") or not result else "\n"
-            result += f"\n{_heading(path)}{tomli_w.dumps(values)}"
-    return result
+def _update(table: MutableMapping[str, Any], wanted: Mapping[str, Any]) -> None:
+    """Make a table equal to `wanted`, and touch only the values that differ."""
+    for key in [key for key in table if key not in wanted]:
+        _delete(table, key)
+    for key, value in wanted.items():
+        if isinstance(value, dict) and isinstance(table.get(key), dict):
+            _update(table[key], value)
+        elif table.get(key) != value:
+            table[key] = value
 
 
-def _tables(table: Mapping[str, Any], path: TablePath) -> Iterator[tuple[TablePath, dict[str, Any]]]:
-    """Yield each table with its values, without subtables."""
-    yield path, {key: value for key, value in table.items() if not isinstance(value, dict)}
-    for key, value in table.items():
-        if isinstance(value, dict):
-            yield from _tables(value, (*path, key))
-
-
-def _sections(lines: list[str]) -> Iterator[tuple[TablePath, str, list[str]]]:
-    """Yield each table's path, heading and other lines. The lines at the top come first, without a heading."""
-    path: TablePath = ()
-    heading, begin = "", 0
-    for number, line in enumerate(lines):
-        if line.lstrip().startswith("["):
-            try:
-                table: Any = tomllib.loads(line)
-            except ValueError:
-                # The line continues a list.
-                continue
-            yield path, heading, lines[begin:number]
-            path, heading, begin = (), line, number + 1
-            while isinstance(table, dict) and table:
-                ((name, table),) = table.items()
-                path = (*path, name)
-    yield path, heading, lines[begin:]
-
-
-def _with_values(lines: list[str], wanted: dict[str, Any]) -> str:
-    """Return a table's lines with these values. New ones follow the others."""
-    missing = dict(wanted)
-    result = statement = comments = ""
-    for line in lines:
-        if not statement and _is_comment(line):
-            comments += line
-            continue
-        statement += line
-        try:
-            values = tomllib.loads(statement)
-        except ValueError:
-            # The value continues in the next line.
-            continue
-        result += comments
-        if all(key in wanted and wanted[key] == value for key, value in values.items()):
-            result += statement
-        else:
-            new = {key: wanted[key] for key in values if key in wanted}
-            result += tomli_w.dumps(new).rstrip("\n") + _end(statement, values) if new else ""
-        missing = {key: value for key, value in missing.items() if key not in values}
-        statement = comments = ""
-    if missing:
-        result += ("" if result.endswith("\n") or not result else "\n") + tomli_w.dumps(missing)
-    return result + comments + statement
-
-
-def _end(statement: str, values: dict[str, Any]) -> str:
-    """Return what follows a statement's value: a comment, or only the end of the line."""
-    for position, character in enumerate(statement):
-        if character == "#":
-            try:
-                if tomllib.loads(statement[:position]) == values:
-                    return f"  {statement[position:]}"
-            except ValueError:
-                # This # is inside the value.
-                continue
-    return "\n"
-
-
-def _is_comment(line: str) -> bool:
-    return not line.strip() or line.lstrip().startswith("#")
-
-
-def _heading(path: TablePath) -> str:
-    nested: dict[str, Any] = {"x": 0}
-    for name in reversed(path):
-        nested = {name: nested}
-    return tomli_w.dumps(nested).removesuffix("x = 0\n")
+def _delete(table: MutableMapping[str, Any], key: str) -> None:
+    """Delete a key. The comments at the end of a deleted table stay, because they describe the next table."""
+    keys = list(table)
+    deleted, *following = (table[name] for name in keys[keys.index(key) :])
+    if isinstance(deleted, Table) and following and isinstance(following[0], Table):
+        ending = takewhile(lambda entry: entry[0] is None, reversed(deleted.value.body))
+        comments = "".join(item.as_string() for _, item in reversed(list(ending)))
+        following[0].trivia.indent = comments.lstrip("\n") + following[0].trivia.indent
+    del table[key]

@@ -63,7 +63,7 @@ def test_a_context_keeps_what_no_option_names(cli: Cli, file: Path) -> None:
     assert text.startswith('# my clusters\ncurrent = "prod"   # the usual one\n\n[contexts.prod]   # three racks\n')
     assert 'credentials = "/prod/alice" # until May\n\n# for trying things out\n[contexts."te st"]\n' in text
     assert cli("context set prod --credentials /prod/bob").code == 0
-    assert 'credentials = "/prod/bob"  # until May\n' in file.read_text()
+    assert 'credentials = "/prod/bob" # until May\n' in file.read_text()
     cli("context set prod --credentials '' --cluster-id ''")
     assert cli("context show prod -o json").json["credentials"] is None
     assert load_contexts(str(file)).saved["prod"].endpoints == ("10.0.0.1:7001",)
@@ -246,8 +246,15 @@ def test_a_toml_file_is_changed_where_its_values_change(newline: str) -> None:
     document["contexts"]["new"] = {"endpoints": ["h:1"]}
     changed = change_toml(text, document)
     assert tomllib.loads(changed) == document
-    assert f'current = "te st"  # the usual one{newline}' in changed
+    assert f'current = "te st"   # the usual one{newline}' in changed
     assert f"{newline}# for trying things out{newline}" in changed
     assert "rack" not in changed
     inline = 'contexts = {a = {endpoints = ["a:1"]}}'
     assert tomllib.loads(change_toml(inline, document)) == document
+
+
+def test_a_new_table_does_not_swallow_the_dotted_keys_after_it() -> None:
+    text = 'contexts.a.endpoints = ["a:1"]\ncurrent = "a"\ncontexts.b.endpoints = ["b:1"]\n'
+    document = tomllib.loads(text)
+    document["contexts"]["new"] = {"endpoints": ["h:1"]}
+    assert tomllib.loads(change_toml(text, document)) == document
