@@ -1,10 +1,18 @@
 """The connections that peers and clients open to a node.
 
-One port serves connections with and without TLS: the first byte shows which it is. A handshake waits for its turn in
-`Handshakes`, and reading pauses until then.
+One port serves connections with and without TLS: the first byte shows which it is. A connection is in one `Phase`:
+
+    NEW --- plain byte ---> PLAIN_HELLO ------------------------ Hello ---> SERVING
+     |                                                             |           | retire()
+     +----- TLS byte -----> HANDSHAKE <------> HANDSHAKE_STEP -----+           v
+                                                                            DRAINING --- all answered ---> CLOSING
+
+A handshake computes only when `Handshakes` gives it a step. An error closes the connection in any phase.
+`flow_control.py` explains when reading pauses.
 """
 
 import asyncio
+import enum
 from typing import Final, Protocol
 
 from msgspec.structs import replace
@@ -19,6 +27,7 @@ from raftnode.core.messages import (
 )
 from raftnode.daemon.backlog import Backlog
 from raftnode.daemon.connections import HELLO_TIMEOUT, PAUSE_BYTES, ConnectionHandler, FramedConnection
+from raftnode.daemon.flow_control import FlowControl, Pause
 from raftnode.daemon.handshakes import Handshakes
 from raftnode.daemon.intake import Intake
 from raftnode.daemon.security import REQUIRED
@@ -77,9 +86,26 @@ Such a connection has sent its first requests with the handshake, which may take
 
 _NO_TLS: Final = Rejected(REJECT_TLS_PLAIN, "this node speaks no TLS: connect without credentials")
 
+_NO_HELLO: Final = Hello(0)
+
 _TO_FOLLOWER: Final = frozenset(
     {AppendEntriesRequest, RequestVoteRequest, PreVoteRequest, InstallSnapshotRequest, TimeoutNowRequest}
 )
+
+
+class Phase(enum.Enum):
+    """How far a connection has come. The module's docstring has the transitions."""
+
+    NEW = enum.auto()
+    PLAIN_HELLO = enum.auto()
+    """It has no TLS, and its Hello is not complete."""
+    HANDSHAKE = enum.auto()
+    """It has TLS, and its Hello is not complete. Data that arrives is queued for a step."""
+    HANDSHAKE_STEP = enum.auto()
+    SERVING = enum.auto()
+    DRAINING = enum.auto()
+    """It reads no more requests, and waits for the last answers."""
+    CLOSING = enum.auto()
 
 
 class AcceptedHandler(ConnectionHandler, Protocol):
@@ -109,12 +135,12 @@ class Accepted(FramedConnection):
     """A connection with the requests of a peer or a client."""
 
     __slots__ = (
-        "_asked_at", "_handshake_data", "_has_turn", "_intake", "_is_retired", "_loop", "_node_name", "_reading",
-        "_report_at", "_room_wanted", "_stall_check", "_trust", "_unread", "_waits_for_room", "_wants_receiving",
-        "_write_full", "caller", "data_dir", "is_expected", "is_member", "peer", "run", "tls_dir",
+        "_asked_at", "_flow", "_handshake_data", "_intake", "_loop", "_node_name", "_phase", "_report_at",
+        "_stall_check", "_trust", "_unread", "caller", "hello", "is_expected", "is_member", "peer",
     )  # fmt: skip
 
     handler: AcceptedHandler
+    _flow: FlowControl
 
     def __init__(self, handler: AcceptedHandler, loop: asyncio.AbstractEventLoop) -> None:
         super().__init__(handler)
@@ -126,37 +152,27 @@ class Accepted(FramedConnection):
         """Whether it comes from a member's machine, so that its handshake comes first."""
         self.caller: Caller | None = None
         """The caller's proven identity; None without TLS, and before the Hello."""
-        self.data_dir = ""
-        """The peer's data directory according to its Hello; empty: unknown."""
-        self.tls_dir = ""
-        """The same for the directory of its TLS files."""
-        self.run = ""
-        """The random id of the peer's process according to its Hello; empty: unknown."""
-        self._is_opening = True
+        self.hello = _NO_HELLO
+        """The other side's first frame, without its token."""
+        self._loop = loop
+        self._phase = Phase.NEW
         self._handshake_data = b""
-        """The data of a handshake that waits for its turn."""
-        self._has_turn = False
+        """The data of a handshake that waits for its step."""
         self._trust = 0
         """The node's `Security.trust` when the handshake began."""
-        self._is_retired = False
-        self._loop = loop
         self._unread = b""
         """What has arrived from a client and waits for `take_input()`."""
         self._intake = Intake()
         self._node_name = ""
         """This node's name, as sent in its Welcome."""
-        self._write_full = False
-        self._reading = True
-        self._waits_for_room = False
         self._asked_at = loop.time()
-        self._wants_receiving = False
         self._report_at: float | None = None
         """When to send the next `Receiving`; None: its last frame is complete."""
-        self._room_wanted = False
         self._stall_check: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
+        self._flow = FlowControl(self._transport)
         self._deadline = self._loop.call_later(HELLO_TIMEOUT, self._no_hello)
         self.handler.accepted_opened(self)
 
@@ -190,7 +206,7 @@ class Accepted(FramedConnection):
             self.handler.backlog.note_frame(self, size, begun=begun)
         if not size:
             self._report_at = None
-        elif self._wants_receiving:
+        elif self.hello.wants_receiving:
             self._report_receiving()
 
     def _report_receiving(self) -> None:
@@ -216,40 +232,51 @@ class Accepted(FramedConnection):
 
     # TLS.
 
-    def _open(self, data: bytes) -> bytes:
+    def _plaintext(self, data: bytes) -> bytes:
+        if self.peer is None:
+            return self._plaintext_before_hello(data)
+        return data if self.tls is None else self._unprotect(self.tls, data)
+
+    def _plaintext_before_hello(self, data: bytes) -> bytes:
+        if self._phase is Phase.NEW and data[0] != HANDSHAKE_BYTE:
+            self._phase = Phase.PLAIN_HELLO
+        if self._phase is Phase.PLAIN_HELLO:
+            return data
         if self.tls is None:
-            if data[0] != HANDSHAKE_BYTE:
-                self._is_opening = False
-                return data
             credentials = self.handler.security.credentials
             if credentials is None:
                 self._refuse(_NO_TLS)
                 return b""
             self.tls, self._trust = TlsStream(credentials.accepting), self.handler.security.trust
-        if self._has_turn:
+            self._phase = Phase.HANDSHAKE
+        if self._phase is Phase.HANDSHAKE_STEP:
             return self._unprotect(self.tls, data)
-        if not self.tls.has_begun:
-            # A caller without a complete TLS greeting gets neither a client's place nor a turn.
-            data = self.tls.recognize(data)
+        self._queue_handshake(self.tls, data)
+        return b""
+
+    def _queue_handshake(self, tls: TlsStream, data: bytes) -> None:
+        """Keep `data` for the next step of the handshake, and pause reading until then."""
+        if not tls.has_begun:
+            # A caller without a complete TLS greeting gets neither a client's place nor a step.
+            data = tls.recognize(data)
             if not data:
-                return b""
+                return
             self.handler.accepted_handshake(self)
         if len(data) > GREETING_BYTES_MAX and len(self.handler.handshakes) >= LONG_HANDSHAKES_MAX:
             self.fail("connections_refused", "many handshakes wait for their turn, and this one holds much memory")
-            return b""
+            return
         self._handshake_data += data
-        self._reading = False
-        self._transport.pause_reading()
-        self.handler.handshakes.add(self, is_member=self.is_expected, has_begun=self.tls.has_begun)
-        return b""
+        self._flow.set_paused(Pause.HANDSHAKE, True)
+        self.handler.handshakes.add(self, is_member=self.is_expected, has_begun=tls.has_begun)
 
     def shake_hands(self) -> None:
-        """Go on with the handshake, because its turn has come."""
+        """Make one step of the handshake with the queued data."""
         data, self._handshake_data = self._handshake_data, b""
-        self._has_turn = True
+        self._phase = Phase.HANDSHAKE_STEP
         self._take(data)
-        self._has_turn = False
-        self._apply_backpressure()
+        if self._phase is Phase.HANDSHAKE_STEP:
+            self._phase = Phase.HANDSHAKE
+        self._flow.set_paused(Pause.HANDSHAKE, False)
 
     def on_tls_error(self, error: TlsError) -> None:
         if error.code:
@@ -299,15 +326,15 @@ class Accepted(FramedConnection):
             self.caller = replace(self.caller, refusal=refusal.reason)
         self.take_input()
         self.handler.backlog.forget(self)
-        self.wait_for_room(True)
-        self._is_retired = True
+        self._flow.set_paused(Pause.DRAINING, True)
+        self._phase = Phase.DRAINING
         self._loop.call_later(RETIRE_SECONDS, self.close)
-        self._go_on()
+        self._resume_waiting_work()
 
     # Frames.
 
     def on_frames(self, bodies: list[bytes]) -> None:
-        if self.peer == 0 and self.is_open and self._reading and self._frames_bytes < PAUSE_BYTES:
+        if self.peer == 0 and self.is_open and not self._flow.pauses and self._frames_bytes < PAUSE_BYTES:
             # Nearly all requests take this way, which has half the steps of `_take_requests()`.
             requests = self._intake.take_few(bodies, self.handler.requests_in_flight_max)
             if requests is not None:
@@ -325,8 +352,7 @@ class Accepted(FramedConnection):
 
     def _take_hello(self, body: bytes) -> None:
         hello = decode_hello(body)
-        self.version, self.run = hello.version, hello.run
-        self.data_dir, self.tls_dir = hello.data_dir, hello.tls_dir
+        self.version, self.hello = hello.version, replace(hello, token="")
         answer = self.handler.accepted_hello(self, hello)
         if isinstance(answer, Rejected):
             self.send(answer)
@@ -335,11 +361,10 @@ class Accepted(FramedConnection):
         self._node_name = answer.node_name
         self.send(replace(answer, version=__version__))
         self._deadline.cancel()
-        self._is_opening = False
+        self._phase = Phase.SERVING
         self.peer = hello.node_id
         if self.peer:
             self.watch_closely()
-        self._wants_receiving = hello.wants_receiving
         self.flush()
 
     def _take_peer(self, peer: int, bodies: list[bytes]) -> None:
@@ -356,24 +381,25 @@ class Accepted(FramedConnection):
         """Pass on the requests for which there is room. The others wait, undecoded, and reading pauses."""
         if bodies:
             self._asked_at = self._loop.time()
-        is_held = self._write_full or self._frames_bytes >= PAUSE_BYTES
-        requests_max = self.handler.requests_in_flight_max
+        requests_max, is_held = self.handler.requests_in_flight_max, self._is_behind()
         if requests := self._intake.take(bodies, requests_max, is_held=is_held, on_unknown=self._answer_unknown):
             self.handler.client_requests(self, requests)
-        if self._intake.is_full or not self._reading:
-            self._apply_backpressure()
+        if self._intake.is_full or self._flow.pauses:
+            self._flow.set_paused(Pause.UNANSWERED_REQUESTS, self._intake.is_full)
 
     def _answer_unknown(self, unknown: UnknownRequest) -> None:
         self.send(unknown_request(unknown.id, self._node_name or "the node", __version__, str(unknown)))
         # A turn must follow, because it writes the answer.
         self.handler.has_room_again()
 
+    # Answers.
+
     def answer(self, answer: Answer) -> None:
         """Send a client its answer. If that is impossible, send a failure instead."""
         if not self.is_open:
             return
         self._intake.answered(answer.id)
-        if (self._write_full or self._frames_bytes >= PAUSE_BYTES) and isinstance(answer, Written):
+        if isinstance(answer, Written) and len(answer.result) >= LARGE_RESULT_BYTES and self._is_behind():
             answer = self._without_large_result(answer)
         try:
             self.send(answer)
@@ -385,8 +411,8 @@ class Accepted(FramedConnection):
             self.send(Failed(answer.id, ErrorCode.BUSY, "this node has no memory left for the answer", outcome))
 
     def _without_large_result(self, answer: Written) -> Written | Failed:
-        """Drop the result of a write if it is large and too many bytes already wait for the client."""
-        if len(answer.result) < LARGE_RESULT_BYTES or self.unsent_bytes < RESULT_BYTES_UNREAD_MAX:
+        """Drop the large result of a write if too many bytes already wait for the client."""
+        if self.unsent_bytes < RESULT_BYTES_UNREAD_MAX:
             return answer
         reason = (
             f"entry {answer.index} is applied, but its result of {len(answer.result)} bytes was dropped: "
@@ -394,18 +420,24 @@ class Accepted(FramedConnection):
         )
         return Failed(answer.id, ErrorCode.BUSY, reason, UNKNOWN)
 
+    # Flow control.
+
     def has_room(self) -> bool:
         """Whether the other side has read enough for another answer. If not, `has_room_again()` will be called.
 
         A closed connection always has room: its answers are dropped, and no request may wait for it.
         """
-        if self.is_open and (self._write_full or self._frames_bytes >= PAUSE_BYTES):
-            self._room_wanted = True
+        if self.is_open and self._is_behind():
+            self._flow.has_held_answers = True
             return False
         return True
 
+    def _is_behind(self) -> bool:
+        """Return whether so many answers are unread that no further ones should be made."""
+        return self._flow.is_write_buffer_full or self._frames_bytes >= PAUSE_BYTES
+
     def take_short_output(self) -> bytes:
-        if self._frames_bytes > SHORT_BYTES or self._room_wanted or not self._reading:
+        if self._frames_bytes > SHORT_BYTES or self._flow.has_held_answers or self._flow.pauses:
             return b""
         if not (self.is_open and self._frames) or (self._bytes_given and self._transport.get_write_buffer_size()):
             return b""
@@ -421,19 +453,19 @@ class Accepted(FramedConnection):
         """Write the waiting frames together, and go on with work that waited for this."""
         self._write_frames()
         if self._bytes_given and self.is_open:
-            if self._write_full and not self.is_member:
+            if self._flow.is_write_buffer_full and not self.is_member:
                 self.handler.backlog.note_answers(self, self.unsent_bytes)
-            if self.is_open and self._stall_check is None and (waiting := self._transport.get_write_buffer_size()):
-                self._check_progress_later(self._bytes_given - waiting)
-        if self._room_wanted or not self._reading:
-            self._go_on()
+            if self.is_open and self._stall_check is None:
+                self._check_progress_later()
+        if self._flow.has_held_answers or self._flow.pauses:
+            self._resume_waiting_work()
 
-    def _go_on(self) -> None:
+    def _resume_waiting_work(self) -> None:
         """Do the work that waited until the other side read its answers, or until requests were answered."""
-        if not self.is_open or self._write_full:
+        if not self.is_open or self._flow.is_write_buffer_full:
             return
-        if self._room_wanted:
-            self._room_wanted = False
+        if self._flow.has_held_answers:
+            self._flow.has_held_answers = False
             self.handler.has_room_again()
         try:
             self._take_requests([])
@@ -441,24 +473,24 @@ class Accepted(FramedConnection):
             self.fail("frames_bad", str(error))
         except MemoryError:
             self.fail("memory_short", "no memory is left for what has arrived")
-        if self._is_retired and not self._intake:
-            self._is_retired = False
+        if self._phase is Phase.DRAINING and not self._intake:
+            self._phase = Phase.CLOSING
             self.close()
 
-    def _check_progress_later(self, bytes_taken: int) -> None:
-        """Close the connection if the other side has taken no more than `bytes_taken` after STALL_SECONDS."""
+    def _check_progress_later(self) -> None:
+        """If data waits in the write buffer, check after STALL_SECONDS that the other side has read some of it."""
+        if waiting := self._transport.get_write_buffer_size():
+            self._stall_check = self._loop.call_later(STALL_SECONDS, self._check_progress, self._bytes_given - waiting)
 
-        def check() -> None:
-            self._stall_check = None
-            waiting = self.is_open and self._transport.get_write_buffer_size()
-            if not waiting:
-                return
-            if self._bytes_given - waiting > bytes_taken:
-                self._check_progress_later(self._bytes_given - waiting)
-            else:
-                self.fail("clients_slow", f"{waiting} bytes wait, and none was read for {STALL_SECONDS:g} s")
-
-        self._stall_check = self._loop.call_later(STALL_SECONDS, check)
+    def _check_progress(self, bytes_read_before: int) -> None:
+        self._stall_check = None
+        if not self.is_open:
+            return
+        waiting = self._transport.get_write_buffer_size()
+        if waiting and self._bytes_given - waiting <= bytes_read_before:
+            self.fail("clients_slow", f"{waiting} bytes wait, and none was read for {STALL_SECONDS:g} s")
+        else:
+            self._check_progress_later()
 
     @property
     def idle_since(self) -> float | None:
@@ -466,27 +498,15 @@ class Accepted(FramedConnection):
         return None if self._intake or self._unread or self._handshake_data else self._asked_at
 
     def pause_writing(self) -> None:
-        self._write_full = True
-        self._apply_backpressure()
+        self._flow.is_write_buffer_full = True
+        self._flow.set_paused(Pause.UNREAD_ANSWERS, not self.peer)
 
     def resume_writing(self) -> None:
-        self._write_full = False
+        self._flow.is_write_buffer_full = False
+        self._flow.set_paused(Pause.UNREAD_ANSWERS, False)
         self.handler.backlog.note_answers(self, 0)
-        self._go_on()
+        self._resume_waiting_work()
 
     def wait_for_room(self, waits: bool) -> None:
         """Stop reading, because this node already holds too much data for clients; or go on."""
-        self._waits_for_room = waits
-        self._apply_backpressure()
-
-    def _apply_backpressure(self) -> None:
-        """Read from a client only while it reads its answers and has few enough requests unanswered."""
-        if not self.is_open:
-            return
-        busy = self._waits_for_room or (not self.peer and (self._write_full or self._intake.is_full))
-        if busy == self._reading:
-            self._reading = not busy
-            if busy:
-                self._transport.pause_reading()
-            else:
-                self._transport.resume_reading()
+        self._flow.set_paused(Pause.SHARED_BUDGET, waits)

@@ -52,8 +52,8 @@ class FramedConnection(asyncio.Protocol):
 
     # With over 30 attributes in a dict, Python 3.11 takes a slow way to each attribute and method.
     __slots__ = (
-        "_bytes_given", "_deadline", "_decoder", "_frames", "_frames_bytes", "_is_opening", "_is_partial", "_transport",
-        "fd", "handler", "is_open", "remote", "tls", "version",
+        "_bytes_given", "_deadline", "_decoder", "_frames", "_frames_bytes", "_transport", "fd", "handler", "is_open",
+        "remote", "tls", "version",
     )  # fmt: skip
 
     _transport: asyncio.Transport
@@ -68,13 +68,9 @@ class FramedConnection(asyncio.Protocol):
         self.is_open = False
         self.tls: TlsStream | None = None
         """None: the connection has no TLS, or none yet."""
-        self._is_opening = False
-        """Whether incoming data goes through `_open()`, which decides whether and when a handshake takes place."""
         self._bytes_given = 0
         """How many bytes were given to the transport, which buffers them until the other side takes them."""
         self._decoder = FrameDecoder(first_bytes_max=first_bytes_max)
-        self._is_partial = False
-        """Whether the last frame has arrived only in part."""
         self._frames: list[bytes] = []
         self._frames_bytes = 0
         self.fd = -1
@@ -110,15 +106,11 @@ class FramedConnection(asyncio.Protocol):
         if not self.is_open:
             return
         try:
-            if self._is_opening:
-                data = self._open(data)
-            elif self.tls is not None:
-                data = self._unprotect(self.tls, data)
-            bodies = self._decoder.feed(data)
+            was_partial = self._decoder.pending_bytes
+            bodies = self._decoder.feed(self._plaintext(data))
             if bodies:
                 self.on_frames(bodies)
-            if self._decoder.pending_bytes or self._is_partial:
-                self._is_partial = self._decoder.pending_bytes > 0
+            if was_partial or self._decoder.pending_bytes:
                 self.on_partial(self._decoder.pending_bytes, begun=bool(bodies))
         except TlsError as error:
             self.on_tls_error(error)
@@ -143,9 +135,9 @@ class FramedConnection(asyncio.Protocol):
     def on_partial(self, size: int, *, begun: bool) -> None:
         """Note that `size` bytes of a frame have arrived; 0: it is complete. `begun`: it is a new frame."""
 
-    def _open(self, data: bytes) -> bytes:
-        """Return the plain bytes in what arrived while `_is_opening`. Raises TlsError."""
-        return data
+    def _plaintext(self, data: bytes) -> bytes:
+        """Return the bytes of frames in what has arrived. Raises TlsError."""
+        return data if self.tls is None else self._unprotect(self.tls, data)
 
     def _unprotect(self, tls: TlsStream, data: bytes) -> bytes:
         """Return the decrypted data, and go on with the handshake. Raises TlsError."""

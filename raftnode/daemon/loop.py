@@ -360,7 +360,8 @@ class Runtime:
             if peer not in self._links and peer != self._node_id:
                 hello = replace(self._hello, target_id=peer)
                 self._links[peer] = link = PeerLink(self, address, hello, self.log, self._rng)
-                if (known := self._callers.peers.get(peer) or former.get(peer)) is not None:
+                inbound = self._callers.peers.get(peer)
+                if (known := former.get(peer) if inbound is None else inbound.hello) is not None:
                     link.data_dir, link.tls_dir = known.data_dir, known.tls_dir
                 self._callers.welcome_member(peer)
 
@@ -407,11 +408,11 @@ class Runtime:
         self._callers.welcome_peer(peer, connection)
         link = self._links.get(peer)
         if link is not None:
-            self.copies.note(peer, connection.run, connection.host, connection.data_dir)
+            self.copies.note(peer, connection.hello.run, connection.host, connection.hello.data_dir)
             self._callers.welcome_member(peer)
             if connection.host == link.hosts[0] or not link.is_at_home:
                 # A copy elsewhere must not hide the directory of the node at the member's address.
-                link.data_dir, link.tls_dir = connection.data_dir, connection.tls_dir
+                link.data_dir, link.tls_dir = connection.hello.data_dir, connection.hello.tls_dir
                 link.is_at_home = connection.host == link.hosts[0]
             link.hosts[1] = connection.host
             link.redial_now()
@@ -420,7 +421,7 @@ class Runtime:
 
     def accepted_closed(self, connection: Accepted) -> None:
         if connection.peer and self._callers.peers.get(connection.peer) is connection:
-            self.copies.ended(connection.peer, connection.run)
+            self.copies.ended(connection.peer, connection.hello.run)
         self._callers.closed(connection)
         if connection.peer == 0 and not self._stopped:
             self._call(lambda: self._replica.client_gone(connection))

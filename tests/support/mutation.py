@@ -42,6 +42,7 @@ MUTATED = (
     "raftnode/daemon/accepted.py",
     "raftnode/daemon/connections.py",
     "raftnode/daemon/dialed.py",
+    "raftnode/daemon/flow_control.py",
     "raftnode/daemon/loop.py",
 )
 """fnmatch patterns: a star also stands for folders."""
