@@ -7,6 +7,7 @@ from typing import Final
 from raftnode import __version__
 from raftnode.client import errors as client
 from raftnode.client.fanout import Answers
+from raftnode.config.advice import advise, raftctl
 from raftnode.config.denials import connection_denied
 from raftnode.config.errors import (
     CommandError,
@@ -21,26 +22,25 @@ from raftnode.config.errors import (
     Unreachable,
     UsageError,
 )
-from raftnode.config.text import quote
 from raftnode.wire.client import ErrorCode
 from raftnode.wire.codes import Refusal
 
 LOOK: Final = "check whether it took effect before trying again"
-WHO_IS_UP: Final = "see who is up: raftctl status; wait for a leader: raftctl wait --leader"
-WHICH: Final = "see which nodes do: raftctl status"
-MEMBERS: Final = "see the members: raftctl member list"
+WHO_IS_UP: Final = advise("see who is up", "status") + advise("; wait for a leader", "wait --leader")
+WHICH: Final = advise("see which nodes do", "status")
+MEMBERS: Final = advise("see the members", "member list")
 
 _NEXT_STEPS: Final[Mapping[str, str]] = {
-    Refusal.NOT_CAUGHT_UP: "repeat the command when the member has caught up; follow it: raftctl status --watch",
-    Refusal.TAKEN: f"give another name or address; {MEMBERS}",
+    Refusal.NOT_CAUGHT_UP: advise("repeat the command when the member has caught up; follow it", "status --watch"),
+    Refusal.TAKEN: "give another name or address; " + MEMBERS,
     Refusal.INVALID: "correct the name or the address",
-    Refusal.OTHER_KIND: f"give another name, or promote, demote or remove that member; {MEMBERS}",
-    Refusal.IMPOSSIBLE: f"check the change against the voters; {MEMBERS}",
-    Refusal.NO_SUCCESSOR: "start another voter, or add one; see who is up: raftctl status",
-    Refusal.UNFIT: "name another voter, or name none; see which voters are up to date: raftctl status",
-    Refusal.STILL_LEADS: "repeat the command; if it fails again, see why: raftctl events explain --since 10m",
-    Refusal.NOTHING_APPLIED: "repeat the command when there is a leader: raftctl wait --leader",
-    Refusal.DAMAGED: "use another node; see what is damaged, and what to do: raftctl doctor",
+    Refusal.OTHER_KIND: "give another name, or promote, demote or remove that member; " + MEMBERS,
+    Refusal.IMPOSSIBLE: "check the change against the voters; " + MEMBERS,
+    Refusal.NO_SUCCESSOR: advise("start another voter, or add one; see who is up", "status"),
+    Refusal.UNFIT: advise("name another voter, or name none; see which voters are up to date", "status"),
+    Refusal.STILL_LEADS: advise("repeat the command; if it fails again, see why", "events explain --since 10m"),
+    Refusal.NOTHING_APPLIED: advise("repeat the command when there is a leader", "wait --leader"),
+    Refusal.DAMAGED: advise("use another node; see what is damaged, and what to do", "doctor"),
 }
 """What to do after a refusal. `_checked()` has the refusals that need more than a next step."""
 
@@ -65,17 +65,17 @@ def explain(error: client.ClientError, address: str = "") -> CommandError:
             return Unreachable(
                 "no node answers",
                 error.reason,
-                "check that the nodes run and that the addresses are right: raftctl config explain",
+                advise("check that the nodes run and that the addresses are right", "config explain"),
             )
         case client.NoLeader():
             return _no_leader(error)
         case client.NotDone(reason=reason):
-            return NoLeaderError(reason, "nothing was changed", f"repeat the command; if it fails again, {WHO_IS_UP}")
+            return NoLeaderError(reason, "nothing was changed", "repeat the command; if it fails again, " + WHO_IS_UP)
         case client.OutcomeUnknown(code=ErrorCode.INTERNAL, reason=reason):
             return InternalError(
                 f"the node failed: {reason}",
                 "the outcome is unknown",
-                "see its log, and how it is: raftctl status",
+                advise("see its log, and how it is", "status"),
             )
         case client.SessionLost(reason=reason):
             return UnknownOutcomeError(reason, "an earlier try may have been applied", LOOK)
@@ -86,11 +86,13 @@ def explain(error: client.ClientError, address: str = "") -> CommandError:
         case client.WrongCluster():
             return _wrong_cluster(error)
         case client.Conflict(reason=reason):
-            return ConflictError(reason, "the condition does not hold", "read it again: raftctl kv get KEY")
+            return ConflictError(reason, "the condition does not hold", advise("read it again", "kv get KEY"))
         case client.NotAllowed(denial=client.ConnectionDenied() as denial):
             return connection_denied(denial)
         case client.NotAllowed(reason=reason):
-            return NotAllowedError("this is not allowed", reason, "see who you are and what you may do: raftctl whoami")
+            return NotAllowedError(
+                "this is not allowed", reason, advise("see who you are and what you may do", "whoami")
+            )
         case client.VersionMismatch(reason=reason, version=version, reason_code=code):
             what = reason.rpartition("; ")[0]
             upgrade = "" if code == client.UNREADABLE_ANSWER else f"upgrade {what.partition(' runs ')[0]}, or "
@@ -112,9 +114,9 @@ def _no_leader(error: client.NoLeader) -> NoLeaderError:
     view = view_of(error.statuses, Answers(error.failures.values()))
     # The answer may be as old as the request.
     said = [f"the last answer was: {error.said}"] if error.said else []
-    leader, taker, reasons, advice = view.leader, "no leader took", view.reasons, "see what to do: raftctl doctor"
+    leader, taker, reasons, advice = view.leader, "no leader took", view.reasons, advise("see what to do", "doctor")
     if leader is None:
-        advice = "see who is up: raftctl status; wait for one: raftctl wait --leader"
+        advice = advise("see who is up", "status") + advise("; wait for one", "wait --leader")
         if view.unreachable_leader:
             taker = f"{view.without_leader}: it has not taken"
     elif view.voters_up < view.quorum:
@@ -125,7 +127,7 @@ def _no_leader(error: client.NoLeader) -> NoLeaderError:
         reasons = (f"{leader.node_name} leads now, but has committed only {committed}",)
     else:
         reasons = (f"{leader.node_name} leads now, but time ran out",)
-        advice = "repeat the command; if it fails again, see why: raftctl doctor"
+        advice = advise("repeat the command; if it fails again, see why", "doctor")
     return NoLeaderError(
         f"{taker} the request within {round(error.seconds, 2):g} s", "; ".join([*reasons, *said]), advice
     )
@@ -133,11 +135,11 @@ def _no_leader(error: client.NoLeader) -> NoLeaderError:
 
 def _wrong_cluster(error: client.WrongCluster) -> UsageError:
     told = "; ".join(f"{name} ({id_}) at {', '.join(addresses)}" for (name, id_), addresses in error.found.items())
-    advice = "name the endpoints of one cluster; see where they come from: raftctl config explain"
+    advice = advise("name the endpoints of one cluster; see where they come from", "config explain")
     if error.is_mixed:
         # A node of another cluster may use a member's address. The doctor finds it if it knows the right cluster.
         (_, most), _ = max(error.found.items(), key=lambda found: len(found[1]))
-        advice = f"say which one you mean: raftctl doctor --cluster-id {quote(most)}; or {advice}"
+        advice = advise("say which one you mean", "doctor --cluster-id", most) + "; or " + advice
     return UsageError(
         "the endpoints belong to different clusters"
         if error.is_mixed
@@ -154,13 +156,13 @@ def _refused(error: client.Refused) -> CommandError:
             return NotFound(
                 message,
                 "that node does not have it",
-                "see what there is: raftctl member list; raftctl snapshot list",
+                advise("see what there is", "member list") + "; " + raftctl("snapshot list"),
             )
         case ErrorCode.COMPACTED:
             return NotFound(
                 message,
                 f"the first entry that is still there is {error.detail}",
-                f"read from there: raftctl log tail --from {error.detail}",
+                advise("read from there", "log tail --from", error.detail),
                 code="E_COMPACTED",
             )
         case ErrorCode.BAD_REQUEST:
@@ -180,7 +182,7 @@ def _refused(error: client.Refused) -> CommandError:
             return RefusedError(
                 message,
                 "the node's disk is full",
-                "free some space on it; see which disks are full: raftctl doctor",
+                advise("free some space on it; see which disks are full", "doctor"),
                 code="E_NO_SPACE",
             )
         case _:
@@ -190,19 +192,21 @@ def _refused(error: client.Refused) -> CommandError:
 
 def _checked(refusal: str, what: str, why: str) -> RefusedError:
     """Return the error for a request that a check of the node refused."""
-    next_step = _NEXT_STEPS.get(refusal, "look at the cluster: raftctl doctor")
+    next_step = _NEXT_STEPS.get(refusal, advise("look at the cluster", "doctor"))
     match refusal:
         case Refusal.QUORUM:
-            return RefusedError(what, why, "see who is up: raftctl status; bring a voter back first", code="E_QUORUM")
+            return RefusedError(
+                what, why, advise("see who is up", "status") + "; bring a voter back first", code="E_QUORUM"
+            )
         case Refusal.OTHER_CLUSTER:
             name = "--accept-quorum-loss takes the cluster's exact name"
             return RefusedError(what, "nothing was changed", name, code="E_QUORUM")
         case Refusal.UNKNOWN_MEMBER:
             needs = "before the first lock, TTL or transaction, the leader must know every member's version"
-            return RefusedError(what, f"{needs}; nothing was done", f"{why}; see: raftctl status -o wide")
+            return RefusedError(what, f"{needs}; nothing was done", advise(f"{why}; see", "status -o wide"))
         case Refusal.OLD_MEMBER:
             needs = "the command needs a version that all members know; nothing was done"
-            return RefusedError(what, needs, f"{why}; see: raftctl status -o wide")
+            return RefusedError(what, needs, advise(f"{why}; see", "status -o wide"))
         case Refusal.NOT_CAUGHT_UP:
             return NotCaughtUpError(what, why, next_step)
         case _:

@@ -27,8 +27,8 @@ from raftctl.local.credentials import TOKEN_FILE
 from raftctl.local.whole_file import Write, locked, whole_directory, whole_file
 from raftnode.config import paths
 from raftnode.config.access_file import ACCESS_FILE, AccessList
+from raftnode.config.advice import advise, raftctl
 from raftnode.config.errors import CommandError, ConditionFalse, RefusedError, UsageError, permission_denied
-from raftnode.config.text import quote
 from raftnode.wire.files import decode_text, open_regular, read_limited
 from raftnode.wire.identity import CLIENT, NODE, Caller, Identity
 from raftnode.wire.tls import CA_FILE, Certificate, Credentials, CredentialsError, TlsError
@@ -51,7 +51,7 @@ class Pki:
         self.key_file = self.directory / KEY_FILE
         self.next_key_file = self.directory / NEXT_KEY_FILE
         self.access_file = self.directory / ACCESS_FILE
-        self.option = f"--pki {quote(self.directory)}"
+        self.option = ("--pki", self.directory)
         """The option that names this directory in a command."""
         self._damaged: dict[Path, TlsError | UsageError] = {}
         """The files of certificates that could not be read, and why."""
@@ -81,7 +81,7 @@ class Pki:
             raise RefusedError(
                 f"the authority in {self.directory} has expired",
                 "no node accepts what it signs",
-                f"replace it while the nodes still accept each other: raftctl tls init --rotate trust {self.option}",
+                advise("replace it while the nodes still accept each other", "tls init --rotate trust", *self.option),
                 code="E_TLS_EXPIRED",
             )
         return signer
@@ -138,11 +138,11 @@ class Pki:
             return first
         advice = f"restore it, or move {path.parent} out of {self.directory}, then: "
         if path.parent.name == ISSUED:
-            advice = f"restore it; its name is the serial number: raftctl tls revoke {quote(path.stem)} {self.option}"
+            advice = advise("restore it; its name is the serial number", "tls revoke", path.stem, *self.option)
         elif path.stem == CLIENT:
-            advice += f"raftctl tls client {quote(path.parent.name)} --role ROLE {self.option}"
+            advice += raftctl("tls client", path.parent.name, "--role", "ROLE", *self.option)
         else:
-            advice += f"raftctl tls node {quote(path.parent.name)} {self.option}"
+            advice += raftctl("tls node", path.parent.name, *self.option)
         reasons = "; ".join(dict.fromkeys(e.reason if isinstance(e, TlsError) else e.why for e in found.values()))
         return ConditionFalse(f"cannot use {', '.join(map(str, found))}", reasons, advice, code="E_DAMAGED")
 
@@ -289,8 +289,8 @@ class Pki:
                 raise UsageError(
                     f"there is no authority in {self.directory}",
                     f"{path} does not exist",
-                    "name its directory with --pki DIR, or its cluster with -f DIR/cluster.toml; "
-                    "if the cluster has no authority yet: raftctl tls init -f cluster.toml",
+                    "name its directory with --pki DIR, or its cluster with -f DIR/cluster.toml; if the cluster has no "
+                    "authority yet: " + raftctl("tls init -f cluster.toml"),
                     code="E_TLS_FILES",
                 ) from error
             raise _unusable(path, "it does not exist; make certificates on the machine that has the key") from error
@@ -326,7 +326,7 @@ def trust(pki: Pki, *, dry_run: bool) -> bool:
         raise RefusedError(
             "the last change of the authority is not finished",
             f"{pki.authorities_file} still has the former one",
-            f"end it: raftctl tls init --rotate forget {pki.option}",
+            advise("end it", "tls init --rotate forget", *pki.option),
         )
     if dry_run:
         return changed
@@ -346,7 +346,7 @@ def sign(pki: Pki, *, dry_run: bool) -> bool:
         raise UsageError(
             "there is no other authority to sign with",
             f"{pki.authorities_file} has one certificate",
-            f"make it first: raftctl tls init --rotate trust {pki.option}",
+            advise("make it first", "tls init --rotate trust", *pki.option),
         )
     if not dry_run:
         os.replace(pki.next_key_file, pki.key_file)
@@ -360,7 +360,7 @@ def forget(pki: Pki, *, dry_run: bool) -> bool:
         raise RefusedError(
             "the next authority does not sign yet",
             "only the one that signs would be trusted, and the next one would be lost",
-            f"switch to it: raftctl tls init --rotate sign {pki.option}",
+            advise("switch to it", "tls init --rotate sign", *pki.option),
         )
     own = signer.certificate.issuer
     late = [name for name, found in pki.current.items() if found.issuer != own and pki.is_valid(found)]
@@ -371,9 +371,9 @@ def forget(pki: Pki, *, dry_run: bool) -> bool:
         raise RefusedError(
             "the former authority is still needed",
             f"it signed the certificates of {', '.join(late)}",
-            f"renew them: raftctl tls renew {' '.join(map(quote, late))} {pki.option}; "
-            "if one of them is gone for good, revoke it instead: "
-            f"raftctl tls revoke {quote(late[0]) if len(late) == 1 else 'NAME'} {pki.option}",
+            advise("renew them", "tls renew", *late, *pki.option)
+            + "; if one of them is gone for good, revoke it instead: "
+            + raftctl("tls revoke", late[0] if len(late) == 1 else "NAME", *pki.option),
         )
     changed = len(pki.authorities) > 1
     if dry_run:

@@ -29,6 +29,7 @@ from raftctl.bundle.format import (
 )
 from raftctl.inspect.altered import Passage, compressed, copied_as_text, unused
 from raftctl.local.whole_file import Write, cannot_read
+from raftnode.config.advice import advise
 from raftnode.config.errors import ConditionFalse
 from raftnode.config.text import quote_path
 
@@ -232,7 +233,7 @@ class BundleReader:
         error = ConditionFalse(
             f"{self.path} is damaged: {where}",
             reason,
-            "use another copy, or make a new bundle: raftctl bundle create FILE",
+            advise("use another copy, or make a new bundle", "bundle create FILE"),
             code="E_DAMAGED",
         )
         return copied_as_text(error, self.path) if self._passage().is_text else error
@@ -271,5 +272,5 @@ class BundleReader:
 
     def _no_bundle(self, reason: str) -> ConditionFalse:
         return ConditionFalse(
-            f"{self.path} is not a bundle", reason, "make one: raftctl bundle create FILE", code="E_NOT_A_BUNDLE"
+            f"{self.path} is not a bundle", reason, advise("make one", "bundle create FILE"), code="E_NOT_A_BUNDLE"
         )

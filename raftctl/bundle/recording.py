@@ -35,6 +35,7 @@ from raftnode.client.fanout import Answers, Round
 from raftnode.client.guard import ClusterGuard
 from raftnode.client.long_poll import LongPoll
 from raftnode.client.transport import Deadline
+from raftnode.config.advice import advise
 from raftnode.config.errors import NotFound
 from raftnode.wire import client as wire
 from raftnode.wire.client import ErrorCode, EventRecord, Failed, LogEntryView, Request
@@ -107,7 +108,7 @@ class RecordedNode:
         return NotFound(
             f"the bundle has no {what} of {self._node.name}",
             reason,
-            "name another member with --node, or make a new bundle: raftctl bundle create FILE",
+            advise("name another member with --node, or make a new bundle", "bundle create FILE"),
         )
 
     # Events.

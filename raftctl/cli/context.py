@@ -3,9 +3,10 @@
 import gc
 import os
 import time
-from collections.abc import Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from functools import cached_property
+from itertools import takewhile
 from typing import TYPE_CHECKING, Any, Final
 
 from raftctl.cli.command import BUNDLE_PARAM, CONNECT_PARAMS, Arg, Command, check_bundle_option
@@ -25,6 +26,7 @@ from raftctl.local.contexts import (
     missing_config,
 )
 from raftctl.output.output import Output, note, wipe_progress
+from raftnode.config.advice import Advice, Arguments, advise, raftctl, render
 from raftnode.config.errors import CommandError, UsageError, access_error
 from raftnode.config.text import quote
 from raftnode.config.values import format_duration
@@ -117,7 +119,7 @@ class CommandContext:
         )
 
     def context_advice(self, error: CommandError) -> str:
-        """Return the advice for a context that does not fit the nodes, to put before other advice; "" if it may fit."""
+        """Return the advice for a context that does not fit the nodes; "" if it may fit."""
         from raftnode.client.errors import WrongCluster
 
         cause = error.__cause__
@@ -125,13 +127,15 @@ class CommandContext:
             return ""
         place = self.place
         owner = place.context or current_context(self.source.endpoints)[0]
-        change = f"raftctl context set {quote(owner)}"
         if isinstance(cause, WrongCluster):
             own_id = owner and not self.common["cluster_id"] and self.source.cluster_id
             if place.context and cause.is_mixed and not self.source.cluster_id:
                 (_, most), _ = max(cause.found.items(), key=lambda found: len(found[1]))
-                return f"if context {owner} means cluster {most}, save that: {change} --cluster-id {quote(most)}; or "
-            return f"if its cluster was made anew, forget the id: {change} --cluster-id ''; or " if own_id else ""
+                return advise(
+                    f"if context {owner} means cluster {most}, save that", "context set", owner, "--cluster-id", most
+                )
+            forget = advise("if its cluster was made anew, forget the id", "context set", owner, "--cluster-id", "")
+            return forget if own_id else ""
         if error.code == "E_TLS_FILES" and not os.path.isdir(self.source.credentials):
             # A misspelled directory should be corrected. Another context may have other rights.
             return ""
@@ -143,9 +147,9 @@ class CommandContext:
             use = f"use --context {quote(fitting[0])} {'instead of --credentials' if given else 'for this command'}"
             if given and fitting[0] == owner:
                 use = "leave out --credentials"
-            return f"context {fitting[0]} {has} credentials for this address: {use}; or "
+            return f"context {fitting[0]} {has} credentials for this address: {use}"
         if plain and owner and not (given or from_environment):
-            return f"context {owner} has them: {change} --credentials ''; or "
+            return advise(f"context {owner} has them", "context set", owner, "--credentials", "")
         return ""
 
     def save_cluster_id(self, cluster_id: str) -> None:
@@ -166,7 +170,7 @@ class CommandContext:
         except CommandError as error:
             self.note(
                 f"context {name} has no cluster id, and it could not be saved: {error.what}: {error.why}",
-                f"save it: raftctl context set {quote(name)} --cluster-id {quote(cluster_id)}",
+                advise("save it", "context set", name, "--cluster-id", cluster_id),
             )
 
     @property
@@ -185,10 +189,8 @@ class CommandContext:
 
         former, members = former_members(self.source.endpoints, self._cluster.asked)
         if former:
-            self.note(
-                f"context {name} still names {', '.join(former)}, and no member is there; update it: "
-                f"raftctl context set {quote(name)} -e {quote(','.join(members))}"
-            )
+            reason = f"context {name} still names {', '.join(former)}, and no member is there; update it"
+            self.note(advise(reason, "context set", name, "-e", ",".join(members)))
 
     def warn_of_contexts(self) -> None:
         """Warn about parts of the contexts file without effect. Called once, by commands that depend on the file."""
@@ -216,7 +218,7 @@ class CommandContext:
         from raftctl.local.credentials import load_credentials
 
         trust = load_credentials(self.source.credentials, self.source.token_file)
-        trust.on_expired = lambda warning: self.note(self.with_authority(warning))
+        trust.on_expired = self.note
         return trust
 
     @property
@@ -274,12 +276,12 @@ class CommandContext:
         """Warn about endpoints that are left out, once per command."""
         if text != self._strangers:
             self._strangers = text
-            self.note(text if self.command.path == "doctor" else f"{text}; see why: raftctl doctor")
+            self.note(text if self.command.path == "doctor" else advise(f"{text}; see why", "doctor"))
 
     def note(self, *lines: str) -> None:
         """Print a message on standard error, unless the output is for programs."""
         if not self.output.structured:
-            note(*map(self.to_paste, lines))
+            note(*map(self.render, lines))
 
     def changed(self, changes: bool, text: str = "", would: str = "", **fields: Any) -> tuple[dict[str, Any], str]:
         """Return the result of a change, or of its dry run, as JSON with these fields and as a line.
@@ -293,8 +295,8 @@ class CommandContext:
         said = (would,) if would else (f"would change: {word}", text)
         return record, "  ".join(filter(None, ("changed: false", *said)))
 
-    def again(self, **changes: Any) -> str:
-        """Return this command for pasting, with some values changed. `to_paste` adds the cluster's options."""
+    def again(self, **changes: Any) -> Advice:
+        """Return this command, with some values changed. `render()` adds the cluster's options."""
         options: list[str] = []
         arguments: list[str] = []
         program: list[str] = []
@@ -314,42 +316,41 @@ class CommandContext:
             else:
                 options += [word for text in texts for word in (param.declaration.names[-1], text)]
         dashes = ["--"] if any(text.startswith("-") and text != "-" for text in arguments) else []
-        return " ".join(["raftctl", self.command.path, *map(quote, (*options, *dashes, *arguments, *program))])
+        return raftctl(self.command.path, *options, *dashes, *arguments, *program)
 
-    def to_paste(self, text: str) -> str:
-        """Add options to the raftctl commands in a message, so that they talk to the same cluster as this one."""
-        if "raftctl " not in text or not any(map(self.common.get, _SHOWN_OPTIONS)):
-            return text
+    def render(self, text: str) -> str:
+        """Return a message to print: its commands ask the same cluster as this one, and name the known authority."""
+        return render(text, self._complete)
+
+    def _complete(self, arguments: Arguments) -> Arguments:
+        """Return the arguments of an advised command with the options that it needs here."""
         from raftctl.cli import registry
-        from raftctl.output.pasting import has_option, with_options
 
-        def choose(words: Sequence[str]) -> list[str]:
-            found = registry.find(words)
-            if found is None or has_option(words, "--data-dir"):
-                return []
-            command = registry.load(found[0])
-            taken = {param.name for param in command.params}
-            # Every command that asks a cluster accepts --context.
-            if "context" not in taken:
-                return []
-            # The authority may be on another machine, which has other paths and contexts.
-            if command.path in _ISSUING and not (command.from_file and (self.authority or "pki" in self._values)):
-                return []
+        found = registry.find(arguments)
+        assert found is not None, "advice names a command"
+        path, given = found[0], set(takewhile(lambda word: word != "--", arguments))
+        names_cluster = any(map(self.common.get, _SHOWN_OPTIONS))
+        connection = self._connection_options(registry.load(path), given) if names_cluster else ()
+        pki = ("--pki", self.authority) if path in _ISSUING and self.authority and "--pki" not in given else ()
+        return (*connection, *arguments, *pki)
+
+    def _connection_options(self, command: Command, given: Collection[str]) -> Iterator[str]:
+        """Give the options with which `command` asks the same cluster as this one, except those that are `given`."""
+        taken = {param.name for param in command.params}
+        # Every command that asks a cluster accepts --context.
+        if "context" not in taken or "--data-dir" in given:
+            return
+        # The authority may be on another machine, which has other paths and contexts.
+        if command.path in _ISSUING and not (command.from_file and (self.authority or "pki" in self._values)):
+            return
+        if command.from_file:
+            taken -= self._from_file
+        if "-e" in given:
             # A command with other nodes may be for another cluster, but still for this user.
-            shown = ("credentials",) if has_option(words, "-e", "--endpoint") else tuple(_SHOWN_OPTIONS)
-            known = self._from_file if command.from_file else ()
-            return [
-                word
-                for name, option in _SHOWN_OPTIONS.items()
-                if self.common.get(name)
-                and name in shown
-                and name not in known
-                and name in taken
-                and not has_option(words, option)
-                for word in (option, ",".join(self.common[name]) if name == "endpoint" else self.common[name])
-            ]
-
-        return with_options(text, choose)
+            taken &= {"credentials"}
+        for name, option in _SHOWN_OPTIONS.items():
+            if name in taken and option not in given and (value := self.common.get(name)):
+                yield from (option, ",".join(value) if name == "endpoint" else value)
 
     @property
     def authority(self) -> str:
@@ -358,21 +359,9 @@ class CommandContext:
         pki = os.path.dirname(os.path.abspath(credentials)) if credentials else ""
         return pki if pki and os.path.exists(os.path.join(pki, "ca.key")) else ""
 
-    def with_authority(self, text: str) -> str:
-        """Return a message whose commands name the authority's directory, if it is known."""
-        if " tls " not in text or not (pki := self.authority):
-            return text
-        from raftctl.output.pasting import has_option, with_options
-
-        def choose(words: Sequence[str]) -> list[str]:
-            issues = len(words) > 2 and " ".join(words[:2]) in _ISSUING
-            return ["--pki", pki] if issues and not has_option(words, "--pki") else []
-
-        return with_options(text, choose, at_end=True)
-
     def at_authority(self, command: str) -> str:
         """Return the end of an advice: where to run a command that needs the authority, and the command."""
-        return f"{'' if self.authority else ', on the machine that has the authority'}: {self.with_authority(command)}"
+        return (": " if self.authority else ", on the machine that has the authority: ") + command
 
     def progress(self) -> "ProgressReporter":
         """Return the progress reporter: it updates one line on a terminal, else it prints a line every five seconds."""
@@ -394,8 +383,9 @@ def run_command(command: Command, values: dict[str, Any]) -> None:
         command.function(ctx, **own)
         ctx.offer_new_endpoints()
     except CommandError as error:
-        error.why = ctx.with_authority(error.why)
-        error.next_step = ctx.context_advice(error) + ctx.with_authority(ctx.to_paste(error.next_step))
+        if advice := ctx.context_advice(error):
+            error.next_step = advice + "; or " + error.next_step
+        error.why, error.next_step = ctx.render(error.why), ctx.render(error.next_step)
         raise
     except PermissionError as error:
         if error.filename is None:

@@ -22,8 +22,8 @@ from raftctl.output.report import Column, Json, Report, list_report
 from raftctl.output.text import escape_text
 from raftctl.view.cluster_view import find_one_member
 from raftctl.view.take import ROUND_S, take_details, take_view
+from raftnode.config.advice import advise, raftctl
 from raftnode.config.errors import CommandError, NotFound, UsageError
-from raftnode.config.text import quote
 
 NAME: Final = Arg("CONTEXT", "The context's name.")
 DRY_RUN: Final = Opt("--dry-run", "Say whether anything would change, and save nothing.")
@@ -84,7 +84,7 @@ def set_(
     """
     if not name.strip():
         raise UsageError(
-            "a context needs a name", f"{name!r} is none", "give one: raftctl context set NAME --endpoint HOST:PORT"
+            "a context needs a name", f"{name!r} is none", advise("give one", "context set NAME --endpoint HOST:PORT")
         )
     addresses = parse_endpoints(endpoint) if endpoint else ()
     credentials, token_file = (os.path.abspath(path) if path else path for path in (credentials, token_file))
@@ -94,7 +94,7 @@ def set_(
             raise UsageError(
                 "a context needs an endpoint",
                 "none was given",
-                f"raftctl context set {quote(name)} --endpoint HOST:PORT",
+                raftctl("context set", name, "--endpoint", "HOST:PORT"),
             )
         saved = EndpointSource(
             addresses or before.endpoints,
@@ -147,7 +147,7 @@ def delete(
                 contexts.current = ""
     _emit(ctx, "context.delete", name, changes=changed)
     if was_current and contexts.saved and not dry_run:
-        ctx.note("no context is current now; choose one: raftctl context use NAME")
+        ctx.note(advise("no context is current now; choose one", "context use NAME"))
 
 
 @command("context show")
@@ -164,7 +164,7 @@ def show(
     contexts = load_contexts(path)
     chosen = name or contexts.current
     if not chosen:
-        raise NotFound("no context is current", f"{path} names none", "choose one: raftctl context use NAME")
+        raise NotFound("no context is current", f"{path} names none", advise("choose one", "context use NAME"))
     saved = find_context(contexts, chosen, path)
     ctx.output.emit(
         Report(

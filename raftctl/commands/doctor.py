@@ -21,8 +21,9 @@ from raftctl.output.pasting import terminal_width, wrap
 from raftctl.view.certificates import present_access
 from raftctl.view.cluster_view import HEALTHY, View, headline
 from raftctl.view.take import UNKNOWN_DIR
+from raftnode.config.advice import advise
 from raftnode.config.errors import ConditionFalse, NoLeaderError, Unreachable, UsageError
-from raftnode.config.text import printable, quote
+from raftnode.config.text import printable
 
 DATA_DIRS: Final = Opt(
     "--data-dir",
@@ -95,10 +96,10 @@ def doctor(
     try:
         facts = ask_cluster(ctx, ask)
     except Unreachable as error:
-        here = [quote(n.data_path) for n in file.nodes if n.data_dir and os.path.isdir(n.data_dir)] if file else []
-        where = " --data-dir ".join(here or [UNKNOWN_DIR])
+        here = [n.data_path for n in file.nodes if n.data_dir and os.path.isdir(n.data_dir)] if file else []
+        where = [word for path in here or [UNKNOWN_DIR] for word in ("--data-dir", path)]
         place = "" if here else f", with its data directory in place of {UNKNOWN_DIR}"
-        error.next_step = f"see why, on the machine of a node{place}: raftctl doctor --data-dir {where}"
+        error.next_step = advise(f"see why, on the machine of a node{place}", "doctor", *where)
         raise
     found, view = diagnose(facts), facts.view
     _emit(ctx, headline(view), found)
@@ -110,10 +111,7 @@ def _emit(ctx: CommandContext, title: str, findings: Sequence[Finding]) -> None:
 
     For people, notes alone go to standard error: nothing is wrong, and standard output stays silent.
     """
-    ready = [
-        f._replace(next=ctx.with_authority(ctx.to_paste(f.next)), evidence=tuple(map(ctx.to_paste, f.evidence)))
-        for f in findings
-    ]
+    ready = [f._replace(next=ctx.render(f.next), evidence=tuple(map(ctx.render, f.evidence))) for f in findings]
     if worst(ready) is Severity.NOTE and ctx.output.format in ("table", "wide"):
         width = terminal_width(sys.stderr)
         for found in ready:
@@ -128,7 +126,7 @@ def _end(ctx: CommandContext, findings: Sequence[Finding], where: str, view: Vie
     if worst(findings) in (None, Severity.NOTE):
         return
     what = f"the check did not pass: {count_findings(findings)}"
-    advice = f"do what the first one says, then look again: {ctx.again()}"
+    advice = "do what the first one says, then look again: " + ctx.again()
     if view is None or (view.leader is not None and view.voters_up >= view.quorum):
         if view is not None and view.health == HEALTHY:
             where = "all members are up, but something else needs attention"

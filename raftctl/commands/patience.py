@@ -7,6 +7,7 @@ from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
 from raftctl.output.output import note
 from raftnode.client.blocking import pause
+from raftnode.config.advice import advise
 from raftnode.config.errors import CommandError, NoLeaderError, NotAllowedError, UnknownOutcomeError, Unreachable
 
 LONG_POLL_S: Final = 2.0
@@ -37,11 +38,11 @@ class Patience:
                 answer = call()
             except CommandError as error:
                 if not isinstance(error, AWAY):
-                    first = f"{error.next_step}; then " if isinstance(error, NotAllowedError) else ""
-                    error.next_step = f"{first}go on from there: {self._ctx.again(**position)}"
+                    first = error.next_step + "; then " if isinstance(error, NotAllowedError) else ""
+                    error.next_step = first + "go on from there: " + self._ctx.again(**position)
                     raise
                 if not away:
-                    note(self._ctx.to_paste(f"{error.what}; still trying. See who is up: raftctl status"))
+                    note(self._ctx.render(advise(f"{error.what}; still trying. See who is up", "status")))
                 away = True
                 self._cluster.pause(PAUSE_S)
             else:

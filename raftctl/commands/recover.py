@@ -27,6 +27,7 @@ from raftctl.local.cluster_files import is_surely_here
 from raftctl.local.processes import locked_by
 from raftctl.output.report import Column, Report, table_rows
 from raftctl.output.text import escape_text
+from raftnode.config.advice import advise, raftctl
 from raftnode.config.errors import NotFound, RefusedError
 from raftnode.config.settings import SettingsError
 from raftnode.wire.address import normal_address, parse_address, same_address
@@ -131,11 +132,11 @@ def recover(
             "no directory has anything to save",
             "; ".join(f"{s.data_dir}: {', '.join(s.reasons)}" for s in survivors),
             "look for other data directories of the cluster, or restore a backup: "
-            "raftctl snapshot restore BACKUP -f cluster.toml --name NODE",
+            + raftctl("snapshot restore BACKUP -f cluster.toml --name NODE"),
             code="E_EMPTY",
         )
     if voters is not None and not voters.quorum:
-        ctx.note("the new cluster gets a new id; then, for each context: raftctl context set NAME --cluster-id ''")
+        ctx.note(advise("the new cluster gets a new id; then, for each context", "context set NAME --cluster-id", ""))
         warnings = list(_moves(ranked))
         steps[:0] = (RescueStep(warning, ()) for warning in warnings)
         for warning in warnings:
@@ -184,7 +185,7 @@ def _steps(ordered: list[Survivor], voters: Voters, records: list[dict[str, Any]
         start = f"A quorum is here: {here}. Start them. Only if they cannot start, use what follows, without the #."
         moved = (
             "If they find no leader because their addresses have changed, stop them, tell each directory every new "
-            "address, and start them again: raftctl member update NAME --address HOST:PORT --data-dir DIR"
+            "address, and start them again: " + raftctl("member update NAME --address HOST:PORT --data-dir DIR")
         )
         return [RescueStep(start, ()), RescueStep(moved, ()), *rescue_steps(best, folder, time.time(), places, ordered)]
     return rescue_steps(best, folder, time.time(), places, ordered)

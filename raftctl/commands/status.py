@@ -11,6 +11,7 @@ from raftctl.output.report import Report
 from raftctl.output.text import positive_duration
 from raftctl.view.certificates import access_problem, client_problems, inherited_problem, present_access
 from raftctl.view.cluster_view import View, status_report, view_of
+from raftnode.config.advice import advise
 
 
 @command("status", connects=True, from_bundle=True, timeout=2.0)
@@ -105,7 +106,7 @@ def fetch(ctx: CommandContext) -> tuple[View, Report]:
     members = {m.id for m in view.members}
     for status in statuses:
         if view.leader is not None and status.node_id not in members:
-            ctx.note(f"warning: {status.node_name} was removed from the cluster, and still runs; see: raftctl doctor")
+            ctx.note(advise(f"warning: {status.node_name} was removed from the cluster, and still runs; see", "doctor"))
     return view, status_report(view, asked.reasons)
 
 
@@ -120,7 +121,7 @@ def show(ctx: CommandContext, fetched: tuple[View, Report], emit: Callable[[Repo
         if warning := inherited_problem(statuses):
             note(f"warning: {warning}")
         if (differing := access_problem(statuses, present_access(ctx.authority))) is not None:
-            ctx.note(ctx.with_authority(f"warning: {differing.text}"))
+            ctx.note("warning: " + differing.text)
         for problem in client_problems(statuses, ctx.now):
             if problem.subject != ctx.owner:
-                ctx.note(ctx.with_authority(f"warning: {problem.text}"))
+                ctx.note("warning: " + problem.text)

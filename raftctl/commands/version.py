@@ -44,7 +44,7 @@ def _nodes(ctx: CommandContext) -> list[dict[str, Any]]:
     except CommandError as error:
         ctx.note(f"the nodes' versions are not known: {error.what}: {error.why}")
         if advice := ctx.context_advice(error):
-            ctx.note(advice.removesuffix("; or "))
+            ctx.note(advice)
         return []
     members = max(statuses, key=lambda status: (status.configuration_index, status.term)).members
     # A removed node may still run. A node that has just joined has no list of members yet.

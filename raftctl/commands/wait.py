@@ -13,6 +13,7 @@ from raftctl.output.text import human_duration
 from raftctl.view.cluster_view import View, count_up, find_member
 from raftctl.view.problems import LEADER_UNREACHABLE
 from raftctl.view.take import ROUND_S, take_view
+from raftnode.config.advice import advise
 from raftnode.config.errors import CommandError, ConditionFalse, NoLeaderError, Unreachable, UsageError
 from raftnode.config.values import parse_whole
 from raftnode.wire.counted import counted
@@ -109,7 +110,7 @@ def _missing(view: View, conditions: list[Condition], timeout: float, *, leader:
     if not missing:
         return None
     kind = NoLeaderError if leader and _leader_missing(view) else ConditionFalse
-    return kind(f"still not true after {human_duration(timeout)}", "; ".join(missing), "look closer: raftctl status")
+    return kind(f"still not true after {human_duration(timeout)}", "; ".join(missing), advise("look closer", "status"))
 
 
 def build_conditions(
@@ -152,7 +153,7 @@ def build_conditions(
     if health is not None:
         conditions.append(lambda view: _health_differs(view, health))
     if not conditions:
-        raise UsageError("wait for what?", "no condition was given", "give one: raftctl wait --leader")
+        raise UsageError("wait for what?", "no condition was given", advise("give one", "wait --leader"))
     return conditions
 
 

@@ -8,7 +8,7 @@ from raftctl.incidents.fields import seconds_of
 from raftctl.output.text import human_duration
 from raftctl.view.damage import Damage, find_damage
 from raftctl.view.problems import DAMAGED, describe_damage
-from raftnode.config.text import quote
+from raftnode.config.advice import raftctl
 from raftnode.wire.counted import counted
 
 WARNING_S: Final = 86400.0
@@ -47,7 +47,7 @@ def find_recorded_damage(facts: Facts) -> Iterator[Finding]:
             yield _not_healing(facts, name, logs)
         elif snapshots:
             text = f"{name} has a damaged snapshot, and has not replaced it yet: {snapshots[-1].reason}"
-            again = f"raftctl snapshot trigger --node {quote(name)}"
+            again = raftctl("snapshot trigger --node", name)
             evidence = (f"if it is the newest snapshot, {name} cannot start again until it has taken another one",)
             yield Finding(Severity.WARNING, DAMAGED, name, text, again, evidence=evidence)
         else:
@@ -62,7 +62,7 @@ def _healing(name: str, reasons: Sequence[str]) -> Finding:
         f"{name} heals itself with a new snapshot; it first needs room on its disk, and a leader to commit its entries",
         f"if that does not end although {name} has both, {REPLACE}",
     )
-    wait = "raftctl wait --health healthy --timeout 5m"
+    wait = raftctl("wait --health healthy --timeout 5m")
     return Finding(Severity.CRITICAL, DAMAGED, name, text, wait, evidence=evidence)
 
 
@@ -74,7 +74,7 @@ def _not_healing(facts: Facts, name: str, logs: Sequence[Damage]) -> Finding:
         f"its version does not heal a log; if the next command still finds damage, {REPLACE}",
         f"if it finds none, {name} has compacted its log since; a restart is then safe, and ends this finding",
     )
-    verify = f"raftctl log verify --data-dir {quote(facts.data_dir(name))}"
+    verify = raftctl("log verify --data-dir", facts.data_dir(name))
     return Finding(Severity.CRITICAL, DAMAGED, name, text, verify, facts.machine_of(name), evidence)
 
 

@@ -28,9 +28,10 @@ from raftctl.inspect.survivors import DAMAGED, EMPTY, UNUSABLE, voters_of
 from raftctl.local.processes import locked_by
 from raftctl.output.text import format_bytes
 from raftnode.config import data_files
+from raftnode.config.advice import raftctl
 from raftnode.config.cluster_file import join_command, move_away
 from raftnode.config.errors import system_error
-from raftnode.config.text import quote, quote_path
+from raftnode.config.text import path_word, quote, quote_path
 from raftnode.config.values import rfc3339
 from raftnode.wire.address import same_address
 
@@ -88,7 +89,7 @@ def _copies(directories: Sequence[NodeDirectory]) -> Iterator[Finding]:
         key, path = (content.cluster_id, content.id), content.data_dir
         if content.id is not None and key in seen:
             text = f"{seen[key]} and {path} are both of {content.node}: never run both"
-            command = f"raftctl recover {quote_path(seen[key])} {quote_path(path)}"
+            command = raftctl("recover", path_word(seen[key]), path_word(path))
             yield Finding(Severity.CRITICAL, "identity.twice", _name(directory), text, command)
         seen.setdefault(key, path)
 
@@ -120,7 +121,7 @@ def _data(directory: NodeDirectory) -> Iterator[Finding]:
         yield Finding(Severity.CRITICAL, "directory.damaged", name, text, healing.command, evidence=evidence)
     elif content.state == DAMAGED:
         text = f"the data of {name} is damaged: {content.reasons[0]}"
-        verify = f"raftctl log verify --data-dir {quote(content.data_dir)}"
+        verify = raftctl("log verify --data-dir", content.data_dir)
         yield Finding(Severity.CRITICAL, "directory.damaged", name, text, verify, evidence=content.reasons[1:])
     if directory.settings_problem:
         text = f"{name} does not start with these settings: {directory.settings_problem}"
@@ -156,7 +157,7 @@ def _obstacle(directory: NodeDirectory) -> Iterator[Finding]:
     evidence = [*error.details, error.next_step]
     if error.code in TLS_ERRORS:
         evidence.append(AT_AUTHORITY)
-        command = f"raftctl tls node {quote(name)}"
+        command = raftctl("tls node", name)
     elif system_error(error) == errno.EADDRINUSE:
         command = "ss -ltnp"
     elif error.code in LISTEN_ERRORS:
@@ -171,7 +172,7 @@ def _obstacle(directory: NodeDirectory) -> Iterator[Finding]:
 
 def _certificate(directory: NodeDirectory, now: float) -> Iterator[Finding]:
     name, certificate = _name(directory), directory.certificate
-    renew = f"raftctl tls renew {quote(name)}"
+    renew = raftctl("tls renew", name)
     if directory.certificate_problem:
         text = f"the certificate of {name} cannot be used: {directory.certificate_problem}"
         is_revoked = directory.certificate_problem == REVOKED
@@ -220,5 +221,5 @@ def _run(directory: NodeDirectory) -> Iterator[Finding]:
     if directory.content.state == EMPTY:
         text = f"the log of {name} is empty: no leader has reached it yet, or its data was deleted"
         yield Finding(
-            Severity.NOTE, "directory.empty", name, text, run if process.process is None else "raftctl status"
+            Severity.NOTE, "directory.empty", name, text, run if process.process is None else raftctl("status")
         )

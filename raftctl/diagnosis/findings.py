@@ -15,6 +15,7 @@ from raftctl.output.report import Report
 from raftctl.view.cluster_view import Member, View
 from raftctl.view.take import UNKNOWN_DIR, UNKNOWN_TLS_DIR, Described, known_directories, known_tls_directories
 from raftnode.config import data_files
+from raftnode.config.advice import raftctl
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.text import printable, quote, quote_path
 from raftnode.wire.client import EventRecord, NodeStatus
@@ -33,19 +34,19 @@ AT_AUTHORITY: Final = (
 def renew_before_joining(name: str) -> str:
     """Return the advice for a removed node with a certificate, which `member remove` advises to revoke."""
     return (
-        "if somebody revoked its certificate, that was on purpose: first ask why; if its machine can be trusted, make "
-        f"a new one on the machine that has the authority: raftctl tls renew {quote(name)}"
+        "if somebody revoked its certificate, that was on purpose: first ask why; if its machine can be "
+        "trusted, make a new one on the machine that has the authority: " + raftctl("tls renew", name)
     )
 
 
 def about_revocation(name: str) -> tuple[str, tuple[str, ...]]:
     """Return the next command and the evidence for a revoked node. A new certificate would undo the revocation."""
-    return "raftctl member list", (
+    return raftctl("member list"), (
         f"somebody revoked the certificate on purpose: ask why, and see whether {name} is still a member; run the next "
         "command on an administrator's machine",
         f"if {name} was removed, stop it, and do not start it again",
-        "only if it is a member and its machine can be trusted, give it full access again, on the machine that has the "
-        f"authority: raftctl tls renew {quote(name)}",
+        "only if it is a member and its machine can be trusted, give it full access again, on the machine that "
+        "has the authority: " + raftctl("tls renew", name),
     )
 
 

@@ -10,9 +10,11 @@ from typing import Final
 
 from raftctl.diagnosis.findings import MANUAL, MANUAL_PAGE, Facts, Finding, Severity, by_urgency, find_large_files
 from raftctl.output.text import human_duration
+from raftctl.view.certificates import ROTATE
 from raftctl.view.cluster_view import CUT_OFF, DOWN, FOREIGN, FULL, Member, foreign_options
 from raftctl.view.problems import COPIED, DAMAGED, REPLACED, SETTLED_MS, Problem, reach_table, replaced_data
 from raftctl.view.take import UNKNOWN_DIR
+from raftnode.config.advice import advise, raftctl
 from raftnode.config.cluster_file import join_command, move_away
 from raftnode.config.text import quote
 from raftnode.config.values import rfc3339
@@ -85,10 +87,8 @@ def find_moved_members(facts: Facts) -> Iterator[Finding]:
         return
     places = ", ".join(f"{m.name} answers at {facts.elsewhere[m.name]}, not at {m.address}" for m in found)
     directories = dict.fromkeys(facts.data_dir(m.name) for m in facts.view.members)
-    told = " ".join(f"--data-dir {quote(directory)}" for directory in directories)
-    commands = (
-        f"raftctl member update {quote(m.name)} --address {quote(facts.elsewhere[m.name])} {told}" for m in found
-    )
+    told = [word for directory in directories for word in ("--data-dir", directory)]
+    commands = (raftctl("member update", m.name, "--address", facts.elsewhere[m.name], *told) for m in found)
     where = "here" if facts.is_on_one_machine else "on the machine of each, with its own data directory"
     yield Finding(
         Severity.CRITICAL,
@@ -127,7 +127,7 @@ def cluster_findings(facts: Facts) -> Iterator[Finding]:
         elif missing and problem.code == "quorum.lost":
             command, on = _way_out(facts, missing[0], missing[0].state)
         else:
-            command, on = "raftctl events explain --since 10m", ""
+            command, on = raftctl("events explain --since 10m"), ""
         yield Finding(Severity.CRITICAL, problem.code, "", problem.text, command, on, tuple(evidence))
 
 
@@ -135,7 +135,7 @@ def _copy_finding(facts: Facts, problem: Problem) -> Finding:
     """Return the finding for a member that two processes run as, with the command that stops the copy."""
     name, member = problem.subject, facts.member(problem.subject)
     assert member is not None, "the problem names a member"
-    text, _, advice = problem.text.partition("; ")
+    text, advice = problem.fact, problem.advice
     home = parse_address(member.address)[0], facts.data_dir(name)
     places = next((n.details.copies[member.id] for n in facts.nodes.values() if member.id in n.details.copies), [])
     away = [place for place in places if place.host != home[0]]
@@ -157,12 +157,9 @@ def _file_finding(facts: Facts, problem: Problem) -> Finding:
     name = problem.subject
     if problem.code == "reload.failed":
         return Finding(severity, problem.code, name, problem.text, *_check_settings(facts, name))
-    # The rest of the text is the command that `status` suggests.
-    text, _, _ = problem.text.partition("; ")
-    command = f"raftctl tls renew {quote(name)}" if name else "raftctl tls init --rotate trust"
     there = f"{quote(facts.tls_dir(name))} on the machine of {name}" if name else "all nodes and clients"
     evidence = (f"then copy the new files, whose place it prints, to {there}; no restart is needed",)
-    return Finding(severity, problem.code, name, text, command, evidence=evidence)
+    return Finding(severity, problem.code, name, problem.fact, problem.command or ROTATE, evidence=evidence)
 
 
 def _check_settings(facts: Facts, name: str) -> tuple[str, str]:
@@ -198,11 +195,11 @@ def _finding(facts: Facts, name: str, problems: Sequence[Problem]) -> Finding:
         # `raftnode join` leaves no trace on the members.
         evidence.append(f"if it has not joined yet, first run on its machine: {_join(facts, member)}")
         if facts.view.leader is not None and facts.view.leader.tls is not None and facts.view.leader.tls.until:
-            evidence.insert(0, f"its certificate must be there first: raftctl tls node {quote(name)}")
+            evidence.insert(0, advise("its certificate must be there first", "tls node", name))
         if member.address not in facts.not_listening:
             text += f": {_why_down(facts, member)}"
-            examine = f"raftctl doctor --data-dir {quote(facts.data_dir(name))}"
-            evidence.append(f"if it runs already, it may be cut off; see on its machine: {examine}")
+            examine = raftctl("doctor --data-dir", facts.data_dir(name))
+            evidence.append("if it runs already, it may be cut off; see on its machine: " + examine)
     elif word == "down" and member.has_run:
         text += f": {_why_down(facts, member)}"
         if member.drained:
@@ -223,7 +220,7 @@ def _finding(facts: Facts, name: str, problems: Sequence[Problem]) -> Finding:
     is_certain = facts.view.voters_up >= facts.view.quorum and not _is_displaced(facts, member)
     if word == "foreign":
         evidence.append(
-            f"the node there has data of another cluster; see whose: raftctl status {foreign_options([member])}"
+            advise("the node there has data of another cluster; see whose", "status", *foreign_options([member]))
         )
         if _is_displaced(facts, member):
             evidence.append(
@@ -264,13 +261,13 @@ def _if_it_is_gone(facts: Facts, member: Member) -> Iterator[str]:
         return
     gone = f"if the machine of {member.name} is gone for good"
     if member.kind != "voter":
-        yield f"{gone}, remove the member: raftctl member remove {quote(member.name)}"
+        yield advise(f"{gone}, remove the member", "member remove", member.name)
         return
     names = (f"n{number}" for number in count(max(m.id for m in view.members) + 1))
     new = next(free for free in names if facts.member(free) is None)
     yield (
         f"{gone}, replace the member, with the new machine's address in place of HOST:PORT: "
-        f"raftctl member replace {quote(member.name)} {quote(new)} --address HOST:PORT"
+        + raftctl("member replace", member.name, new, "--address", "HOST:PORT")
     )
     yield f"that command says how to start {new}; see also REPLACE A NODE in {MANUAL_PAGE}"
 
@@ -327,7 +324,7 @@ def _replace(facts: Facts, member: Member) -> tuple[str, str]:
     """
     view = facts.view
     if view.voters_up >= view.quorum:
-        return f"raftctl member remove {quote(member.name)}", ""
+        return raftctl("member remove", member.name), ""
     other = next((m for m in _may_come_back(facts) if m is not member), None)
     return _save_the_rest(facts) if other is None else _start(facts, other)
 
@@ -350,7 +347,7 @@ def _save_the_rest(facts: Facts) -> tuple[str, str]:
     directories = dict.fromkeys(facts.data_dir(m.name) for m, _ in running if facts.machine_of(m.name) in machines)
     if len(machines) != 1 or UNKNOWN_DIR in directories:
         return MANUAL, ""
-    return f"raftctl recover {' '.join(map(quote, directories))}", machines.pop()
+    return raftctl("recover", *directories), machines.pop()
 
 
 def _replace_foreign(facts: Facts, member: Member) -> tuple[str, str]:
@@ -362,11 +359,11 @@ def _replace_foreign(facts: Facts, member: Member) -> tuple[str, str]:
 
 def _ask_the_others(facts: Facts, member: Member) -> tuple[str, str]:
     """Ask the cluster of the other machines how to bring this member back."""
-    return f"raftctl doctor {foreign_options([m for m in facts.view.members if m.state == FOREIGN])}", ""
+    return raftctl("doctor", *foreign_options([m for m in facts.view.members if m.state == FOREIGN])), ""
 
 
 def _ask_who_is_there(facts: Facts, member: Member) -> tuple[str, str]:
-    return f"raftctl status {foreign_options([member])}", ""
+    return raftctl("status", *foreign_options([member])), ""
 
 
 def _find_what_fills_the_disk(facts: Facts, member: Member) -> tuple[str, str]:
@@ -379,10 +376,10 @@ def _start(facts: Facts, member: Member) -> tuple[str, str]:
     A running node may listen elsewhere, or its events may explain the problem. If its process is not visible from here,
     examine its machine: a refused connection does not show that the node has ended.
     """
-    on, directory = facts.machine_of(member.name), quote(facts.data_dir(member.name))
+    on, directory = facts.machine_of(member.name), facts.data_dir(member.name)
     process = facts.processes.get(member.name)
     if process is None and not member.has_run:
-        return f"raftnode run --data-dir {directory}", on
+        return f"raftnode run --data-dir {quote(directory)}", on
     if process is not None and process.is_stopped:
         return f"kill -CONT {process.process}", on
     if process is not None and process.damage:
@@ -393,11 +390,11 @@ def _start(facts: Facts, member: Member) -> tuple[str, str]:
         if member.address in facts.not_listening:
             return _check_connections(facts, member)
         if member.address in facts.unreached:
-            return f"raftctl doctor --data-dir {directory}", on
-        return f"raftctl events explain --data-dir {directory}", on
+            return raftctl("doctor --data-dir", directory), on
+        return raftctl("events explain --data-dir", directory), on
     if process is not None:
-        return f"raftnode run --data-dir {directory}", on
-    return f"raftctl doctor --data-dir {directory}", on
+        return f"raftnode run --data-dir {quote(directory)}", on
+    return raftctl("doctor --data-dir", directory), on
 
 
 def _check_connections(facts: Facts, member: Member) -> tuple[str, str]:
@@ -406,16 +403,15 @@ def _check_connections(facts: Facts, member: Member) -> tuple[str, str]:
     unable = [status for status in statuses if member.id in status.cannot_dial]
     if address := _right_address(facts, member):
         # The leader makes the change itself, so the command must ask it at its real address.
-        reach = f" -e {quote(address)}" if member.role == "leader" else ""
-        return f"raftctl member update {quote(member.name)} --address {quote(address)}{reach}", ""
+        reach = ("-e", address) if member.role == "leader" else ()
+        return raftctl("member update", member.name, "--address", address, *reach), ""
     if not unable or len(unable) == len(statuses) > 1:
         # Its machine has its addresses, its settings and the node's own status.
-        return f"raftctl doctor --data-dir {quote(facts.data_dir(member.name))}", facts.machine_of(member.name)
+        return raftctl("doctor --data-dir", facts.data_dir(member.name)), facts.machine_of(member.name)
     one = unable[0]
-    used = ""
-    if one.tls is not None and one.tls.until:
-        used = f" --credentials {quote(facts.tls_dir(one.node_name))}"
-    return f"raftctl status -e {quote(member.address)}{used}", facts.machine_of(one.node_name)
+    has_certificate = one.tls is not None and one.tls.until
+    used = ("--credentials", facts.tls_dir(one.node_name)) if has_certificate else ()
+    return raftctl("status -e", member.address, *used), facts.machine_of(one.node_name)
 
 
 def _right_address(facts: Facts, member: Member) -> str:
@@ -438,7 +434,7 @@ def _find_who_answers(facts: Facts, member: Member) -> tuple[str, str]:
     on, process = facts.machine_of(member.name), facts.processes.get(member.name)
     if process is not None and process.process is None:
         return _find_listener(facts, member)
-    return f"raftctl doctor --data-dir {quote(facts.data_dir(member.name))}", on
+    return raftctl("doctor --data-dir", facts.data_dir(member.name)), on
 
 
 def _find_listener(facts: Facts, member: Member) -> tuple[str, str]:
@@ -463,12 +459,12 @@ def _ping(member: Member) -> str:
 
 
 def _wait(facts: Facts, member: Member) -> tuple[str, str]:
-    return "raftctl wait --health healthy --timeout 1m", ""
+    return raftctl("wait --health healthy --timeout 1m"), ""
 
 
 def _look_at_events(facts: Facts, member: Member) -> tuple[str, str]:
-    node = "" if member.status is None else f" --node {quote(member.name)}"
-    return f"raftctl events explain --since 10m{node}", ""
+    node = () if member.status is None else ("--node", member.name)
+    return raftctl("events explain --since 10m", *node), ""
 
 
 _WAYS: Final[Mapping[str, Callable[[Facts, Member], tuple[str, str]]]] = {

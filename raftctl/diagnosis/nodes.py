@@ -6,6 +6,7 @@ from typing import Final
 from raftctl.diagnosis.findings import Facts, Finding, Severity, find_large_files, usual_clock
 from raftctl.output.text import format_bytes, human_duration
 from raftctl.view.cluster_view import FULL
+from raftnode.config.advice import raftctl
 from raftnode.config.text import quote
 from raftnode.config.values import parse_duration, rfc3339
 from raftnode.wire.details import Durations, NodeDetails
@@ -182,7 +183,7 @@ def find_versions(facts: Facts) -> Iterator[Finding]:
     if len(versions) > 1:
         told = "; ".join(f"{version} on {', '.join(names)}" for version, names in sorted(versions.items()))
         text = f"the nodes run {len(versions)} versions: {told}"
-        yield Finding(Severity.WARNING, "version.mixed", "", text, "raftctl status -o wide")
+        yield Finding(Severity.WARNING, "version.mixed", "", text, raftctl("status -o wide"))
 
 
 def find_undescribed(facts: Facts) -> Iterator[Finding]:
@@ -192,7 +193,7 @@ def find_undescribed(facts: Facts) -> Iterator[Finding]:
         nodes.setdefault(reason, []).append(name)
     for reason, names in nodes.items():
         # A node of another version may not know the request, and a busy node may answer too late.
-        next_step = "raftctl whoami" if facts.is_denied else "raftctl status -o wide"
+        next_step = raftctl("whoami") if facts.is_denied else raftctl("status -o wide")
         why, _, command = reason.rpartition(": ")
         if command.startswith("raftctl "):
             # If a node denies the request, its error has the command that grants the right.

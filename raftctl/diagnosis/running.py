@@ -36,6 +36,7 @@ from raftctl.view.take import Described
 from raftnode.client.fanout import ask_all
 from raftnode.client.transport import Deadline
 from raftnode.config import data_files
+from raftnode.config.advice import Arguments, advise, raftctl, render
 from raftnode.config.cluster_file import join_command, move_away
 from raftnode.config.errors import CommandError, system_error
 from raftnode.config.text import quote
@@ -276,7 +277,7 @@ def diagnose_running(directory: NodeDirectory, node: RunningNode) -> Iterator[Fi
         large = find_large_files(process.data_dir)
         yield Finding(Severity.CRITICAL, "disk.full", status.node_name, text, large, status.node_name)
     for damaged in find_damaged_files(Facts(time.time(), build_view([status]))):
-        yield damaged._replace(next=f"{damaged.next} -e {quote(node.address)}{_with(node)}")
+        yield damaged._replace(next=render(damaged.next, lambda words: (*words, "-e", node.address, *_with(node))))
     if node.copied_on:
         text = describe_copies(status.node_name, node.copied_on)
         yield Finding(
@@ -314,7 +315,7 @@ def address_taken(directory: NodeDirectory, occupant: RunningNode) -> Finding:
         f"if that node has replaced this one, as after a recovery, never start a node on {content.data_dir} again",
         f"otherwise stop that node, or set node.listen in {data_files.SETTINGS}",
     )
-    look = f"raftctl status -e {quote(occupant.address)}{_with(occupant)}"
+    look = raftctl("status -e", occupant.address, *_with(occupant))
     return Finding(Severity.CRITICAL, "address.taken", name, text, look, evidence=evidence)
 
 
@@ -335,12 +336,12 @@ def _silent(directory: NodeDirectory, process: NodeProcess, node: RunningNode) -
         text = f"{name} listens at {node.address}, and this machine does not have that address any more"
         evidence = (
             _listen_at(new),
-            f"then tell the others: raftctl member update {quote(name)} --address {quote(new)}{reach}",
+            advise("then tell the others", "member update", name, "--address", new, *reach),
             f"the whole way: MOVE A NODE TO ANOTHER ADDRESS in {MANUAL_PAGE}",
         )
         edit = edit_settings(process.data_dir)
         return Finding(Severity.CRITICAL, "address.gone", name, text, edit, name, evidence)
-    look = f"raftctl status -e {quote(node.address)}{_with(node)}"
+    look = raftctl("status -e", node.address, *_with(node))
     return Finding(Severity.WARNING, "node.silent", name, text, look, name, (looked,))
 
 
@@ -349,8 +350,8 @@ def _other_voters(directory: NodeDirectory, process: NodeProcess) -> list[str]:
     return [voter.address for voter in members if voter.id != process.node_id and voter.address]
 
 
-def _at(addresses: Sequence[str]) -> str:
-    return f" -e {quote(','.join(addresses))}" if addresses else ""
+def _at(addresses: Sequence[str]) -> Arguments:
+    return ("-e", ",".join(addresses)) if addresses else ()
 
 
 def _refusals(process: NodeProcess, node: RunningNode, status: NodeStatus) -> Iterator[Finding]:
@@ -372,7 +373,7 @@ def _refusals(process: NodeProcess, node: RunningNode, status: NodeStatus) -> It
             address = _right_address(process, node) if node.unreachable else node.known_address
             join = join_command(others, name, address or "HOST:PORT", Path(process.data_dir))
             evidence = (f"then stop it and move its data away: {move_away(Path(process.data_dir))}", f"then: {join}")
-            command = f"raftctl member remove {quote(name)}{_reach(node)}"
+            command = raftctl("member remove", name, *_reach(node))
             if code == REJECT_REMOVED:
                 command = f"kill {process.process}"
         elif code in (REJECT_TLS_EXPIRED, REJECT_TLS_NOT_YET):
@@ -385,25 +386,25 @@ def _refusals(process: NodeProcess, node: RunningNode, status: NodeStatus) -> It
             if sum(dial_refusal(status, m.id) in DISTRUST for m in node.others) == 1:
                 suspects.append(names)
                 evidence = (f"the wrong certificate may be that of {name} or of {names}", AT_AUTHORITY)
-            command = f"raftctl tls renew {' '.join(map(quote, suspects))}"
+            command = raftctl("tls renew", *suspects)
         else:
-            command = f"raftctl status -e {quote(members[0].address)}{_with(node)}"
+            command = raftctl("status -e", members[0].address, *_with(node))
         severity = Severity.WARNING if node.is_in_touch else Severity.CRITICAL
         yield Finding(severity, "node.refused", name, text, command, evidence=evidence)
 
 
-def _with(node: RunningNode) -> str:
-    return f" --credentials {quote(node.credentials)}" if node.credentials else ""
+def _with(node: RunningNode) -> Arguments:
+    return ("--credentials", node.credentials) if node.credentials else ()
 
 
-def _reach(node: RunningNode) -> str:
+def _reach(node: RunningNode) -> Arguments:
     """Return the options with which a command talks to the other members from this machine."""
     return _at([member.address for member in node.others]) + _with(node)
 
 
 def _ask_all_command(node: RunningNode) -> str:
     """Return the command that asks the whole cluster, from this machine."""
-    return f"raftctl doctor -e {quote(node.address)}{_with(node)}"
+    return raftctl("doctor -e", node.address, *_with(node))
 
 
 def _right_address(process: NodeProcess, node: RunningNode) -> str:
@@ -424,16 +425,16 @@ def _moved(process: NodeProcess, node: RunningNode, status: NodeStatus) -> Findi
         check = f"raftnode config check --data-dir {quote(process.data_dir)}"
         evidence.append("check the firewall, and what its address resolves to")
         return Finding(Severity.CRITICAL, "address.unreachable", name, text, check, name, tuple(evidence))
-    command = f"raftctl member update {quote(name)} --address {quote(new)}{_reach(node)}"
+    command = raftctl("member update", name, "--address", new, *_reach(node))
     if is_of_this_machine(node.known_address):
         listen = _listen_at(node.known_address)
         if node.is_announced:
-            evidence += [listen, f"or let the others look for it where it is: {command}"]
+            evidence += [listen, "or let the others look for it where it is: " + command]
             edit = edit_settings(process.data_dir)
             return Finding(Severity.CRITICAL, "address.unreachable", name, text, edit, name, tuple(evidence))
         evidence.append(f"if it should answer at {node.known_address}: in its {data_files.SETTINGS}, {listen}")
     if is_alone:
-        evidence.append(f"no other member answers; when one of them leads: {command}")
+        evidence.append("no other member answers; when one of them leads: " + command)
         command = _ask_all_command(node)
     evidence.append(f"if no node leads, see MOVE A NODE TO ANOTHER ADDRESS in {MANUAL_PAGE}")
     return Finding(Severity.CRITICAL, "address.unreachable", name, text, command, evidence=tuple(evidence))
@@ -489,7 +490,8 @@ def _seen_by_leader(
         if finding.subject == name and finding.code.rpartition(".")[2] in TOLD:
             # Without a quorum, the next step is about other members, whose directories are not known here.
             has_quorum = facts.view.voters_up >= facts.view.quorum
-            yield finding._replace(next=finding.next + _reach(node) if has_quorum else _ask_all_command(node), on="")
+            command = render(finding.next, lambda words: (*words, *_reach(node)))
+            yield finding._replace(next=command if has_quorum else _ask_all_command(node), on="")
 
 
 def _own_findings(directory: NodeDirectory, status: NodeStatus, details: NodeDetails) -> Iterator[Finding]:

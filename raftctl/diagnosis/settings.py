@@ -8,6 +8,7 @@ from raftctl.diagnosis.findings import Facts, Finding, Severity
 from raftctl.diagnosis.nodes import find_slow_links
 from raftctl.view.certificates import access_problem, client_problems, inherited_problem
 from raftctl.view.plan import plan_steps
+from raftnode.config.advice import raftctl
 from raftnode.config.errors import ConflictError
 from raftnode.config.settings import SETTINGS, TIMES_MAX, long_times
 from raftnode.config.text import quote
@@ -147,17 +148,15 @@ def find_plain_connections(facts: Facts) -> Iterator[Finding]:
     if plain:
         verb = "admits" if len(plain) == 1 else "admit"
         text = f"{', '.join(plain)} {verb} clients without TLS: anybody who reaches the port can do everything"
-        yield Finding(Severity.NOTE, "tls.plain", "", text, "raftctl tls status")
+        yield Finding(Severity.NOTE, "tls.plain", "", text, raftctl("tls status"))
     if (problem := access_problem(statuses, facts.access)) is not None:
-        text = problem.text.removesuffix(f"; see how to copy it there: {problem.command}")
-        yield Finding(Severity.WARNING, "tls.access-differs", "", text, problem.command)
+        yield Finding(Severity.WARNING, "tls.access-differs", "", problem.fact, problem.command)
 
 
 def find_ending_clients(facts: Facts) -> Iterator[Finding]:
     """Clients whose access ends soon, such as the nightly backup."""
     for problem in client_problems((m.status for m in facts.view.members if m.status is not None), facts.now):
-        text = problem.text.removesuffix(f"; make a new one: {problem.command}")
-        yield Finding(Severity.WARNING, problem.code, problem.subject, text, problem.command)
+        yield Finding(Severity.WARNING, problem.code, problem.subject, problem.fact, problem.command)
 
 
 def _is_loopback(address: str) -> bool:
@@ -175,7 +174,7 @@ def find_wrong_cluster_file(facts: Facts) -> Iterator[Finding]:
     path = str(file.path)
     if file.given_id and file.given_id != facts.view.cluster_id:
         text = f"{path} is of cluster {file.given_id}, and this is {facts.view.cluster_id}"
-        yield Finding(Severity.WARNING, "cluster-file.foreign", "", text, "raftctl config explain")
+        yield Finding(Severity.WARNING, "cluster-file.foreign", "", text, raftctl("config explain"))
         return
     try:
         steps = [f"{step.action.value} {step.member}" for step in plan_steps(file.nodes, facts.view)]
@@ -183,6 +182,6 @@ def find_wrong_cluster_file(facts: Facts) -> Iterator[Finding]:
         steps = [error.what]
     if steps:
         text = f"{path} has other members than the cluster; the steps to those in the file: {', '.join(steps)}"
-        look = f"raftctl cluster plan -f {quote(path)}"
+        look = raftctl("cluster plan -f", path)
         right = "if the members are as they should be, correct the file instead"
         yield Finding(Severity.WARNING, "cluster-file.differs", "", text, look, evidence=(right,))

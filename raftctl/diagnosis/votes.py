@@ -5,8 +5,8 @@ from pathlib import Path
 
 from raftctl.diagnosis.findings import MANUAL, Facts, Finding, Severity, renew_before_joining
 from raftctl.view.problems import COPIED, COPY_ADVICE
+from raftnode.config.advice import raftctl
 from raftnode.config.cluster_file import join_command, move_away
-from raftnode.config.text import quote
 
 
 def find_missing_votes(facts: Facts) -> Iterator[Finding]:
@@ -26,7 +26,7 @@ def find_missing_votes(facts: Facts) -> Iterator[Finding]:
         text = (
             f"{view.voters} voters tolerate as many failures as {view.voters - 1}, and every write waits for one more"
         )
-        yield Finding(Severity.NOTE, "voters.even", "", text, f"raftctl member demote {quote(last.name)} --dry-run")
+        yield Finding(Severity.NOTE, "voters.even", "", text, raftctl("member demote", last.name, "--dry-run"))
 
 
 def find_shared_machines(facts: Facts) -> Iterator[Finding]:
@@ -64,7 +64,7 @@ def find_forgotten_learners(facts: Facts) -> Iterator[Finding]:
     spare = (facts.view.voters + len(ready)) % 2 == 0
     for member in ready[: len(ready) - spare]:
         text = f"{member.name} has caught up, and is still a learner without a vote"
-        yield Finding(Severity.NOTE, "learner.ready", member.name, text, f"raftctl member promote {quote(member.name)}")
+        yield Finding(Severity.NOTE, "learner.ready", member.name, text, raftctl("member promote", member.name))
 
 
 def find_drained_members(facts: Facts) -> Iterator[Finding]:
@@ -72,9 +72,7 @@ def find_drained_members(facts: Facts) -> Iterator[Finding]:
     for member in facts.view.members:
         if member.drained and member.up:
             text = f"{member.name} is drained: it leads only if no other voter can"
-            yield Finding(
-                Severity.NOTE, "member.drained", member.name, text, f"raftctl member undrain {quote(member.name)}"
-            )
+            yield Finding(Severity.NOTE, "member.drained", member.name, text, raftctl("member undrain", member.name))
 
 
 def find_twins(facts: Facts) -> Iterator[Finding]:
@@ -92,7 +90,7 @@ def find_twins(facts: Facts) -> Iterator[Finding]:
             COPIED,
             name,
             text,
-            f"raftctl status -e {quote(wrong)}",
+            raftctl("status -e", wrong),
             evidence=(COPY_ADVICE,),
         )
 

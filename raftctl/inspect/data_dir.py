@@ -12,8 +12,8 @@ from typing import Any, Final, TypeVar
 from raftctl.cli.command import Opt
 from raftctl.inspect.log_entries import call_of
 from raftnode import __version__
+from raftnode.config.advice import advise
 from raftnode.config.errors import CommandError, ConditionFalse, NotFound, RefusedError, UsageError
-from raftnode.config.text import quote
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.storage.filesystem import MissingFileError, NoSpaceError, RealFilesystem
@@ -67,7 +67,7 @@ class OfflineLog:
         return ConditionFalse(
             f"the data directory {self.data_dir} is damaged: there is more than could be shown",
             reasons,
-            f"see all of it: raftctl log verify --data-dir {quote(self.data_dir)}",
+            advise("see all of it", "log verify --data-dir", self.data_dir),
             code="E_DAMAGED",
         )
 
@@ -264,7 +264,7 @@ def _rebuild(data_dir: str, uncommitted: bool, damaged: bool, progress: Callable
                 "its log is empty"
                 if extent
                 else "the log does not begin at entry 1, and no whole snapshot covers the rest",
-                "use another node's directory; compare them: raftctl recover DIR...",
+                advise("use another node's directory; compare them", "recover DIR..."),
                 code="E_EMPTY",
             )
         to = extent.last.index if uncommitted else extent.committed_index

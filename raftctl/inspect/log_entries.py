@@ -12,6 +12,7 @@ from itertools import pairwise
 from typing import Any, Final, Literal, NamedTuple
 
 from raftctl.output.text import bytes_field
+from raftnode.config.advice import advise
 from raftnode.config.errors import ConditionFalse
 from raftnode.wire.calls import Call, read_call
 from raftnode.wire.client import LogEntryView
@@ -130,7 +131,7 @@ def data_of(view: LogEntryView) -> bytes:
         raise ConditionFalse(
             f"the data of entry {view.entry.index} is not in the bundle",
             "the bundle was made without values",
-            "make one with them: raftctl bundle create FILE --values",
+            advise("make one with them", "bundle create FILE --values"),
             code="E_LEFT_OUT",
         )
     return view.entry.data

@@ -12,7 +12,7 @@ from raftctl.inspect.comparison import Comparison, Difference, Side
 from raftctl.output.progress import ProgressReporter
 from raftctl.view.cluster_view import FOREIGN, Member, View
 from raftctl.view.take import POLL_S, view_with_leader
-from raftnode.config.text import quote
+from raftnode.config.advice import raftctl
 from raftnode.wire.client import MemberState, NodeStatus
 from raftnode.wire.counted import counted
 
@@ -143,8 +143,8 @@ def _mismatches(view: View, member: Member) -> list[_Mismatch]:
     newest = max(status.configuration_index, leader.configuration_index)
     is_changing = can_catch_up and newest > min(status.commit_index, leader.commit_index)
     if _membership(status) != _membership(leader):
-        look = f"raftctl member list -e {quote(member.address)}"
-        text = f"{name} and {leader.node_name} list different members: see {look}"
+        look = raftctl("member list -e", member.address)
+        text = f"{name} and {leader.node_name} list different members: see " + look
         found.append(_Mismatch(Difference("configuration", (name,), text), is_changing))
     elif _lacks_configuration(status, leader) or _lacks_configuration(leader, status):
         index = status.configuration_index

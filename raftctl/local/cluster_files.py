@@ -14,6 +14,7 @@ from raftnode.client.fanout import ask_all
 from raftnode.client.transport import Deadline
 from raftnode.client.trust import Trust
 from raftnode.config import data_files
+from raftnode.config.advice import advise
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.errors import CommandError, ConditionFalse, UsageError
 from raftnode.config.lost_data import ASK_S, LostData, lost_data, no_data_advice
@@ -29,7 +30,7 @@ from raftnode.wire.address import parse_address, parse_member_address
 from raftnode.wire.client import GetStatus
 from raftnode.wire.files import expand_home
 
-EXAMPLE: Final = "see cluster.toml under FILES in raftctl(1), or make one: raftctl cluster init DIR"
+EXAMPLE: Final = advise("see cluster.toml under FILES in raftctl(1), or make one", "cluster init DIR")
 CLUSTER_FILE: Final = Opt("-f/--cluster-file", "The cluster file.", "FILE")
 NODE: Final = Opt("--node", "Only this node; may be repeated.", "NODE")
 
@@ -46,7 +47,7 @@ def load_cluster_file(path: str, *, data_dirs: bool = True, warn: Callable[..., 
 
 
 def _printing(warn: Callable[..., None]) -> Callable[[SettingsError], None]:
-    return lambda flaw: warn(f"warning: {flaw}", f"  {flaw.next_step}")
+    return lambda flaw: warn(f"warning: {flaw}", "  " + flaw.next_step)
 
 
 def load_compared_file(path: str, *, warn: Callable[..., None] | None = None) -> ClusterFile:

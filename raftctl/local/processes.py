@@ -24,6 +24,7 @@ from raftnode.client.fanout import ask_all
 from raftnode.client.transport import Deadline
 from raftnode.client.trust import Trust
 from raftnode.config import data_files
+from raftnode.config.advice import Arguments, advise
 from raftnode.config.cluster_file import ClusterNode
 from raftnode.config.errors import (
     EXIT_INTERNAL,
@@ -307,7 +308,7 @@ def check_identity(node: ClusterNode, cluster_id: str, status: NodeStatus) -> No
         )
 
 
-def wait_for_leader(cluster: Cluster, children: Sequence[Child], reach: str, *, required: bool) -> Report:
+def wait_for_leader(cluster: Cluster, children: Sequence[Child], reach: Arguments, *, required: bool) -> Report:
     """Wait for a leader, and return the status report. Unless `required`, also return if there is no quorum.
 
     `reach` has the options that other commands need to ask these nodes. Raises UnknownOutcomeError at the deadline. The
@@ -331,7 +332,7 @@ def wait_for_leader(cluster: Cluster, children: Sequence[Child], reach: str, *, 
             s.leader_id == view.leader.node_id for s in statuses if s.node_id in members
         ):
             for stranger in (s for s in statuses if s.node_id not in members):
-                note(f"{stranger.node_name} runs, but the others refuse it; see what to do: raftctl doctor {reach}")
+                note(advise(f"{stranger.node_name} runs, but the others refuse it; see what to do", "doctor", *reach))
             return report
         if not required and view.voters_up < view.quorum:
             note(f"no leader can be elected: {count_up(view.voters_up)}, {view.quorum} are needed")
@@ -340,12 +341,12 @@ def wait_for_leader(cluster: Cluster, children: Sequence[Child], reach: str, *, 
         _pause(cluster.deadline, known, reach)
 
 
-def _pause(deadline: Deadline, known: str, reach: str) -> None:
+def _pause(deadline: Deadline, known: str, reach: Arguments) -> None:
     if not deadline.pause(POLL_S):
         raise UnknownOutcomeError(
             f"no node was seen to lead within {deadline.seconds:g} s",
             f"last known: {known}",
-            f"wait for a leader: raftctl wait --leader {reach}",
+            advise("wait for a leader", "wait --leader", *reach),
             code="E_TIMEOUT",
         )
 

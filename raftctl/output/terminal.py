@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from itertools import zip_longest
 from typing import Final, NamedTuple
 
-from raftctl.output.pasting import commands_in
+from raftctl.output.pasting import has_command
 from raftctl.output.table import (
     CELL_WHOLE,
     GAP,
@@ -86,7 +86,7 @@ def wrapped_title(title: str) -> str:
     room, lines = terminal_columns(), []
     for line in title.split("\n"):
         text = line.lstrip(" ")
-        is_whole = cell_width(line) <= room or any(commands_in(line)) or any(commands_in(line, "raftnode"))
+        is_whole = cell_width(line) <= room or has_command(text)
         lines += [line] if is_whole else hanging(line.removesuffix(text), text, room)
     return "\n".join(lines)
 

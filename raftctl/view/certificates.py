@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from raftctl.output.text import escape_text
 from raftctl.view.problems import Problem
-from raftnode.config.text import quote
+from raftnode.config.advice import raftctl
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import NodeStatus, TlsStatus
 
@@ -15,6 +15,9 @@ SOON_DAYS: Final = 14
 
 AUTHORITY_SOON_DAYS: Final = 30
 """The same for its authority, which takes longer to replace: every node and client needs new files, twice."""
+
+ROTATE: Final = raftctl("tls init --rotate trust")
+"""The first step in replacing the authority."""
 
 
 def certificate_problems(statuses: Iterable[NodeStatus], now: float | None = None) -> Iterator[Problem]:
@@ -34,17 +37,14 @@ def certificate_problems(statuses: Iterable[NodeStatus], now: float | None = Non
             authorities.setdefault(escape_text(tls.authority_until), []).append(name)
         is_due = tls.renew_at <= today if tls.renew_at else until <= soon
         if until and is_due and tls.until != tls.authority_until:
-            renew = f"raftctl tls renew {quote(status.node_name)}"
             verb = _verb(until, today)
-            text = f"{name}'s certificate {verb} on {until[:10]}; make a new one: {renew}"
-            yield Problem(f"certificate.{verb}", status.node_name, text)
+            fact, renew = f"{name}'s certificate {verb} on {until[:10]}", raftctl("tls renew", status.node_name)
+            yield Problem(f"certificate.{verb}", status.node_name, fact, "make a new one", renew)
     for until, names in authorities.items():
         verb = _verb(until, today)
-        text = (
-            f"the authority of {', '.join(names)} {verb} on {until[:10]}; "
-            "replace it: raftctl tls init --rotate trust (see REPLACE THE AUTHORITY in raft-operations(7))"
-        )
-        yield Problem(f"authority.{verb}", "", text)
+        fact = f"the authority of {', '.join(names)} {verb} on {until[:10]}"
+        advice = "replace it: " + ROTATE + " (see REPLACE THE AUTHORITY in raft-operations(7))"
+        yield Problem(f"authority.{verb}", "", fact, advice)
 
 
 def _verb(until: str, today: str) -> str:
@@ -88,13 +88,10 @@ def client_problems(statuses: Iterable[NodeStatus], now: float | None = None) ->
     for kind, ending in (("certificate", certificates), ("token", tokens)):
         for name, until in sorted(ending.items(), key=lambda item: item[1]):
             verb, shown = _verb(until, today), escape_text(name)
-            make = (
-                f"tls renew {quote(name)}"
-                if kind == "certificate"
-                else f"tls token {quote(name)} --role ROLE --file FILE"
-            )
-            text = f"the {kind} of client {shown} {verb} on {escape_text(until[:10])}; make a new one: raftctl {make}"
-            yield Problem(f"client.{kind}-{verb}", name, text, f"raftctl {make}")
+            token = raftctl("tls token", name, "--role", "ROLE", "--file", "FILE")
+            make = raftctl("tls renew", name) if kind == "certificate" else token
+            fact = f"the {kind} of client {shown} {verb} on {escape_text(until[:10])}"
+            yield Problem(f"client.{kind}-{verb}", name, fact, "make a new one", make)
 
 
 def present_access(authority: str) -> str:
@@ -131,9 +128,8 @@ def access_problem(statuses: Iterable[NodeStatus], present: str = "") -> Problem
     else:
         late = list(found)
         text = f"the copies of access.toml differ on {', '.join(late)}"
-    command = f"raftctl tls node {' '.join(map(quote, late))}"
     text += ": revoked clients may get in there, and tokens may be refused (a node loads a new copy within 10 s)"
-    return Problem("access.differs", "", f"{text}; see how to copy it there: {command}", command)
+    return Problem("access.differs", "", text, "see how to copy it there", raftctl("tls node", *late))
 
 
 def tls_record(tls: TlsStatus | None) -> dict[str, Any] | None:

@@ -18,8 +18,9 @@ from raftctl.view.problems import (
     replaced_problems,
 )
 from raftnode.client.fanout import Answers
+from raftnode.config.advice import Arguments, advise
 from raftnode.config.errors import NotFound, UsageError
-from raftnode.config.text import did_you_mean, nearest, quote
+from raftnode.config.text import did_you_mean, nearest
 from raftnode.wire.client import MemberStatus, NodeStatus, StatusResult
 from raftnode.wire.counted import counted
 from raftnode.wire.tolerance import LAGGING_ENTRIES, MemberState
@@ -244,10 +245,11 @@ class View(NamedTuple):
 
 def _each_once(problems: Sequence[Problem]) -> Iterator[str]:
     """Give the texts of the problems. If a second problem explains that a member is down or electing, join the two."""
-    silent = {p.subject: p.text.partition(": ")[2] for p in problems if p.code == "election.silent"}
+    silent = {p.subject: p.cause for p in problems if p.code == "election.silent"}
     down = {p.subject for p in problems if p.code.endswith(f".{DOWN}")}
     explained = {p.subject for p in problems if p.code == "election.state"}
-    for code, subject, text, _ in problems:
+    for problem in problems:
+        code, subject, text = problem.code, problem.subject, problem.text
         if code.endswith(f".{DOWN}") and subject in silent:
             yield f"{text}: {silent[subject]}"
         elif not (
@@ -546,20 +548,20 @@ def _other_cluster_problems(
     asked = foreign_options(foreign)
     for member in members:
         if member.status is not None:
-            text = f"{member.name} has data of another cluster than {others}; ask those: raftctl status {asked}"
+            text = advise(f"{member.name} has data of another cluster than {others}; ask those", "status", *asked)
             yield Problem(OTHER_CLUSTER, member.name, text)
     yield Problem("quorum.lost", "", f"{count_up(up)} and {quorum} are needed")
 
 
-def foreign_options(foreign: Sequence[Member]) -> str:
+def foreign_options(foreign: Sequence[Member]) -> Arguments:
     """Return the options that ask the other cluster at the addresses of these members, or at most of them.
 
     Without --cluster-id, -e may take the id from the current context, and the other cluster would be refused.
     """
     ids = [m.foreign_id for m in foreign]
     most = max(ids, key=ids.count)
-    endpoints = quote(",".join(m.address for m in foreign if m.foreign_id == most))
-    return f"-e {endpoints} --cluster-id {quote(most)}" if most else f"-e {endpoints}"
+    endpoints = ",".join(m.address for m in foreign if m.foreign_id == most)
+    return ("-e", endpoints, "--cluster-id", most) if most else ("-e", endpoints)
 
 
 def _has_data(status: NodeStatus) -> bool:
@@ -596,7 +598,7 @@ def _election_problems(members: Sequence[Member], failures: Mapping[str, str]) -
     for member in members:
         if member.status is None and member.address in failures:
             text = f"{member.name} at {member.address}: {failures[member.address]}"
-            yield Problem("election.silent", member.name, text)
+            yield Problem("election.silent", member.name, text, cause=failures[member.address])
     names = {str(member.id): member.name for member in members}
     answering = [(member, member.status) for member in members if member.status is not None]
     for member, status in answering:
@@ -716,7 +718,7 @@ def find_one_member(view: View, which: str) -> Member:
         raise NotFound(
             f"there is no member {which!r}",
             f"the cluster has: {', '.join(names)}",
-            f"{did_you_mean(nearest(which, names))}see: raftctl member list",
+            did_you_mean(nearest(which, names)) + advise("see", "member list"),
         )
     if len(found) > 1:
         raise UsageError(f"{which!r} names {len(found)} members", ", ".join(f"id {m.id}" for m in found), "give the id")

@@ -5,6 +5,7 @@ from typing import Final, NamedTuple
 
 from raftctl.output.table import aligned, column_widths
 from raftctl.output.text import escape_text
+from raftnode.config.advice import raftctl
 from raftnode.config.text import name_list
 from raftnode.wire.address import cannot_connect
 from raftnode.wire.client import MemberStatus, NodeStatus
@@ -21,9 +22,18 @@ class Problem(NamedTuple):
     """The kind of problem, for programs: "voter.down"."""
     subject: str
     """The member that it is about; empty: the whole cluster."""
-    text: str
+    fact: str
+    advice: str = ""
     command: str = ""
-    """The command at the end of the text, for `doctor`, which prints it separately."""
+    """The command that `advice` recommends. `doctor` prints it separately."""
+    cause: str = ""
+    """Why a silent member did not answer."""
+
+    @property
+    def text(self) -> str:
+        """The fact, the advice and its command in one sentence."""
+        text = f"{self.fact}; {self.advice}" if self.advice else self.fact
+        return text + ": " + self.command if self.command else text
 
 
 LEADER_UNREACHABLE: Final = "leader-unreachable"
@@ -171,7 +181,7 @@ def copy_problems(statuses: Sequence[NodeStatus]) -> Iterator[Problem]:
     names = {member.id: member.name for status in statuses for member in status.members}
     for member, name in names.items():
         if hosts := hosts_of(member, statuses):
-            yield Problem(COPIED, name, f"{describe_copies(name, hosts)}; {COPY_ADVICE}")
+            yield Problem(COPIED, name, describe_copies(name, hosts), COPY_ADVICE)
 
 
 REPLACED: Final = "data.replaced"
@@ -245,8 +255,6 @@ def damage_problems(statuses: Iterable[NodeStatus]) -> Iterator[Problem]:
     for status in statuses:
         if files := status.damaged_files:
             first = describe_damage(*next(iter(files.items())))
-            text = (
-                f"{status.node_name} has {counted(len(files), 'damaged file')} ({first}); do not restart it before it "
-                "has healed itself; if this lasts, see: raftctl doctor"
-            )
-            yield Problem(DAMAGED, status.node_name, escape_text(text))
+            fact = f"{status.node_name} has {counted(len(files), 'damaged file')} ({first})"
+            advice = "do not restart it before it has healed itself; if this lasts, see"
+            yield Problem(DAMAGED, status.node_name, escape_text(fact), advice, raftctl("doctor"))

@@ -12,6 +12,7 @@ from raftnode.client.errors import failed_error
 from raftnode.client.fanout import Answers
 from raftnode.client.nodes import PROOF_S
 from raftnode.client.transport import Deadline
+from raftnode.config.advice import advise
 from raftnode.config.errors import NoLeaderError, Unreachable
 from raftnode.wire.address import same_address
 from raftnode.wire.client import DetailsResult, Failed, GetDetails, StatusResult
@@ -115,7 +116,7 @@ def take_details(cluster: Cluster, members: Sequence[Member]) -> dict[int, NodeD
         raise Unreachable(
             f"{members[0].name} does not say how it runs" if len(members) == 1 else "no node says how it runs",
             "; ".join(f"{address}: {reason}" for address, reason in failures.items()) or "it gives no status either",
-            "see who is up, and the versions: raftctl status -o wide",
+            advise("see who is up, and the versions", "status -o wide"),
         )
     return {m.id: found[m.address].details for m in members if m.address in found}
 
@@ -159,7 +160,7 @@ def view_with_leader(cluster: Cluster) -> View:
         raise NoLeaderError(
             f"{view.without_leader} {waited}" if view.unreachable_leader else f"no leader {waited}",
             "; ".join(view.reasons),
-            "see who is up: raftctl status; wait for one: raftctl wait --leader",
+            advise("see who is up", "status") + advise("; wait for one", "wait --leader"),
         )
     return view
 

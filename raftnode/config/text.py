@@ -47,12 +47,11 @@ _SHORT: Final = {"\\": "\\\\", "\n": "\\n", "\r": "\\r", "\t": "\\t"}
 def quote(text: object) -> str:
     """Return a word of a command that can be pasted into a shell, and is safe to print.
 
-    Unprintable characters become $'\\ooo', which bash, zsh and ksh read. The word raftctl is quoted too, because in
-    messages it begins a command.
+    Unprintable characters become $'\\ooo', which bash, zsh and ksh read.
     """
     word = str(text)
     if word.isprintable():
-        return "'raftctl'" if word == "raftctl" else quote_printable(word)
+        return quote_printable(word)
     escaped = "".join(
         f"\\{c}" if c in "\\'" else c if c.isprintable() else "".join(f"\\{byte:03o}" for byte in _bytes(c))
         for c in word
@@ -60,9 +59,14 @@ def quote(text: object) -> str:
     return f"$'{escaped}'"
 
 
+def path_word(path: object) -> str:
+    """Return a path as an argument of a command. It is never an option, even if the path begins with a dash."""
+    return f"./{path}" if str(path).startswith("-") else str(path)
+
+
 def quote_path(path: object) -> str:
-    """Return a path as a word of a command. It is never an option, even if the path begins with a dash."""
-    return quote(f"./{path}" if str(path).startswith("-") else path)
+    """Return `path_word()`, quoted for a shell."""
+    return quote(path_word(path))
 
 
 def _bytes(character: str) -> bytes:

@@ -16,11 +16,10 @@ import pytest
 
 from raftctl.local import processes
 from raftctl.main import run
-from raftctl.output.pasting import commands_in
 from raftnode.testing.nodes import reserved_ports
 from tests.raftctl.data_dirs import NEW_CLUSTER
 from tests.support.fake_node import FakeCluster
-from tests.support.printed_commands import wrong_commands
+from tests.support.printed_commands import commands_in, wrong_commands
 from tests.support.processes import neighboring_ports
 
 

@@ -21,6 +21,7 @@ from raftctl.bundle.gather import leave_out
 from raftctl.cli import registry
 from raftctl.cli.context import CommandContext
 from raftctl.inspect.log_entries import same_entry
+from raftnode.config.advice import raftctl
 from raftnode.config.errors import ConditionFalse
 from raftnode.config.values import rfc3339
 from raftnode.core.types import EntryKind, LogEntry
@@ -334,7 +335,7 @@ def test_messages_name_the_bundle_in_commands_that_take_it() -> None:
     """And in no other."""
     status = registry.load("status")
     ctx = CommandContext(status, status.bind({"bundle": "fault.zip"}))
-    named = {path for path in registry.COMMANDS if "--bundle" in ctx.to_paste(f"raftctl {path}")}
+    named = {path for path in registry.COMMANDS if "--bundle" in ctx.render(raftctl(path))}
     assert named == {path for path in registry.COMMANDS if registry.load(path).from_bundle}
 
 

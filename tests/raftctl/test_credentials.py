@@ -19,6 +19,7 @@ from raftctl.authority.pki import Pki
 from raftctl.cli import registry
 from raftctl.cli.context import CommandContext
 from raftctl.commands.kv.export_file import Item
+from raftnode.config.advice import raftctl
 from raftnode.config.cluster_file import ClusterNode, render
 from raftnode.config.errors import EXIT_NOT_RUN
 from raftnode.wire import client as wire
@@ -117,7 +118,7 @@ def test_messages_name_the_cluster_in_every_command_that_asks_it(tmp_path: Path)
     (tmp_path / "ca.key").touch()
     ctx = CommandContext(status, status.bind({"credentials": str(tmp_path / "admin")}))
     assert ctx.source.credentials
-    found = {path for path in registry.COMMANDS if "--credentials" in ctx.to_paste(f"raftctl {path}")}
+    found = {path for path in registry.COMMANDS if "--credentials" in ctx.render(raftctl(path))}
     # These need no node, and the credentials in use may have ended.
     issuing = {"tls node", "tls renew", "tls token"}
     assert found - {"config explain"} == {path for path in registry.COMMANDS if registry.load(path).connects} - issuing

@@ -4,10 +4,10 @@ from typing import Any
 
 import msgspec
 
-from raftctl.output.pasting import commands_in
 from raftnode.wire import client as wire
 from tests.raftctl.conftest import Cli
 from tests.support.fake_node import HANG_UP, FakeCluster, FakeNode, Reply
+from tests.support.printed_commands import commands_in
 
 
 def lose(cluster: FakeCluster, *lost: int) -> None:

@@ -4,8 +4,8 @@ import shlex
 
 import pytest
 
-from raftctl.output.pasting import commands_in, with_options, wrap
-from raftnode.config.text import quote
+from raftctl.output.pasting import wrap
+from raftnode.config.advice import advise, render
 from tests.raftctl.conftest import Cli
 from tests.support.fake_node import FakeCluster
 
@@ -23,25 +23,20 @@ KEYS = (
 )
 
 
-@pytest.mark.parametrize(
-    ("text", "expected"),
-    [
-        ("see who is up: raftctl status; or: raftctl wait", "see who is up: raftctl -x status; or: raftctl -x wait"),
-        ("n1's log (raftctl log info) ends", "n1's log (raftctl -x log info) ends"),
-        ("'raftctl top' is no key: raftctl status", "'raftctl top' is no key: raftctl -x status"),
-        ("/usr/bin/raftctl status, my-raftctl status", "/usr/bin/raftctl status, my-raftctl status"),
-    ],
-)
-def test_options_follow_the_program(text: str, expected: str) -> None:
-    assert with_options(text, lambda _: ["-x"]) == expected
+def test_options_are_added_to_commands_and_not_to_the_text() -> None:
+    advice = "not raftctl top; " + advise("read it", "kv get", "a; raftctl top") + advise("; or", "status -o wide")
+    assert advice == "not raftctl top; read it: raftctl kv get 'a; raftctl top'; or: raftctl status -o wide"
+    assert render(advice, lambda words: ("-x", *words)) == (
+        "not raftctl top; read it: raftctl -x kv get 'a; raftctl top'; or: raftctl -x status -o wide"
+    )
 
 
-@pytest.mark.parametrize("end", ["", "; then more", ", or: raftctl status", " && kill 7", " (see the manual)"])
-def test_options_at_the_end_stand_before_what_follows(end: str) -> None:
-    text = f"renew it: raftctl tls renew n1{end}"
-    found = with_options(text, lambda words: ["--pki", "my pki"] if words[0] == "tls" else [], at_end=True)
-    assert found == f"renew it: raftctl tls renew n1 --pki 'my pki'{end}"
-    assert next(commands_in(text)).words == ("tls", "renew", "n1")
+@pytest.mark.parametrize("key", ["it's raftctl status now", "it's raftctl tls renew n1 now"])
+def test_a_key_that_looks_like_a_command_is_not_altered(cluster: FakeCluster, cli: Cli, key: str) -> None:
+    assert cli("kv put", key, "v").code == 0
+    missed = cli("kv get -e", cluster.endpoints, key[:-1])
+    assert f"did you mean '{key}'?" in missed.err
+    assert f"raftctl -e {cluster.endpoints} kv list" in missed.err
 
 
 @pytest.mark.parametrize("key", KEYS)
@@ -55,10 +50,6 @@ def test_a_printed_command_keeps_its_key(cluster: FakeCluster, cli: Cli, key: st
     if key.isprintable():
         assert key in shlex.split(command)
         assert cli(command.removeprefix("raftctl ")).json["key"] == key
-
-
-def test_a_word_that_names_the_program_is_quoted() -> None:
-    assert quote("raftctl") == "'raftctl'"
 
 
 @pytest.mark.parametrize("width", range(30, 120, 7))

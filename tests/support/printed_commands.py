@@ -5,7 +5,7 @@ import re
 import shlex
 from collections.abc import Iterator, Sequence
 from functools import cache
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import typer
 from typer.exceptions import TyperException
@@ -13,13 +13,50 @@ from typer.exceptions import TyperException
 from raftctl.cli import registry
 from raftctl.cli.command import FILES, Arg
 from raftctl.cli.parser import fill_bare, leading_options, parse
-from raftctl.output.pasting import commands_in
 from raftnode.commands import app
 from raftnode.config.errors import UsageError
 from raftnode.config.text import nearest
 
 PLACEHOLDERS: Final = {"ROLE": "reader", "N": "1", "DURATION": "1s", "WHEN": "10m", "INDEX": "1"}
 """What stands for a word in capitals that must have a certain form."""
+
+
+_WORD: Final = re.compile(r"""(?<!\S)(?:\$'(?:[^'\\]|\\.)*'|'[^']*'(?:"'"'[^']*')*|[^\s;]+)|[;\n]""")
+_ENDS: Final = (";", "\n", "&&", "|", "||")
+
+
+class Shown(NamedTuple):
+    """A command in a message."""
+
+    start: int
+    """The position of the first word after the program."""
+    end: int
+    words: tuple[str, ...]
+    """The words after the program, as written in the text."""
+
+
+def commands_in(text: str, program: str = "raftctl") -> Iterator[Shown]:
+    """Give every command of a program in a message. It ends with the line, or before one of ; , ( ) > && and |."""
+    start = end = -1
+    words: list[str] = []
+    for found in _WORD.finditer(text):
+        word = found[0]
+        if word.lstrip("(`") == program:
+            if start >= 0:
+                yield Shown(start, end, tuple(words))
+            start = end = found.end()
+            words = []
+        elif start >= 0:
+            is_last = word in _ENDS or word[0] in "(>"
+            bare = "" if is_last else word.rstrip(",)`") if word[-1] in ",)`" else word
+            if bare:
+                words.append(bare)
+                end = found.start() + len(bare)
+            if is_last or bare != word:
+                yield Shown(start, end, tuple(words))
+                start = -1
+    if start >= 0:
+        yield Shown(start, end, tuple(words))
 
 
 def wrong_commands(text: str) -> Iterator[str]:

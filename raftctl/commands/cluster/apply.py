@@ -26,6 +26,7 @@ from raftctl.output.text import escape_text
 from raftctl.view.cluster_view import DOWN, Member, View, find_one_member
 from raftctl.view.plan import Action, Step, by_member_name, plan_steps, wrong_names_and_ids
 from raftctl.view.take import POLL_S, view_with_leader
+from raftnode.config.advice import advise, raftctl
 from raftnode.config.cluster_file import ClusterFile, join_command
 from raftnode.config.errors import CommandError, RefusedError, UnknownOutcomeError, UsageError
 from raftnode.config.text import printable, quote
@@ -59,7 +60,7 @@ def settled_view(ctx: CommandContext, cluster: Cluster, file: ClusterFile) -> Vi
             raise UnknownOutcomeError(
                 f"another membership change was still under way after {ctx.timeout:g} s",
                 "the steps depend on its outcome",
-                "see the members: raftctl member list; then repeat the command",
+                advise("see the members", "member list") + "; then repeat the command",
                 code="E_TIMEOUT",
             )
 
@@ -143,7 +144,6 @@ def joining_lines(ctx: CommandContext, file: ClusterFile, view: View, step: Step
 
 def step_commands(ctx: CommandContext, file: ClusterFile, view: View, step: Step) -> list[str]:
     """Return the commands that take a step, to be pasted."""
-    name = quote(step.member)
     if step.action is Action.JOIN:
         node = file.node(step.member)
         assert node is not None, "only nodes of the file join"
@@ -151,10 +151,10 @@ def step_commands(ctx: CommandContext, file: ClusterFile, view: View, step: Step
         directory = data_dir_of(file, node)
         join = join_command(there, node.name, node.address, directory, observer=step.kind == "observer")
         if view.is_embedded:
-            return [join, f"# then start the program that embeds {name}, on that directory"]
+            return [join, f"# then start the program that embeds {quote(step.member)}, on that directory"]
         return [join, f"raftnode run --data-dir {quote(directory or 'DIR')}"]
-    options = {Action.REMOVE: ["--yes"], Action.UPDATE: ["--address", quote(step.address)]}.get(step.action, [])
-    return [ctx.to_paste(" ".join(["raftctl", "member", step.action.value, name, *options]))]
+    options = {Action.REMOVE: ["--yes"], Action.UPDATE: ["--address", step.address]}.get(step.action, [])
+    return [ctx.render(raftctl("member", step.action.value, step.member, *options))]
 
 
 @command("cluster plan", connects=True, from_bundle=True, from_file=True, timeout=10.0)
@@ -216,7 +216,7 @@ def apply(
                     require_yes(
                         yes,
                         "removing members needs --yes without a terminal",
-                        f"see the steps: raftctl cluster plan -f {quote(cluster_file)}; then give --yes",
+                        advise("see the steps", "cluster plan -f", cluster_file) + "; then give --yes",
                     )
                 _take(ctx, cluster, file, view, steps[0], yes=yes)
                 done.append(steps[0])
@@ -230,7 +230,7 @@ def apply(
     for member in view.members:
         if member.state == DOWN:
             # A node with a new address may still listen at the old one, and a new node may not have been started.
-            ctx.note(f"{member.name} does not answer at {member.address}; see why: raftctl doctor")
+            ctx.note(advise(f"{member.name} does not answer at {member.address}; see why", "doctor"))
     names = [str(step) for step in done]
     record, line = ctx.changed(bool(done), plan_text(ctx, file, view, steps), done=names)
     ctx.output.emit(Report("cluster.apply", {**plan_record(ctx, file, view, steps), **record}, line, names=names))
@@ -248,7 +248,7 @@ def _check(ctx: CommandContext, file: ClusterFile, view: View, steps: Sequence[S
         error = UnknownOutcomeError(
             f"{', '.join(s.member for s in joins)} must be started first",
             f"{counted(len(steps), 'step')} left, and a new node is started on its own machine",
-            f"then repeat: {again}",
+            "then repeat: " + again,
             code="E_NOT_JOINED",
         )
         error.details = [line for joining in joins for line in joining_lines(ctx, file, view, joining)]
@@ -260,7 +260,7 @@ def _check(ctx: CommandContext, file: ClusterFile, view: View, steps: Sequence[S
         raise RefusedError(
             f"refusing to {step}: the cluster would tolerate fewer failures than now, and than in the end",
             f"now {step.before}; after: {step.after}",
-            f"{way_out}, then repeat: {again}; or take this step yourself: {by_hand}",
+            f"{way_out}, then repeat: " + again + f"; or take this step yourself: {by_hand}",
             code="E_TOLERANCE",
         )
 
@@ -307,7 +307,7 @@ def _move(ctx: CommandContext, cluster: Cluster, view: View, member: Member, add
 
 def _not_moved(ctx: CommandContext, member: Member) -> UnknownOutcomeError:
     what, why, *lines, then = listen_lines(member)
-    error = UnknownOutcomeError(what, why, f"{then}, and repeat: {ctx.again()}", code="E_NOT_MOVED")
+    error = UnknownOutcomeError(what, why, f"{then}, and repeat: " + ctx.again(), code="E_NOT_MOVED")
     error.details = lines
     return error
 

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 import msgspec
 
+from raftnode.config.advice import advise
 from raftnode.config.errors import UsageError
 from raftnode.wire.files import read_limited
 
@@ -122,7 +123,7 @@ def read_earlier(path: str) -> Earlier:
         raise UsageError(f"cannot read {path}", str(error.strerror), "name an existing file") from error
     except (msgspec.MsgspecError, ValueError) as error:
         wrong += f": {error}"
-    raise UsageError(f"cannot compare with {path}", wrong, "make one: raftctl cluster bench -o json >FILE")
+    raise UsageError(f"cannot compare with {path}", wrong, advise("make one", "cluster bench -o json") + " >FILE")
 
 
 def ratios(record: dict[str, Any], earlier: Earlier) -> dict[str, float | None]:

@@ -10,6 +10,7 @@ from raftctl.diagnosis.gather import look
 from raftctl.output.report import Report
 from raftctl.view.cluster_view import HEALTHY
 from raftctl.view.take import take_view
+from raftnode.config.advice import advise
 from raftnode.config.errors import ConditionFalse, NoLeaderError
 
 
@@ -48,4 +49,4 @@ def health(ctx: CommandContext, *, check: Annotated[bool, CHECK] = False) -> Non
     if view.health == HEALTHY:
         return
     kind = ConditionFalse if view.leader is not None and view.voters_up >= view.quorum else NoLeaderError
-    raise kind(f"cluster {view.name} is {view.health}", "; ".join(view.reasons), "look closer: raftctl status")
+    raise kind(f"cluster {view.name} is {view.health}", "; ".join(view.reasons), advise("look closer", "status"))

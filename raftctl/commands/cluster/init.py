@@ -15,9 +15,9 @@ from raftctl.local.cluster_files import load_cluster_file
 from raftctl.local.whole_file import PUBLIC, locked, whole_file
 from raftctl.output.report import Column, Report
 from raftnode.config import paths
+from raftnode.config.advice import advise
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, render
 from raftnode.config.errors import CommandError, RefusedError, UsageError
-from raftnode.config.text import quote
 from raftnode.storage.format import format_node
 from raftnode.wire.address import is_loopback, parse_member_address, parse_node_name
 
@@ -67,7 +67,7 @@ def init(
             raise RefusedError(
                 f"{path} is already there",
                 "a second cluster in its place would orphan the first one's data",
-                f"use it: raftctl cluster up -f {quote(path)}; or give another directory",
+                advise("use it", "cluster up -f", path) + "; or give another directory",
                 code="E_EXISTS",
             )
         if dry_run and not exists:
@@ -161,4 +161,4 @@ def _emit(ctx: CommandContext, file: ClusterFile, *, changed: bool) -> None:
     rows = [[n.name, str(n.id), n.address, n.data_path] for n in file.nodes]
     ctx.output.emit(Report("cluster.init", *record, columns, rows, names=[n.name for n in file.nodes]))
     if changed:
-        ctx.note(f"start it: raftctl cluster up -f {quote(str(file.path))}")
+        ctx.note(advise("start it", "cluster up -f", file.path))

@@ -20,6 +20,7 @@ from raftnode.client.connection import Connection
 from raftnode.client.errors import ClientError, NotAllowed, failed_error
 from raftnode.client.guard import ClusterGuard
 from raftnode.client.transport import Deadline
+from raftnode.config.advice import advise
 from raftnode.config.errors import CommandError, Unreachable
 from raftnode.wire.client import Answer, Consistency, ErrorCode, Failed, OpenSession, Read, Request, Write
 from raftnode.wire.counted import counted
@@ -406,5 +407,5 @@ def benchmark_failed(figures: Figures) -> CommandError:
     return Unreachable(
         "the requests of the benchmark failed",
         f"{figures.errors} failed ({kinds}), {len(figures.latencies)} were answered",
-        "check the cluster: raftctl status",
+        advise("check the cluster", "status"),
     )

@@ -42,6 +42,7 @@ from raftctl.output.report import Column, Report, list_report
 from raftnode.client.transport import Deadline
 from raftnode.client.trust import Trust
 from raftnode.config import data_files
+from raftnode.config.advice import advise, raftctl
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.errors import (
     CommandError,
@@ -110,15 +111,15 @@ def up(
     here = {n.name: n.address for n in chosen}
     addresses = [here.get(n.name, n.address) for n in file.nodes]
     endpoints = ",".join(addresses)
-    reach = f"-e {quote(endpoints)}" + (f" --credentials {quote(credentials)}" if credentials else "")
+    reach = ("-e", endpoints, *(("--credentials", credentials) if credentials else ()))
 
     def left() -> tuple[str, str, str]:
         running = ", ".join(child.name for child in children)
-        stop = f"raftctl cluster down -f {quote(cluster_file)}"
+        stop = raftctl("cluster down -f", cluster_file)
         return (
             f"interrupted: {f'{running} keep running' if running else 'nothing was started'}",
             "no leader was seen yet",
-            f"check them: raftctl status {reach}; stop them: {stop}",
+            advise("check them", "status", *reach) + "; stop them: " + stop,
         )
 
     report = None
@@ -139,7 +140,7 @@ def up(
             # Only one node is at fault; the others keep running.
             if len(started) > 1:
                 run = f"{', '.join(started)} were started; see which of them run"
-                error.details = (*error.details, f"{run}: raftctl cluster list -f {quote(cluster_file)}")
+                error.details = (*error.details, advise(run, "cluster list -f", cluster_file))
             raise
     for n in picked:
         if n.name not in here:
@@ -186,8 +187,10 @@ def _on_this_machine(
         what = f"{', '.join(n.name for n in away)} {'is' if len(away) == 1 else 'are'} not on this machine"
         raise NotFound(what, why, f"start each node on its own machine{advice}", code="E_NO_NODE")
     for node in lost:
-        look = f"raftctl doctor --data-dir {quote(node.data_path)}"
-        ctx.note(f"{node.name} belongs to this machine, but {node.data_path} has no data of it; see what to do: {look}")
+        look = raftctl("doctor --data-dir", node.data_path)
+        ctx.note(
+            f"{node.name} belongs to this machine, but {node.data_path} has no data of it; see what to do: " + look
+        )
     if elsewhere := ", ".join(n.name for n in away if n not in lost):
         ctx.note(f"not on this machine: {elsewhere}")
     return here
@@ -254,7 +257,7 @@ def _offer_other_credentials(error: NotAllowedError, file: ClusterFile, used: st
     """Suggest the credentials beside the cluster file if other credentials were refused."""
     beside = local_credentials(file)
     if beside and used and not Path(used).samefile(beside):
-        error.next_step = f"use those beside the cluster file: --credentials {quote(beside)}; or {error.next_step}"
+        error.next_step = f"use those beside the cluster file: --credentials {quote(beside)}; or " + error.next_step
 
 
 def _load_trust(credentials: str, *, needed: bool) -> Trust | None:

@@ -9,11 +9,11 @@ from raftctl.cli.context import CommandContext
 from raftctl.local.contexts import EndpointSource, changing_contexts, config_path
 from raftctl.local.whole_file import whole_file
 from raftnode.config import data_files
+from raftnode.config.advice import advise, raftctl
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.errors import CommandError, RefusedError
 from raftnode.config.paths import exists
 from raftnode.config.settings import template
-from raftnode.config.text import quote
 from raftnode.wire.identity import CLIENT, NODE, Identity
 
 if TYPE_CHECKING:
@@ -77,12 +77,14 @@ def save_context(ctx: CommandContext, file: ClusterFile, pki: "Pki") -> None:
                 contexts.saved[file.name] = found
                 contexts.current = contexts.current or file.name
                 if contexts.current != file.name:
-                    ctx.note(f"use its context: raftctl context use {quote(file.name)}")
+                    ctx.note(advise("use its context", "context use", file.name))
                 return
     except CommandError as error:
         reason = f"{error.what}: {error.why}"
     ctx.note(
         f"no context {file.name} was saved: {reason}",
-        f"save one: raftctl context set NAME -e {quote(','.join(found.endpoints))} --credentials {quote(credentials)} "
-        f"--cluster-id {quote(file.id)}",
+        "save one: "
+        + raftctl(
+            "context set NAME -e", ",".join(found.endpoints), "--credentials", credentials, "--cluster-id", file.id
+        ),
     )

@@ -10,8 +10,8 @@ from raftctl.output.report import Column, Report, table_rows
 from raftctl.output.text import escape_text
 from raftctl.view.cluster_view import Member, View
 from raftctl.view.problems import replaced_problems
+from raftnode.config.advice import advise, join, raftctl
 from raftnode.config.errors import ConditionFalse, NoLeaderError, Unreachable
-from raftnode.config.text import quote
 
 
 @command("cluster verify", connects=True, timeout=30.0)
@@ -131,7 +131,7 @@ def _check_equal(found: Verification) -> None:
         raise kind(
             f"not every member could be checked: {', '.join(names)}",
             "; ".join(unchecked),
-            "see who is up: raftctl status; then repeat: raftctl cluster verify",
+            advise("see who is up", "status") + advise("; then repeat", "cluster verify"),
             code="E_UNCHECKED",
         )
 
@@ -145,28 +145,26 @@ def _next_step(view: View, difference: Difference) -> str:
     member = min((named[name] for name in difference.members), key=lambda m: m.role == "leader")
     name = member.name
     new = (
-        f"raftctl member replace {quote(name)} NEW --address HOST:PORT --yes"
+        raftctl("member replace", name, "NEW", "--address", "HOST:PORT", "--yes")
         if member.kind == "voter"
-        else f"raftctl member remove {quote(name)} --yes; then, with an empty data directory: raftnode join --help"
+        else raftctl("member remove", name, "--yes") + "; then, with an empty data directory: raftnode join --help"
     )
     if member.role == "leader":
-        new = f"raftctl member transfer; then {new}"
+        new = raftctl("member transfer") + "; then " + new
     look = ""
     if difference.what == "log":
         others = difference.members if difference.undecided else [m.name for m in view.members]
         other = next(n for n in others if n != name and (difference.undecided or n not in difference.members))
         index = difference.index
-        shown = [f"raftctl log range {index} {index} --node {quote(each)}" for each in (name, other)]
-        look = f"look at both: {'; '.join(shown)}; "
+        shown = [raftctl("log range", index, index, "--node", each) for each in (name, other)]
+        look = "look at both: " + join("; ", shown) + "; "
     match difference.what:
         case "log" | "keys" if difference.undecided:
-            return (
-                f"{look}replace no member yet: a new one copies what the leader holds; keep every data directory, and "
-                "compare them with a backup: raftctl snapshot inspect FILE"
-            )
+            wait = "replace no member yet: a new one copies what the leader holds; keep every data directory, and "
+            return look + wait + advise("compare them with a backup", "snapshot inspect FILE")
         case "log" | "keys":
-            return f"{look}keep the data directory of {name}, and put a new member in its place: {new}"
+            return look + f"keep the data directory of {name}, and put a new member in its place: " + new
         case "instance_id" | "cluster_id":
-            return f"stop the node that is not a member: raftctl member list -o wide; or: {new}"
+            return advise("stop the node that is not a member", "member list -o wide") + "; or: " + new
         case _:
-            return f"it may still catch up: raftctl wait --lag '<1'; see raftctl events list --node {quote(name)}"
+            return advise("it may still catch up", "wait --lag", "<1") + "; see " + raftctl("events list --node", name)

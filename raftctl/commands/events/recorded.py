@@ -15,6 +15,7 @@ from raftctl.inspect.data_dir import DATA_DIR
 from raftctl.output.output import note, note_wrapped
 from raftctl.output.report import Report, StreamedList
 from raftnode.client.transport import Deadline
+from raftnode.config.advice import advise, raftctl
 from raftnode.config.errors import NotFound, Unreachable
 from raftnode.config.values import rfc3339
 
@@ -99,7 +100,7 @@ def tail(
     range = chosen_range(ctx, since, until)
     with ctx.cluster() as cluster:
         stream = EventStream(cluster, type_, node, range)
-        with or_offline("raftctl events list --data-dir DIR"):
+        with or_offline(raftctl("events list --data-dir DIR")):
             stream.find_members()
         found = stream.read_all()
         if not any(isinstance(item, StreamedEvent) for item in found):
@@ -138,7 +139,7 @@ def _look_again(cluster: Cluster, stream: EventStream, timeout: float) -> None:
         except (Unreachable, NotFound) as error:
             if str(error) != silent:
                 silent = str(error)
-                note(f"{silent}; still trying. See who is up: raftctl status")
+                note(advise(f"{silent}; still trying. See who is up", "status"))
             cluster.pause(RETRY_S)
         else:
             return

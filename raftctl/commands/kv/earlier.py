@@ -5,8 +5,8 @@ from raftctl.commands.kv.store import read, resolve_key
 from raftctl.commands.kv.values import decode_key
 from raftctl.output.text import escape_key
 from raftnode.client.history import History, read_history
+from raftnode.config.advice import advise
 from raftnode.config.errors import NotFound, UsageError
-from raftnode.config.text import quote
 from raftnode.wire import kv
 
 
@@ -21,7 +21,7 @@ def earlier_write(ctx: CommandContext, key: str, revision: int, consistency: str
     name, found = key_history(ctx, key, hex_=hex_)
     shown = escape_key(name)
     words = ["--hex", key] if hex_ else ["--", key] if key.startswith("-") else [key]
-    changes = f"see its changes: raftctl kv history {' '.join(map(quote, words))}"
+    changes = advise("see its changes", "kv history", *words)
     if revision > found.revision:
         raise NotFound(f"there is no revision {revision} yet", f"the newest is {found.revision}", changes)
     try:
@@ -59,4 +59,4 @@ def forgotten(what: str, key: bytes, found: History) -> NotFound:
 def in_the_log(key: bytes) -> str:
     """Return the advice to look for a key's older values in the log."""
     word = escape_key(key) if b"\0" in key else key.decode("utf-8", "surrogateescape")
-    return f"the log may have older ones: raftctl log tail --key {quote(word)} --raw"
+    return advise("the log may have older ones", "log tail --key", word, "--raw")

@@ -16,6 +16,7 @@ from raftctl.commands.snapshot.files import opened, read_snapshot, read_standard
 from raftctl.inspect.snapshot_contents import keys_needed, read_ttls, store_parts
 from raftctl.output.text import escape_key
 from raftnode.client.transport import Deadline
+from raftnode.config.advice import advise
 from raftnode.config.errors import ConditionFalse, UsageError
 from raftnode.wire import kv
 from raftnode.wire.counted import counted
@@ -56,7 +57,7 @@ def export(
         raise UsageError(
             f"an export cannot have the format {ctx.output.format}",
             "it consists of JSON lines",
-            "leave out -o; for other formats, use: raftctl kv list",
+            advise("leave out -o; for other formats, use", "kv list"),
         )
     wanted = decode_key(prefix, hex_=hex_) if prefix else b""
     writer = ExportWriter(ctx.output.emit_bytes)
@@ -109,7 +110,7 @@ def _forgotten(after: int, through: int) -> ConditionFalse:
     return ConditionFalse(
         "the export is incomplete: the nodes have forgotten changes that were made during it",
         f"revisions {after + 1} to {through}; too much was written, the output was read too slowly, or nodes restarted",
-        "export again, into a file; or save a snapshot, and run: raftctl kv export --snapshot SNAPSHOT",
+        advise("export again, into a file; or save a snapshot, and run", "kv export --snapshot SNAPSHOT"),
         code="E_INCOMPLETE",
     )
 

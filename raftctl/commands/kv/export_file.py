@@ -20,6 +20,7 @@ from raftctl.commands.kv.input_file import CHUNK_BYTES, InputFile
 from raftctl.inspect.data_dir import of_later_version
 from raftctl.output.formats import json_text
 from raftctl.output.text import bytes_field
+from raftnode.config.advice import advise
 from raftnode.config.errors import ConditionFalse
 from raftnode.wire import kv
 from raftnode.wire.counted import counted
@@ -207,7 +208,7 @@ class ExportReader:
             raise NotAsWritten(
                 f"{self.name} is not an export, or its beginning is missing",
                 f"line {self.number} does not have the schema {SCHEMA}",
-                "make one: raftctl kv export; from a backup: raftctl kv export --snapshot SNAPSHOT",
+                advise("make one", "kv export") + advise("; from a backup", "kv export --snapshot SNAPSHOT"),
             )
         if head.schema != SCHEMA:
             raise self._later(f"has the schema {head.schema[:40]}, and this program reads {SCHEMA}")

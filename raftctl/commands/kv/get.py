@@ -9,6 +9,7 @@ from raftctl.cluster import Cluster
 from raftctl.commands.kv.store import CONSISTENCY, check_complete, no_such_key, read, resolve_key
 from raftctl.commands.kv.values import HEX, decode_key, get_command, pair_record
 from raftctl.output.text import escape_bytes, escape_key, human_duration
+from raftnode.config.advice import advise
 from raftnode.config.errors import NotFound, UsageError
 from raftnode.wire import kv
 from raftnode.wire.client import GetTtl, KeyTtl
@@ -81,10 +82,10 @@ def _present(
         raise NotFound(
             f"the node that answered has no key '{escape_key(wanted)}'",
             f"at revision {result.revision}; a local read may lack newer writes",
-            f"ask the leader: {get_command(wanted)}",
+            "ask the leader: " + get_command(wanted),
         )
     if item is None:
-        raise no_such_key(ctx, wanted, result.revision, "see which there are: raftctl kv list --keys-only")
+        raise no_such_key(ctx, wanted, result.revision, advise("see which there are", "kv list --keys-only"))
     return item, time
 
 

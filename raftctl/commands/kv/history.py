@@ -9,6 +9,7 @@ from raftctl.commands.kv.store import no_such_key
 from raftctl.commands.kv.values import HEX, ValueCells, change_record, key_record
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_key
+from raftnode.config.advice import advise
 
 
 @command("kv history", connects=True)
@@ -25,7 +26,7 @@ def history(
     """
     name, found = key_history(ctx, key, hex_=hex_)
     if not found.changes and not found.lost_before:
-        raise no_such_key(ctx, name, found.revision, "see which there are: raftctl kv list --keys-only")
+        raise no_such_key(ctx, name, found.revision, advise("see which there are", "kv list --keys-only"))
     if not found.changes:
         raise forgotten(f"there is no key '{escape_key(name)}', and no change of it is known", name, found)
     values = ValueCells(ctx, hex_=hex_)
@@ -40,4 +41,4 @@ def history(
     ctx.output.emit(Report("kv.history", data, "", columns, rows, "changes", "kv.change", names))
     values.note()
     if found.lost_before:
-        ctx.note(f"changes up to revision {found.lost_before} are no longer known; {in_the_log(name)}")
+        ctx.note(f"changes up to revision {found.lost_before} are no longer known; " + in_the_log(name))

@@ -14,6 +14,7 @@ from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
 from raftctl.commands.kv.values import get_command, kv_result
 from raftctl.output.text import escape_key, key_shown_as
+from raftnode.config.advice import advise
 from raftnode.config.errors import (
     CommandError,
     ConditionFalse,
@@ -59,7 +60,7 @@ def check_complete(ctx: CommandContext, unapplied: int, *, found: bool) -> None:
     raise ConditionFalse(
         "nothing was found, but this node's state may not be complete",
         why,
-        "see which nodes are up, and why none leads: raftctl status",
+        advise("see which nodes are up, and why none leads", "status"),
         code="E_INCOMPLETE",
     )
 
@@ -76,7 +77,7 @@ def resolve_key(cluster: Cluster, key: bytes, consistency: str = "linearizable",
         raise UsageError(
             "this could mean two keys",
             f"'{escape_key(shown)}' is how {shown.hex()} is printed, and also the key {key.hex()} itself",
-            "give the key in hexadecimal, with --hex; see all keys in hexadecimal: raftctl kv list --hex",
+            advise("give the key in hexadecimal, with --hex; see all keys in hexadecimal", "kv list --hex"),
             code="E_AMBIGUOUS",
         )
     return found[0] if found else key
@@ -124,8 +125,8 @@ def no_such_key(ctx: CommandContext, key: bytes, revision: int, advice: str) -> 
     what, where = f"there is no key '{escape_key(key)}'", f"at revision {revision}"
     if (other := same_looking_key(ctx, key)) is not None:
         where += f"; the key '{escape_key(other)}' differs only in how its accents are composed"
-        return NotFound(what, where, f"read that one: {get_command(other)}")
-    return NotFound(what, where, f"{did_you_mean(similar_key(ctx, key))}{advice}")
+        return NotFound(what, where, "read that one: " + get_command(other))
+    return NotFound(what, where, did_you_mean(similar_key(ctx, key)) + advice)
 
 
 def same_looking_key(ctx: CommandContext, wanted: bytes, *, prefix: bool = False) -> bytes | None:
@@ -165,7 +166,7 @@ def write(ctx: CommandContext, key: bytes, change: kv.KvCommand, expected: type[
         try:
             result = cluster.write(kv.encode(change)).result
         except KeyboardInterrupt:
-            look = f"see: {get_command(key)}"
+            look = "see: " + get_command(key)
             raise Interrupted("interrupted", "the write may have been done, or may still be", look) from None
     return kv_result(result, expected, key)
 

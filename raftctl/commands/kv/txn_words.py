@@ -12,6 +12,7 @@ from typing import Final
 from raftctl.commands.kv.txn_lines import InputError, Word
 from raftctl.commands.kv.values import decode_key, decode_text
 from raftctl.output.text import duration
+from raftnode.config.advice import advise
 from raftnode.config.errors import UsageError
 from raftnode.config.text import did_you_mean, nearest
 from raftnode.config.values import WHOLE_MAX, parse_whole
@@ -162,4 +163,4 @@ def _number(text: str, least: int) -> int:
 
 
 def _mistake(what: str, why: str, hint: str = "") -> UsageError:
-    return UsageError(what, why, f"{hint}for example: raftctl kv txn if a = 1 and b absent then put b 2 else get a")
+    return UsageError(what, why, advise(f"{hint}for example", "kv txn if a = 1 and b absent then put b 2 else get a"))

@@ -8,8 +8,8 @@ from typing import IO, Any, Final, TypeVar
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.output.text import bytes_field, escape_bytes, escape_key
+from raftnode.config.advice import advise, raftctl
 from raftnode.config.errors import ConflictError, InternalError, UsageError
-from raftnode.config.text import quote
 from raftnode.wire import kv
 
 R = TypeVar("R")
@@ -54,7 +54,7 @@ def take_value(text: str | None, file: str | None, *, hex_: bool) -> bytes:
         raise UsageError(
             "give the value as a word or with --file",
             "neither was given" if text is None else "both were given",
-            "write: raftctl kv put KEY VALUE, or: raftctl kv put KEY --file -",
+            advise("write", "kv put KEY VALUE") + advise(", or", "kv put KEY --file -"),
         )
     value = decode_text(text, hex_=hex_, what="value") if text is not None else read_file(file or "")
     if len(value) > kv.VALUE_BYTES_MAX:
@@ -122,18 +122,18 @@ def kv_result(data: bytes, expected: type[R], key: bytes = b"") -> R:
     if isinstance(result, expected):
         return result
     if isinstance(result, kv.ConflictResult):
-        raise ConflictError(result.reason, current_text(result.current), f"read it again: {get_command(key)}")
+        raise ConflictError(result.reason, current_text(result.current), "read it again: " + get_command(key))
     if isinstance(result, kv.BadCommand):
         raise UsageError(
             # The nodes store results, so this text must be the same in all versions.
             result.reason.replace("(1 bytes)", "(1 byte)"),
             "the store refused the command, and nothing changed",
-            f"see what is there: {get_command(key)}" if key else "see the keys: raftctl kv list",
+            "see what is there: " + get_command(key) if key else advise("see the keys", "kv list"),
         )
     raise InternalError(
         f"the store answers with a {type(result).__name__} instead of a {expected.__name__}",
         "the node does not speak this protocol",
-        "check that all nodes and this program are of the same version: raftctl status -o wide",
+        advise("check that all nodes and this program are of the same version", "status -o wide"),
     )
 
 
@@ -141,8 +141,8 @@ def get_command(key: bytes) -> str:
     """Return the shell command that shows a key, in hexadecimal if the key cannot be typed."""
     text = escape_key(key)
     if text.encode() != key:
-        return f"raftctl kv get {key.hex()} --hex -o json"
-    return f"raftctl kv get -o json -- {quote(text)}" if text[0] == "-" else f"raftctl kv get {quote(text)} -o json"
+        return raftctl("kv get", key.hex(), "--hex", "-o", "json")
+    return raftctl("kv get -o json --", text) if text[0] == "-" else raftctl("kv get", text, "-o", "json")
 
 
 def show_value(value: bytes, *, hex_: bool) -> str:

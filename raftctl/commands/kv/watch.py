@@ -22,6 +22,7 @@ from raftnode.client.lag import LagMonitor
 from raftnode.client.reading import SILENCE_S, Gap
 from raftnode.client.transport import Deadline
 from raftnode.client.watching import WatchReader
+from raftnode.config.advice import advise
 from raftnode.config.errors import UsageError
 from raftnode.wire import kv
 from raftnode.wire.client import Read
@@ -111,7 +112,7 @@ def _program(
         raise UsageError(
             f"{'--latest' if latest else '--keep-going'} needs a COMMAND",
             "it says how a program is run",
-            "write: raftctl kv watch PREFIX -- COMMAND",
+            advise("write", "kv watch PREFIX -- COMMAND"),
         )
     return None
 

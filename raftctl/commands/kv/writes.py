@@ -9,6 +9,7 @@ from raftctl.commands.kv.store import DRY_RUN, key_to_write, no_such_key, resolv
 from raftctl.commands.kv.values import decode_key, decode_text, key_record, take_value
 from raftctl.output.report import Report
 from raftctl.output.text import duration, escape_key
+from raftnode.config.advice import advise
 from raftnode.config.errors import UsageError
 from raftnode.config.values import WHOLE_MAX
 from raftnode.wire import kv
@@ -132,14 +133,14 @@ def cas(
     if absent:
         if expected is not None and value is not None:
             raise UsageError(
-                "--absent takes no EXPECTED", f"{expected!r} was given", "write: raftctl kv cas KEY --absent VALUE"
+                "--absent takes no EXPECTED", f"{expected!r} was given", advise("write", "kv cas KEY --absent VALUE")
             )
         value, expected = expected, None
     elif expected is None:
         raise UsageError(
             "give the EXPECTED value, or --absent",
             "neither was given",
-            "write: raftctl kv cas KEY EXPECTED VALUE, or: raftctl kv cas KEY --absent VALUE",
+            advise("write", "kv cas KEY EXPECTED VALUE") + advise(", or", "kv cas KEY --absent VALUE"),
         )
     content = take_value(value, file, hex_=hex_)
     wanted = None if expected is None else decode_text(expected, hex_=hex_, what="expected value")

@@ -8,8 +8,8 @@ from raftctl.commands.kv.parts import read_with_ttls
 from raftctl.commands.kv.store import read
 from raftctl.output.text import escape_key
 from raftnode.client.transport import Deadline
+from raftnode.config.advice import Advice, raftctl
 from raftnode.config.errors import CommandError, NoLeaderError, Unreachable
-from raftnode.config.text import quote
 from raftnode.wire import kv
 from raftnode.wire.slots import slot_keys
 
@@ -17,18 +17,17 @@ LOOK_S: Final = 1.0
 """How long to look for an explanation. If that fails, the message does without it."""
 
 
-def about_key(command: str, key: bytes, options: str = "") -> str:
-    """Return a command about a key, for pasting. It has the key itself, because `lock` does not read escapes."""
-    word = quote(key.decode("utf-8", "surrogateescape"))
-    parts = [options, "--", word] if key.startswith(b"-") else [word, options]
-    return " ".join(filter(None, ["raftctl", command, *parts]))
+def about_key(command: str, key: bytes, *options: str) -> Advice:
+    """Return a command about a key. It has the key itself, because `lock` does not read escapes."""
+    word = key.decode("utf-8", "surrogateescape")
+    return raftctl(command, *options, "--", word) if key.startswith(b"-") else raftctl(command, word, *options)
 
 
 def permanence(cluster: Cluster, key: bytes) -> tuple[str, str] | None:
     """Return a reason and a next step if this key has no time to live, so that the lock never becomes free."""
     if not _keys(cluster, kv.List(key, limit=1, keys_only=True)).get(key, True):
         why = f"{escape_key(key)} has no time to live, so it never expires"
-        return why, f"use another KEY; or, if nothing needs this one: {about_key('kv delete', key)}"
+        return why, "use another KEY; or, if nothing needs this one: " + about_key("kv delete", key)
     return None
 
 

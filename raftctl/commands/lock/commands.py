@@ -15,8 +15,8 @@ from raftctl.commands.lock.terms import Terms
 from raftctl.output.report import Report
 from raftctl.output.text import bytes_field, duration, escape_bytes, escape_key, positive_duration
 from raftnode.client.holding import GRACE_S, TTL_S, TTL_S_MAX, grace_max
+from raftnode.config.advice import advise
 from raftnode.config.errors import NotFound, UsageError
-from raftnode.config.text import quote
 from raftnode.config.values import format_duration
 from raftnode.wire import kv
 from raftnode.wire.slots import slot_keys
@@ -101,7 +101,7 @@ def lock(
         if (ttl, grace, wait, hold, value, busy_exit) != (TTL_S, None, None, None, None, None):
             # Exit code 0 would say that a job has run.
             why = "without it, raftctl lock only shows the holder, and these options have no effect"
-            raise UsageError("COMMAND is missing", why, f"give it: raftctl lock {quote(key)} ... -- COMMAND")
+            raise UsageError("COMMAND is missing", why, advise("give it", "lock", key, "...", "--", "COMMAND"))
         _show(ctx, decode_key(key, hex_=False), slots)
         return
     _run(ctx, key, words, ttl, grace, wait, hold, slots, value, busy_exit, again=False)
@@ -193,10 +193,11 @@ def _show(ctx: CommandContext, key: bytes, slots: int) -> None:
         held = [result.item for result in found if result.item is not None]
         if not held:
             why = f"at revision {found[-1].revision}"
-            next_step = f"run a command under it: {about_key('lock', key, f'--slots {slots}' * (slots > 1))} -- COMMAND"
+            options = ("--slots", str(slots)) if slots > 1 else ()
+            next_step = "run a command under it: " + about_key("lock", key, *options) + " -- COMMAND"
             if slots == 1 and (highest := highest_slot(cluster, key, SLOTS_MAX)):
                 why += "; but at least one of its slots is held"
-                next_step = f"see who has them: {about_key('lock', key, f'--slots {max(highest, 2)}')}"
+                next_step = "see who has them: " + about_key("lock", key, "--slots", str(max(highest, 2)))
             raise NotFound(f"{escape_key(key)} is free", why, next_step)
         if slots == 1 and (lasting := permanence(cluster, key)):
             ctx.note(*lasting)

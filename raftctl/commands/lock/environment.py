@@ -9,6 +9,7 @@ from raftctl.commands.kv.values import current_text, get_command, show_value
 from raftctl.commands.lock.advice import about_key
 from raftctl.output.text import escape_key
 from raftnode.client.fencing import KeyWrite, as_transaction, conflict_reason, fenced, only_result
+from raftnode.config.advice import advise
 from raftnode.config.errors import CommandError, ConflictError, UsageError
 from raftnode.wire import kv
 
@@ -69,7 +70,7 @@ def write_locked(ctx: CommandContext, change: KeyWrite, expected: type[R], *, dr
         raise UsageError(
             "--locked needs a lock",
             f"{KEY} and {TOKEN} are set only for a program that raftctl lock runs",
-            "run this command there: raftctl lock KEY -- COMMAND",
+            advise("run this command there", "lock KEY -- COMMAND"),
         )
     lock, token = found
     command = as_transaction(change)
@@ -87,7 +88,7 @@ def write_locked(ctx: CommandContext, change: KeyWrite, expected: type[R], *, dr
     if holder.create_revision != token:
         raise _lock_lost(lock, f"held by {show_value(holder.value, hex_=False)}")
     current = _get(ctx, change.key)
-    again = f"read it again: {get_command(change.key)}"
+    again = "read it again: " + get_command(change.key)
     raise ConflictError(conflict_reason(change, current), current_text(current), again)
 
 
@@ -98,4 +99,4 @@ def _get(ctx: CommandContext, key: bytes) -> kv.KeyValue | None:
 
 def _lock_lost(lock: bytes, why: str) -> ConflictError:
     what = f"nothing was written: {escape_key(lock)} was lost"
-    return ConflictError(what, why, f"see who has it: {about_key('lock', lock)}", code="E_LOCK_LOST")
+    return ConflictError(what, why, "see who has it: " + about_key("lock", lock), code="E_LOCK_LOST")

@@ -49,7 +49,7 @@ class Obstacles:
         if self._prints and kind not in self._reported:
             # The usual advice for these errors is about repeating the command.
             advice = WHO_IS_UP if error.code in ("E_NO_LEADER", "E_UNKNOWN") else error.next_step
-            self._ctx.note(f"waiting for {self._key}: {error.what}  [{error.code}]", f"  {error.why}", f"  {advice}")
+            self._ctx.note(f"waiting for {self._key}: {error.what}  [{error.code}]", f"  {error.why}", "  " + advice)
         self._reported.add(kind)
 
     def clear(self, state: str) -> None:

@@ -123,7 +123,7 @@ class Runner:
                 reason = reason or "its key was deleted before the program had ended"
         if code is None or reason:
             stopped = f", and {program} was stopped" if code is None and is_over else ""
-            next_step = f"see who has it: {about_key('lock', held.key)}"
+            next_step = "see who has it: " + about_key("lock", held.key)
             raise LockLostError(f"{escape_key(held.key)} was lost{stopped}", reason, next_step)
         return code
 

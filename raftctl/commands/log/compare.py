@@ -20,8 +20,9 @@ from raftctl.commands.log.source import LogSource, entry_row, from_first, log_so
 from raftctl.inspect.log_entries import data_of, left_out, same_entry
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_text
+from raftnode.config.advice import advise, raftctl
 from raftnode.config.errors import ConditionFalse, NotFound, UsageError
-from raftnode.config.text import quote_path
+from raftnode.config.text import path_word
 from raftnode.wire.client import LogEntryView
 from raftnode.wire.counted import counted
 
@@ -124,8 +125,8 @@ def judge(one: LogEnd, other: LogEnd, first: int, pair: Pair | None) -> LogCompa
 
 
 SAVE_BOTH: Final = (
-    "stop all writes to the cluster, and copy both data directories before you restart or replace a node; then see "
-    "which member is wrong: raftctl cluster verify"
+    "stop all writes to the cluster, and copy both data directories before you restart or replace a node; "
+    "then see which member is wrong: " + raftctl("cluster verify")
 )
 
 
@@ -186,7 +187,7 @@ def compare(
         ]
         finding = judge(ends[0], ends[1], first, pair)
         ctx.output.emit(
-            _report(schema, places, sources, first, last, pair, finding, ctx.to_paste(proof) if first <= last else "")
+            _report(schema, places, sources, first, last, pair, finding, ctx.render(proof) if first <= last else "")
         )
     if finding.verdict is Verdict.DAMAGED:
         raise next(source.damage for source in sources if source.damage is not None)
@@ -251,7 +252,7 @@ def _nothing_in_common(places: Sequence[str], sources: Sequence[LogSource]) -> N
             else f"{place} has no entry up to {s.last_index} any more"
             for place, s in zip(places, sources, strict=True)
         ),
-        "snapshots have replaced the others; to compare what they hold: raftctl cluster verify",
+        advise("snapshots have replaced the others; to compare what they hold", "cluster verify"),
     )
 
 
@@ -314,6 +315,6 @@ def bisect(ctx: CommandContext, a: Annotated[str, PLACE], b: Annotated[str, OTHE
     """
     proof = (
         "only a few entries were compared; by log matching, all before an equal one are equal. To compare every entry: "
-        f"raftctl log diff {quote_path(a)} {quote_path(b)}"
+        + raftctl("log diff", path_word(a), path_word(b))
     )
     compare(ctx, "log.bisect", (a, b), search_difference, proof)

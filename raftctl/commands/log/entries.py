@@ -43,6 +43,7 @@ from raftctl.local.whole_file import FORCE, MODE, STANDARD_OUTPUT, Write, check_
 from raftctl.output.formats import json_text, with_schema
 from raftctl.output.report import Report, StreamedList
 from raftctl.output.text import escape_text
+from raftnode.config.advice import advise
 from raftnode.config.errors import NotFound, UsageError
 from raftnode.config.values import WHOLE_MAX
 from raftnode.wire.client import LogEntryView, LogResult
@@ -176,7 +177,7 @@ def tail(
             raise UsageError(
                 "--data-dir and -f exclude each other",
                 "only a running node reports new entries",
-                "follow a node: raftctl log tail -f",
+                advise("follow a node", "log tail -f"),
             )
         _show_directory(ctx, data_dir, node, from_, lines, chosen)
         return

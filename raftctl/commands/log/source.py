@@ -18,6 +18,7 @@ from raftctl.view.cluster_view import Member, View, find_one_member
 from raftctl.view.take import ROUND_S, take_view
 from raftnode.client.transport import Deadline
 from raftnode.config import data_files
+from raftnode.config.advice import advise, raftctl
 from raftnode.config.errors import CommandError, InternalError, NotFound, Unreachable, UsageError
 from raftnode.config.text import printable, quote
 from raftnode.wire.client import GetLog, ListSnapshots, LogEntryView, LogResult
@@ -95,11 +96,11 @@ class LogSource:
     def check_range(self, first: int) -> None:
         """Raise CommandError if the log ends before entry `first`."""
         if first > self.last_index:
-            look = "raftctl log info" + ("" if self.data_dir is None else f" --data-dir {quote(self.data_dir)}")
+            look = raftctl("log info") if self.data_dir is None else raftctl("log info --data-dir", self.data_dir)
             raise self.damage or NotFound(
                 f"there is no entry {first} yet",
                 f"the log of {self.node} ends at entry {self.last_index}",
-                f"see where the log begins and ends: {look}",
+                "see where the log begins and ends: " + look,
             )
 
 
@@ -304,7 +305,7 @@ def _chosen(view: View, node: str | None) -> Member:
     answering = [m for m in view.members if m.status is not None]
     leading = [m for m in answering if m.role == "leader"]
     if not answering:
-        raise Unreachable("no member answers", "; ".join(view.reasons), "see who is up: raftctl status")
+        raise Unreachable("no member answers", "; ".join(view.reasons), advise("see who is up", "status"))
     return (leading or answering)[0]
 
 
@@ -328,7 +329,7 @@ def check_order(first: int, last: int) -> None:
         raise UsageError(
             f"{first} to {last} is not a range of the log",
             "a range does not end before it starts",
-            "see where the log begins and ends: raftctl log info",
+            advise("see where the log begins and ends", "log info"),
         )
 
 
@@ -383,7 +384,7 @@ def _check_first(log: OfflineLog, first: int) -> None:
         raise NotFound(
             f"entry {first} was compacted; the log begins at entry {log.compacted_to + 1}",
             f"the first entry that is still there is {log.first_index}",
-            f"read from there: raftctl log tail --from {log.first_index} --data-dir {quote(log.data_dir)}",
+            advise("read from there", "log tail --from", log.first_index, "--data-dir", log.data_dir),
             code="E_COMPACTED",
         )
     if log.damage and first < log.first_index:

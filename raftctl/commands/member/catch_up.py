@@ -14,6 +14,7 @@ from raftctl.view.take import POLL_S, as_leader_sees
 from raftnode.client.cluster import EXPLAIN_S
 from raftnode.client.fanout import ask_all
 from raftnode.client.transport import Deadline
+from raftnode.config.advice import advise, raftctl
 from raftnode.config.cluster_file import join_command
 from raftnode.config.errors import (
     CommandError,
@@ -83,7 +84,7 @@ def added_member(view: View, name: str, address: str) -> Member:
 
 
 def _removed(what: str) -> ConflictError:
-    return ConflictError(what, "someone else changed the membership", "see who is a member: raftctl member list")
+    return ConflictError(what, "someone else changed the membership", advise("see who is a member", "member list"))
 
 
 def check_newcomer(view: View, name: str, address: str, trust: "Trust | None") -> None:
@@ -177,11 +178,11 @@ def change_when_caught_up(
                 return True
         if lost is not None:
             change.fail_unknown(lost)
-        why, first = f"last known: {known}", "follow it: raftctl status --watch"
+        why, first = f"last known: {known}", advise("follow it", "status --watch")
         if (obstacle := _find_obstacle(ctx, cluster, member)) is not None:
             why, first = f"{obstacle.what}: {obstacle.why}; {why}", obstacle.next_step
     raise UnknownOutcomeError(
-        f"{name} is still a learner after {ctx.timeout:g} s", why, f"{first}; {_go_on(name, again)}", code="E_TIMEOUT"
+        f"{name} is still a learner after {ctx.timeout:g} s", why, first + "; " + _go_on(name, again), code="E_TIMEOUT"
     )
 
 
@@ -208,7 +209,7 @@ def access_explained(
     try:
         yield
     except (UsageError, NotAllowedError, NoLeaderError, Unreachable) as error:
-        advice = f"{error.next_step}; then {_go_on(name, again)}"
+        advice = error.next_step + "; then " + _go_on(name, again)
         if lost() is None and not added:
             error.why, error.next_step = f"{error.why}; {name} is still a learner", advice
             raise
@@ -233,7 +234,7 @@ def _look_again(cluster: Cluster, member: Member) -> tuple[View, Member] | None:
 
 
 def _go_on(name: str, again: str) -> str:
-    return f"repeat the command to continue: {again}; or remove the learner: raftctl member remove {quote(name)}"
+    return advise("repeat the command to continue: " + again + "; or remove the learner", "member remove", name)
 
 
 def progress_text(view: View, member: Member) -> str:
@@ -249,9 +250,12 @@ def certificate_hint(ctx: CommandContext, name: str, cluster_file: Path | None =
     """Return the lines with the command that makes the new node's certificate, if the nodes use TLS."""
     if ctx.trust is None:
         return []
-    command = f"raftctl tls node {quote(name)}"
-    how = f": {command} -f {quote(cluster_file)}" if cluster_file else ctx.at_authority(command)
-    return [f"its certificate must be there first; make it{how}"]
+    how = (
+        advise("", "tls node", name, "-f", cluster_file)
+        if cluster_file
+        else ctx.at_authority(raftctl("tls node", name))
+    )
+    return ["its certificate must be there first; make it" + how]
 
 
 def start_hint(

@@ -11,9 +11,9 @@ from raftctl.commands.member.membership import ALL_CHECKS, Checks, MemberChange,
 from raftctl.output.text import with_article
 from raftctl.view.cluster_view import DOWN, Member, View, build_view
 from raftctl.view.take import LEADER_S, POLL_S, as_leader_sees
+from raftnode.config.advice import advise
 from raftnode.config.errors import CommandError, NoLeaderError, RefusedError, UnknownOutcomeError
 from raftnode.config.interrupts import tell_if_interrupted
-from raftnode.config.text import quote
 from raftnode.wire.address import same_address
 from raftnode.wire.client import (
     LAGGING_ENTRIES,
@@ -70,7 +70,7 @@ def removal_question(view: View, member: Member) -> str:
     return f"remove {member.name} (id {member.id}, {member.role}) from cluster {view.name}"
 
 
-LOOK: Final = "see who leads: raftctl status"
+LOOK: Final = advise("see who leads", "status")
 
 
 def hand_over(cluster: Cluster, before: NodeStatus, target: int, *, dry_run: bool = False) -> tuple[int, int, bool]:
@@ -150,7 +150,7 @@ def make_move(change: MemberChange, view: View, member: Member) -> bool:
             raise
         # With only two voters, the change cannot be committed while one is stopped.
         stop = f"stop {member.name} first; or " if view.voters > 2 else ""
-        way_out = f"{stop}let it lead: raftctl member transfer {quote(member.name)}"
+        way_out = advise(f"{stop}let it lead", "member transfer", member.name)
         raise RefusedError(error.what, error.why, way_out, code=error.code) from error
 
 
@@ -244,10 +244,10 @@ class Stop(NamedTuple):
     def next_step(self) -> str:
         """The advice if the member cannot be stopped."""
         if self.damage:
-            return "repeat this when it has healed itself; if that does not happen, see: raftctl doctor"
+            return advise("repeat this when it has healed itself; if that does not happen, see", "doctor")
         if self.voters - 1 < self.quorum:
-            return "the cluster is too small to spare a voter; add one: raftctl member add NAME --address HOST:PORT"
-        return "repeat this when the others are back; see them: raftctl status"
+            return advise("the cluster is too small to spare a voter; add one", "member add NAME --address HOST:PORT")
+        return advise("repeat this when the others are back; see them", "status")
 
     def record(self) -> dict[str, Any]:
         """Return this as JSON, without its schema."""

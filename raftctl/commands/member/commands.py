@@ -29,8 +29,9 @@ from raftctl.output.report import Column, Report, list_report, table_rows
 from raftctl.output.text import with_article
 from raftctl.view.cluster_view import FULL, Member, View, build_view, find_member, find_one_member
 from raftctl.view.take import ROUND_S, as_leader_sees, take_view, view_with_leader
+from raftnode.config.advice import advise, raftctl
 from raftnode.config.errors import NotCaughtUpError, RefusedError
-from raftnode.config.text import printable, quote
+from raftnode.config.text import printable
 from raftnode.wire.client import GetStatus, MemberAction, NodeStatus
 
 COLUMNS: Final = (
@@ -106,7 +107,7 @@ def _turn(
             raise RefusedError(
                 f"{found.name} is an observer",
                 "an observer never has a vote",
-                f"remove it and add it again: raftctl member remove {quote(found.name)}",
+                advise("remove it and add it again", "member remove", found.name),
             )
         yes = yes or not checks.accept_quorum_loss or found.kind == kind
         require_yes(
@@ -121,8 +122,8 @@ def _turn(
                 return
             _, changed = change.make(view)
         except NotCaughtUpError as error:
-            waits = f"raftctl member add {quote(found.name)} --address {quote(found.address)}"
-            raise RefusedError(error.what, error.why, f"promote it as soon as it has caught up: {waits}") from error
+            waits = raftctl("member add", found.name, "--address", found.address)
+            raise RefusedError(error.what, error.why, "promote it as soon as it has caught up: " + waits) from error
         if wait:
             change.wait_everywhere()
     change.emit(changed, f"{found.name} is a {kind}", id=found.id, kind=kind)
@@ -210,7 +211,7 @@ def transfer(
         raise RefusedError(
             f"{target.name} does not lead",
             f"{name} was elected in term {term}",
-            f"try again: raftctl member transfer {quote(target.name)}",
+            advise("try again", "member transfer", target.name),
         )
     text = f"{name} leads in term {term}"
     emit_change(ctx, "member.transfer", name, changed=changed, text=text, leader_id=leader_id, term=term, dry_run=False)
@@ -258,14 +259,14 @@ def drain(
                 raise
             next_step = evaluate_stop(view, found).next_step
             if others:
-                next_step = f"undrain another member first: raftctl member undrain {quote(others[0])}"
+                next_step = advise("undrain another member first", "member undrain", others[0])
             raise RefusedError(error.what, error.why, next_step, code=error.code) from error
         text = f"{found.name} is drained"
         if wait:
             now = wait_everywhere(ctx, cluster, knows, change.what, still_needed)
             text += f" and can be stopped: {evaluate_stop(now, find_one_member(now, str(found.id))).arithmetic}"
     change.emit(changed, text, id=found.id, drained=True)
-    ctx.note(f"when it is back: raftctl member undrain {quote(found.name)}")
+    ctx.note(advise("when it is back", "member undrain", found.name))
 
 
 @command("member undrain", connects=True, timeout=30.0)
@@ -329,15 +330,15 @@ def _check_can_lead(member: Member, leader: NodeStatus) -> None:
         raise RefusedError(
             f"{member.name} is {with_article(member.kind)}",
             "only a voter can lead",
-            f"promote it first: raftctl member promote {quote(member.name)}"
+            advise("promote it first", "member promote", member.name)
             if member.kind == "learner"
-            else "see who is a voter: raftctl member list",
+            else advise("see who is a voter", "member list"),
         )
     if member.drained and member.id != leader.node_id:
         raise RefusedError(
             f"{member.name} is drained",
             "a drained member cannot become the leader",
-            f"undrain it first: raftctl member undrain {quote(member.name)}",
+            advise("undrain it first", "member undrain", member.name),
         )
 
 
@@ -348,6 +349,6 @@ def _check_room(cluster: Cluster, member: Member) -> None:
         raise RefusedError(
             f"the disk of {member.name} is full",
             "it cannot lead until it can store entries",
-            "see what to do: raftctl doctor",
+            advise("see what to do", "doctor"),
             code="E_NO_SPACE",
         )

@@ -26,8 +26,8 @@ from raftctl.local.contexts import check_member_address
 from raftctl.output.text import with_article
 from raftctl.view.cluster_view import Member, View, find_member, find_one_member
 from raftctl.view.take import as_leader_sees, view_with_leader
+from raftnode.config.advice import advise, raftctl
 from raftnode.config.errors import ConflictError, RefusedError, UsageError
-from raftnode.config.text import quote
 from raftnode.wire.client import MemberAction, MemberOperation
 
 
@@ -100,7 +100,7 @@ def add(
         changed = added
         last = change(MemberOperation(MemberAction.PROMOTE, node_id=member.id))
         if votes and member.kind == "learner":
-            again = f"raftctl member add {quote(name)} --address {quote(address)}"
+            again = raftctl("member add", name, "--address", address)
             changed = change_when_caught_up(last, view, member, again, added=added) or added
         if wait:
             view = last.wait_everywhere()
@@ -115,7 +115,7 @@ def _check_kind(member: Member, *, observer: bool) -> None:
         raise ConflictError(
             f"{member.name} is already {with_article(member.kind)}",
             "an observer is a permanent read-only copy: it never has a vote, and no other member becomes one",
-            f"remove it first: raftctl member remove {quote(member.name)}; then add a node with a new data directory",
+            advise("remove it first", "member remove", member.name) + "; then add a node with a new data directory",
         )
 
 
@@ -150,7 +150,7 @@ def replace(
     Example: raftctl member replace n3 n4 --address 10.0.0.4:7001 --yes
     """
     check_member_address(address)
-    again = f"raftctl member replace {quote(old)} {quote(new)} --address {quote(address)} --yes"
+    again = raftctl("member replace", old, new, "--address", address, "--yes")
     with ctx.cluster() as cluster:
         view = as_leader_sees(cluster)
         member = existing(view, new, address)
@@ -213,8 +213,8 @@ def _emit_begun(
     if not member.up:
         ctx.note(*start_hint(ctx, view, member.name, member.address, added=added))
     text = f"{progress_text(view, member)}{stays}"
-    change.emit(added, text, id=member.id, address=member.address, replaced=None, done=False, next=ctx.to_paste(again))
-    ctx.note(f"follow it: raftctl status --watch; continue when its lag is small: {again}")
+    change.emit(added, text, id=member.id, address=member.address, replaced=None, done=False, next=ctx.render(again))
+    ctx.note(advise("follow it", "status --watch") + "; continue when its lag is small: " + again)
 
 
 def _leaver(view: View, old: str, present: Member | None) -> Member | None:
@@ -232,20 +232,20 @@ def _leaver(view: View, old: str, present: Member | None) -> Member | None:
         raise RefusedError(
             f"{leaver.name} is {with_article(leaver.kind)}",
             "only a voter can be replaced",
-            f"remove it, and add the other: raftctl member remove {quote(leaver.name)}",
+            advise("remove it, and add the other", "member remove", leaver.name),
         )
     if present is not None and present.kind == leaver.kind == "voter" and view.voters % 2:
         # An even number of voters comes from member add: the new member already has a vote, so only remove the old one.
         raise RefusedError(
             f"{present.name} has a vote already, so it cannot replace {leaver.name}",
             f"{view.voters - 1} of {view.voters} voters would be left",
-            f"name a new member; or, if that is what you want: raftctl member remove {quote(leaver.name)}",
+            advise("name a new member; or, if that is what you want", "member remove", leaver.name),
         )
     if present is not None and present.kind == "observer":
         raise RefusedError(
             f"{present.name} is an observer",
             "an observer never has a vote",
-            f"remove it first: raftctl member remove {quote(present.name)}",
+            advise("remove it first", "member remove", present.name),
         )
     return leaver
 

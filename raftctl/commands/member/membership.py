@@ -15,6 +15,7 @@ from raftctl.view.certificates import access_problem, present_access
 from raftctl.view.cluster_view import View, build_view, view_of
 from raftctl.view.take import LEADER_S, POLL_S, ROUND_S, as_leader_sees
 from raftnode.client.transport import Deadline
+from raftnode.config.advice import advise, raftctl
 from raftnode.config.errors import (
     CommandError,
     NoLeaderError,
@@ -24,7 +25,7 @@ from raftnode.config.errors import (
     UsageError,
 )
 from raftnode.config.interrupts import tell_if_interrupted
-from raftnode.config.text import printable, quote
+from raftnode.config.text import printable
 from raftnode.wire.client import ChangeMembers, MemberOperation, MembersChanged, NodeStatus
 
 DRY_RUN: Final = Opt("--dry-run", "Let the leader evaluate the change, and change nothing.")
@@ -36,8 +37,8 @@ ACCEPT: Final = Opt(
     "cluster's name. The command asks first on a terminal; without a terminal it needs --yes.",
     "NAME",
 )
-LOOK: Final = "see who is a member: raftctl member list; repeating the command is safe"
-FOLLOW: Final = "follow it: raftctl status --watch"
+LOOK: Final = advise("see who is a member", "member list") + "; repeating the command is safe"
+FOLLOW: Final = advise("follow it", "status --watch")
 
 
 class Checks(NamedTuple):
@@ -259,8 +260,8 @@ def say_how_to_revoke(ctx: CommandContext, name: str) -> None:
     """Say that a removed member's certificate stays valid, and how to revoke it."""
     if ctx.trust is not None:
         ctx.note(
-            f"the certificate of {name} gives full access until it is revoked or ends; "
-            f"unless {name} joins again, revoke it{ctx.at_authority(f'raftctl tls revoke {quote(name)}')}"
+            f"the certificate of {name} gives full access until it is revoked or ends; unless {name} joins again, "
+            "revoke it" + ctx.at_authority(raftctl("tls revoke", name))
         )
 
 
@@ -268,4 +269,4 @@ def say_if_access_differs(ctx: CommandContext, view: View) -> None:
     """Warn if nodes have different tokens and revocations: the new member may lack some."""
     statuses = [member.status for member in view.members if member.status is not None]
     if (problem := access_problem(statuses, present_access(ctx.authority))) is not None:
-        ctx.note(ctx.with_authority(f"warning: {problem.text}"))
+        ctx.note("warning: " + problem.text)

@@ -140,7 +140,7 @@ def update(
             ctx.note(*listen_lines(moved))
             if changed:
                 back = ctx.again(address=found.address)
-                ctx.note(f"but first check the address; if it is mistyped, give the right one, or go back: {back}")
+                ctx.note("but first check the address; if it is mistyped, give the right one, or go back: " + back)
     change.emit(
         changed,
         f"the address of {found.name} is {address}",

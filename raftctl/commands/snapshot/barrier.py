@@ -14,8 +14,8 @@ from raftctl.cluster import Cluster
 from raftctl.commands.snapshot.nodes import CannotGive, ask_member, view_with_time_left
 from raftctl.view.cluster_view import REJECTED, Member, View
 from raftctl.view.take import LEADER_S, ROUND_S, take_view
+from raftnode.config.advice import advise
 from raftnode.config.errors import Unreachable
-from raftnode.config.text import quote
 from raftnode.wire.client import MemberState, SnapshotInfo, SnapshotTaken, TriggerSnapshot
 from raftnode.wire.counted import counted
 
@@ -123,7 +123,7 @@ def _await_applied(cluster: Cluster, member: Member, index: int) -> bool:
         Unreachable(
             f"{what}: its snapshot may lack acknowledged writes",
             f"it has no snapshot with entry {index} after {cluster.deadline.elapsed:.1f} s; {state}",
-            f"see why: raftctl status; see what it has: raftctl snapshot list --node {quote(member.name)}",
+            advise("see why", "status") + advise("; see what it has", "snapshot list --node", member.name),
             code="E_BEHIND",
         ),
     )

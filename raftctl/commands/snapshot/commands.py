@@ -36,9 +36,9 @@ from raftctl.output.report import Column, Report, table_rows
 from raftctl.output.text import bytes_field, escape_key, escape_text, format_bytes
 from raftctl.view.cluster_view import Member, View
 from raftctl.view.take import ROUND_S, take_view
+from raftnode.config.advice import advise, raftctl
 from raftnode.config.errors import CommandError, UnknownOutcomeError, Unreachable, UsageError
 from raftnode.config.interrupts import tell_if_interrupted
-from raftnode.config.text import quote
 from raftnode.wire.client import ListSnapshots, SnapshotTaken, TriggerSnapshot
 from raftnode.wire.counted import counted
 
@@ -83,7 +83,7 @@ def list_snapshots(
     )
 
 
-LIST: Final = "raftctl snapshot list"
+LIST: Final = raftctl("snapshot list")
 
 
 @command("snapshot trigger", connects=True, timeout=60.0)
@@ -123,7 +123,7 @@ def trigger(
         left = (
             f"interrupted: {names} may still take a snapshot",
             "the request was sent, and a node finishes a snapshot that it has begun",
-            f"see what there is: {LIST}",
+            "see what there is: " + LIST,
         )
         with tell_if_interrupted(lambda: left):
             if node or all_:
@@ -164,9 +164,7 @@ def _take_on_leader(ctx: CommandContext, cluster: Cluster, view: View, leader: M
     except Unreachable as error:
         unknown = _unknown(leader, error.why, LIST)
         if (other := furthest_member(view, {leader.id})) is not None:
-            unknown.next_step += (
-                f"; or have another member take one: raftctl snapshot trigger --node {quote(other.name)}"
-            )
+            unknown.next_step += advise("; or have another member take one", "snapshot trigger --node", other.name)
         raise unknown from error
 
 
@@ -174,7 +172,7 @@ def _unknown(member: Member, why: str, look: str) -> UnknownOutcomeError:
     return UnknownOutcomeError(
         f"{member.name} may have taken a snapshot, or may still: its answer did not come",
         f"last known: {why}",
-        f"see what there is: {look}; repeating the command is safe",
+        "see what there is: " + look + "; repeating the command is safe",
     )
 
 
@@ -191,7 +189,7 @@ def _take(
     for member in chosen:
         failure = found.failures.get(member.address)
         if failure is not None and failure.sent:
-            errors.append(_unknown(member, str(failure), f"{LIST} --node {quote(member.name)}"))
+            errors.append(_unknown(member, str(failure), raftctl("snapshot list --node", member.name)))
         elif (error := missing_answer(member, found)) is not None:
             errors.append(error)
         else:
@@ -201,7 +199,7 @@ def _take(
                         cluster, member, barrier, found.answers[member.address]
                     )
             except MemberLost as lost:
-                errors.append(_unknown(member, lost.why, f"{LIST} --node {quote(member.name)}"))
+                errors.append(_unknown(member, lost.why, raftctl("snapshot list --node", member.name)))
             except CannotGive as cause:
                 errors.append(cause.error)
     # An unknown outcome decides the exit code, because the other codes mean that nothing was done.
@@ -221,7 +219,7 @@ def _would_trigger(ctx: CommandContext, chosen: list[Member]) -> None:
         status = member.status
         if status is None:
             raise Unreachable(
-                f"{member.name} does not answer", f"it is {member.condition}", "see who is up: raftctl status"
+                f"{member.name} does not answer", f"it is {member.condition}", advise("see who is up", "status")
             )
         found.append((member.name, status.applied_index, status.applied_index > status.snapshot_index))
     names = [name for name, _, changes in found if changes]

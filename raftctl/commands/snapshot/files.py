@@ -23,6 +23,7 @@ from raftctl.inspect.snapshot_contents import Contents, UnknownPartFormat, read_
 from raftctl.local.whole_file import cannot_read
 from raftctl.output.progress import ProgressDisplay
 from raftctl.view.cluster_view import View
+from raftnode.config.advice import advise
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.errors import CommandError, InternalError, NotFound, UsageError
 from raftnode.config.interrupts import interruptible
@@ -66,7 +67,7 @@ def opened(file: str | None, data_dir: str | None = None) -> Iterator[tuple[Any,
         raise UsageError(
             "give SNAPSHOT or --data-dir",
             "neither was given" if file is None else "both were given",
-            "write: raftctl snapshot inspect SNAPSHOT, or: raftctl snapshot inspect --data-dir DIR",
+            advise("write", "snapshot inspect SNAPSHOT") + advise(", or", "snapshot inspect --data-dir DIR"),
         )
     name_cause = nullcontext() if file is None else name_alteration(file, partial(_lacks_bytes, file))
     with name_cause, storage_errors():
@@ -79,7 +80,7 @@ def opened(file: str | None, data_dir: str | None = None) -> Iterator[tuple[Any,
             latest = SnapshotStore(f"{data_dir}/snapshots", fs, read_only=True).latest()
             if latest is None:
                 raise NotFound(
-                    f"{data_dir} holds no snapshot", "none was taken there yet", "take one: raftctl snapshot trigger"
+                    f"{data_dir} holds no snapshot", "none was taken there yet", advise("take one", "snapshot trigger")
                 )
             stored = latest
         yield stored, chunks_of(stored)

@@ -23,6 +23,7 @@ from raftnode.client.errors import ConnectionDenied, ConnectionFailed, NoNodeAns
 from raftnode.client.fanout import Answers
 from raftnode.client.nodes import SILENT_S
 from raftnode.client.transport import Deadline
+from raftnode.config.advice import advise, raftctl
 from raftnode.config.errors import CommandError, Unreachable, UsageError
 from raftnode.config.values import rfc3339
 from raftnode.storage.snapshot_file import BlockWriter
@@ -64,7 +65,7 @@ def missing_answer(member: Member, found: Answers[Any]) -> CommandError | None:
     """Return the error for a member that failed or did not answer; None if it did."""
     failure = found.failures.get(member.address)
     if failure is not None:
-        return Unreachable(f"{member.name} does not answer", str(failure), "see who is up: raftctl status")
+        return Unreachable(f"{member.name} does not answer", str(failure), advise("see who is up", "status"))
     if member.address in found.failed:
         return command_error(failed_error(found.failed[member.address]))
     return None
@@ -180,7 +181,7 @@ def ask_member(cluster: Cluster, member: Member, request: Request[T], resume_s: 
             raise MemberLost(
                 f"{member.name} does not answer",
                 why,
-                "see who is up: raftctl status; repeating the command is safe",
+                advise("see who is up", "status") + "; repeating the command is safe",
             )
 
 
@@ -244,7 +245,7 @@ def first_member(view: View, *, existing: bool = False) -> Member:
     """Return the member to ask first for a snapshot, as `furthest_member` does. Raises Unreachable if none answers."""
     member = furthest_member(view, existing=existing)
     if member is None:
-        raise Unreachable("no member answers", "; ".join(view.reasons), "see who is up: raftctl status")
+        raise Unreachable("no member answers", "; ".join(view.reasons), advise("see who is up", "status"))
     return member
 
 
@@ -279,7 +280,7 @@ def _nobody(failures: dict[int, CommandError], reasons: Sequence[str]) -> Comman
         "no member can give a snapshot",
         "; ".join(f"{error.what}: {error.why}" for error in failures.values()),
         "bring a member back, and repeat the command, which is safe; or save what a data directory holds: "
-        "raftctl snapshot save FILE --data-dir DIR",
+        + raftctl("snapshot save FILE --data-dir DIR"),
     )
 
 

@@ -36,6 +36,7 @@ from raftctl.view.cluster_view import View
 from raftctl.view.take import view_with_leader
 from raftnode.client.transport import Deadline
 from raftnode.config import data_files
+from raftnode.config.advice import advise
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.errors import (
     EXIT_REFUSED,
@@ -134,7 +135,7 @@ def read_keys(cluster: Cluster, start: bytes, timeout: float) -> KeyPage:
         return read_page(answer)
     except FrameError as error:
         raise InternalError(
-            "a node did not give its keys", str(error), "see which versions the nodes run: raftctl status -o wide"
+            "a node did not give its keys", str(error), advise("see which versions the nodes run", "status -o wide")
         ) from error
 
 
@@ -182,7 +183,7 @@ def rehearse(
             raise keys_needed(
                 file,
                 machine,
-                "restore it, and start the program on that directory; see: raftctl snapshot restore --help",
+                advise("restore it, and start the program on that directory; see", "snapshot restore --help"),
             )
     with (
         tell_if_interrupted(lambda: LEFT),
@@ -239,7 +240,7 @@ def rehearse(
         raise ConditionFalse(
             "the live cluster contradicts the backup",
             found.difference,
-            "keep this backup, and those before it; see whether the members agree: raftctl cluster verify",
+            advise("keep this backup, and those before it; see whether the members agree", "cluster verify"),
             code="E_DIFFERENT",
         )
 
@@ -287,16 +288,16 @@ def _live_cluster(
             alone = ctx.again(compare=False)
             if isinstance(error, NotAllowedError):
                 # The role backup is meant to read no keys, so more rights are the second choice.
-                right = f"comparing needs the right to read keys; {error.next_step}"
-                error.next_step = f"rehearse without the live cluster: {alone}; {right}"
+                right = "comparing needs the right to read keys; " + error.next_step
+                error.next_step = "rehearse without the live cluster: " + alone + "; " + right
             else:
-                error.next_step += f"; or rehearse without it: {alone}"
+                error.next_step += "; or rehearse without it: " + alone
             raise
         if cluster_id and view.cluster_id != cluster_id:
             raise ConflictError(
                 f"the backup is of another cluster than the {view.name} that runs now",
                 f"it is of cluster {cluster_id}, and {view.cluster_id} answers; a restore or a recovery changes the id",
-                f"name the right cluster, or rehearse without it: {ctx.again(compare=False)}",
+                "name the right cluster, or rehearse without it: " + ctx.again(compare=False),
             )
         yield cluster, view
 
@@ -337,8 +338,8 @@ def _explain(error: CommandError, children: list[Child]) -> None:
         if isinstance(error, UnknownOutcomeError):
             error.why = "it was stopped, and its directory removed"
         error.details = error.details or children[0].log_tail()
-        error.next_step = (
-            "give it longer with --timeout, or restore it to keep: raftctl snapshot restore FILE -f FILE --name NODE"
+        error.next_step = advise(
+            "give it longer with --timeout, or restore it to keep", "snapshot restore FILE -f FILE --name NODE"
         )
     if error.exit_code == EXIT_REFUSED:
         error.next_step = "free some space, or name a directory on another disk in TMPDIR"

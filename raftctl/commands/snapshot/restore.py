@@ -14,6 +14,7 @@ from raftctl.inspect.rescue import SKIP_TOKENS
 from raftctl.local.cluster_files import find_lost_data, is_surely_here, load_cluster_file
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text, format_bytes
+from raftnode.config.advice import advise
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.errors import InternalError, RefusedError, UsageError
 from raftnode.config.lost_data import check_never_ran
@@ -111,13 +112,13 @@ def restore(
     if not dry_run and (machine := machine_of(stored)):
         ctx.note(f"when every node is restored from the same file, start the program of {machine} on each directory")
     elif not dry_run:
-        start = f"start them: raftctl cluster up -f {quote(cluster_file)}, or on each machine"
+        start = advise("start them", "cluster up -f", cluster_file) + ", or on each machine"
         if not cluster.is_on_one_machine:
             start = "and has its node.toml and the directory tls, start each on its machine"
         # A directory that is copied to its machine may have another path there.
         if data_dir or cluster.is_on_one_machine or is_surely_here(node.address):
             start += f": raftnode run --data-dir {quote(path)}"
-        ctx.note(f"when every node is restored from the same file, {start}")
+        ctx.note("when every node is restored from the same file, " + start)
 
 
 def _default_skip(ctx: CommandContext, cluster: ClusterFile, index: int, level: int) -> int:

@@ -50,6 +50,7 @@ from raftctl.view.cluster_view import Member, View, find_one_member
 from raftctl.view.take import ROUND_S, take_view
 from raftnode.client.nodes import SILENT_S
 from raftnode.client.transport import Deadline
+from raftnode.config.advice import advise
 from raftnode.config.errors import (
     CommandError,
     ConflictError,
@@ -145,7 +146,7 @@ def save(
     """
     _check_words(file, to, keep, data_dir, force=force)
     if file is not None and file != STANDARD_OUTPUT and data_dir is None and os.path.isdir(file):
-        advice = f"give the name of a file, or let the command name it: {ctx.again(file=None, to=file, force=False)}"
+        advice = "give the name of a file, or let the command name it: " + ctx.again(file=None, to=file, force=False)
         raise UsageError(f"cannot write {file}", "this is a directory's name", advice, code="E_FILE")
     if file is not None:
         # Check this before a snapshot is taken.
@@ -259,7 +260,7 @@ def _check_words(file: str | None, to: str | None, keep: int | None, data_dir: s
         raise UsageError(
             "give FILE or --to",
             "neither was given" if file is None else "both were given",
-            "write: raftctl snapshot save FILE, or: raftctl snapshot save --to DIR",
+            advise("write", "snapshot save FILE") + advise(", or", "snapshot save --to DIR"),
         )
     if keep is not None and to is None:
         raise UsageError("--keep needs --to", "only files that --to has named are removed", "give --to DIR, not FILE")
@@ -287,7 +288,7 @@ def _given(
     """Return the result of `give` for this member, or for another one if it cannot. `only`: the user named it."""
     if not only:
         return given_by_any(ctx, cluster, member, give, each_s=ctx.timeout, existing=existing)
-    other = f"take it from another member: {ctx.again(from_=None)}"
+    other = "take it from another member: " + ctx.again(from_=None)
     try:
         return member, give(member)
     except MemberLost as error:
@@ -298,7 +299,7 @@ def _given(
         if is_full:
             cause.error.what = f"{member.name} cannot give a snapshot: {cause.error.what}"
         if is_full or isinstance(cause.error, Unreachable):
-            cause.error.next_step = f"{cause.error.next_step}; or {other}"
+            cause.error.next_step = cause.error.next_step + "; or " + other
         raise cause.error from cause
 
 

@@ -30,6 +30,7 @@ from raftctl.local.whole_file import STANDARD_OUTPUT, destination
 from raftctl.output.report import Report
 from raftnode.client.transport import Deadline
 from raftnode.config.access_file import Token, render_revoked, render_token
+from raftnode.config.advice import advise, raftctl
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.errors import NotFound, UnknownOutcomeError, UsageError
 from raftnode.config.text import did_you_mean, nearest, quote
@@ -200,7 +201,7 @@ def renew(
         raise UsageError(
             "it is not clear which certificates to renew",
             "give either names or --all",
-            "see who has one: raftctl tls status --pki DIR",
+            advise("see who has one", "tls status --pki DIR"),
         )
     authority = find_pki(cluster_file, pki)
     authority.check_exists()
@@ -210,7 +211,9 @@ def renew(
         raise NotFound(
             f"{', '.join(missing)} has no certificate",
             f"{authority.directory} has those of {', '.join(current) or 'nobody'}",
-            f"{did_you_mean(nearest(missing[0], current))}make one: raftctl tls node NAME, or raftctl tls client NAME",
+            advise(f"{did_you_mean(nearest(missing[0], current))}make one", "tls node NAME")
+            + ", or "
+            + raftctl("tls client NAME"),
         )
     chosen = [
         found
@@ -222,11 +225,11 @@ def renew(
         ctx.note(f"left out, because {'it was' if len(revoked) == 1 else 'they were'} revoked: {', '.join(revoked)}")
     if every and (gone := _without_member(ctx, authority, chosen, cluster_file)):
         chosen = [found for found in chosen if found.identity.name not in gone]
-        names_gone, option = " ".join(map(quote, gone)), authority.option
+        option = authority.option
         ctx.note(
             f"left out, because no member has that name: {', '.join(gone)}",
-            f"if such a node will join, renew its certificate by name: raftctl tls renew {names_gone} {option}",
-            *(f"if {name} is gone for good, revoke it: raftctl tls revoke {quote(name)} {option}" for name in gone),
+            advise("if such a node will join, renew its certificate by name", "tls renew", *gone, *option),
+            *(advise(f"if {name} is gone for good, revoke it", "tls revoke", name, *option) for name in gone),
         )
     wanted = [(c.identity, days or max(1, int((c.not_after - c.not_before) // DAY_S))) for c in chosen]
     if wanted or damage is None:
@@ -280,10 +283,10 @@ def revoke(
             if not (value in access.revoked_serials if key == "serial" else access.names(value))
         ]
         if own is not None and _revokes(entries, own):
-            make = f"raftctl tls client NAME --role admin {authority.option}"
+            make = raftctl("tls client NAME --role admin", *authority.option)
             ctx.note(
-                f"warning: you are {own.identity.name}: nodes that get the new access.toml refuse you; make "
-                f"other credentials before you copy it: {make}"
+                f"warning: you are {own.identity.name}: nodes that get the new access.toml refuse you; make other "
+                "credentials before you copy it: " + make
             )
         if entries and not dry_run:
             authority.add_access("\n".join(render_revoked(key, value) for key, value in entries))
@@ -334,12 +337,12 @@ def _warn_if_member(
     """Warn that the others will cut off a member whose present certificate is revoked."""
     name = revoked.identity.name
     if not places.silent and name in places.found:
-        where = f" --pki {quote(pki)}" if pki else ""
-        where += f" -f {quote(cluster_file)}" if cluster_file != "cluster.toml" else ""
+        where = ["--pki", pki] if pki else []
+        where += ["-f", cluster_file] if cluster_file != "cluster.toml" else []
         ctx.note(
-            f"warning: {name} is a member: copying the new access.toml to the nodes locks it out; unless you remove "
-            "it, first give it a new certificate, with this command and those that it prints: "
-            f"raftctl tls renew {quote(name)}{where}"
+            f"warning: {name} is a member: copying the new access.toml to the nodes locks it out; unless you "
+            "remove it, first give it a new certificate, with this command and those that it prints: "
+            + raftctl("tls renew", name, *where)
         )
 
 
@@ -394,7 +397,7 @@ def _say_where_it_holds(
     if silent or not found:
         why = "" if places.silent else " (no answer)"
         said.append(f"it is not known whether it holds on {', '.join(silent) or 'the nodes'}{why}")
-    again = f"then see whether it holds: {check}"
+    again = "then see whether it holds: " + check
     is_error = is_repeated and ctx.names_endpoints
     ctx.note(
         f"{'; '.join(said)}; copy the new access.toml there:",
@@ -415,7 +418,7 @@ def _say_where_it_holds(
     return UnknownOutcomeError(
         f"{which} is revoked, but may still be admitted by {', '.join(admitting) or 'the nodes'}",
         "; ".join(reasons) if not places.silent or any(place.refuses for place in found.values()) else places.silent,
-        f"copy {authority.access_file} to them; {again}",
+        f"copy {authority.access_file} to them; " + again,
         code="E_NOT_COPIED",
     )
 
@@ -438,5 +441,5 @@ def _entries(authority: "Pki", which: str) -> list[tuple[str, str]]:
     raise NotFound(
         f"there is no client, node or certificate {which!r}",
         f"no certificate in {authority.directory} has this name or serial number",
-        f"{question}see all: raftctl tls status {authority.option}",
+        advise(f"{question}see all", "tls status", *authority.option),
     )

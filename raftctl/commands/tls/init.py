@@ -9,6 +9,7 @@ from raftctl.commands.tls.issued import DIRECTORY, DRY_RUN, find_pki
 from raftctl.commands.tls.places import find_cluster_file
 from raftctl.local.cluster_files import CLUSTER_FILE
 from raftctl.output.report import Report
+from raftnode.config.advice import advise
 from raftnode.config.errors import RefusedError, UsageError
 from raftnode.config.values import rfc3339
 from raftnode.wire.address import parse_node_name
@@ -64,8 +65,8 @@ def init(
     if is_new and not dry_run:
         ctx.note(
             f"{authority.directory}/ca.key can sign for everything: keep it on this machine, and keep a copy offline",
-            f"make the nodes' certificates: raftctl tls node NAME... {authority.option}",
-            f"and the clients': raftctl tls client NAME --role ROLE {authority.option}",
+            advise("make the nodes' certificates", "tls node NAME...", *authority.option),
+            advise("and the clients'", "tls client NAME --role ROLE", *authority.option),
         )
 
 
@@ -91,8 +92,8 @@ def _rotate(ctx: CommandContext, authority: "Pki", step: str, *, dry_run: bool) 
     authority.check_exists()
     option = authority.option
     change, next_step = {
-        "trust": (trust, f"copy each ca.crt to its node or client, then: raftctl tls init --rotate sign {option}"),
-        "sign": (sign, f"renew all certificates: raftctl tls renew --all {option}"),
+        "trust": (trust, advise("copy each ca.crt to its node or client, then", "tls init --rotate sign", *option)),
+        "sign": (sign, advise("renew all certificates", "tls renew --all", *option)),
         "forget": (forget, "copy each ca.crt to its node or client"),
     }[step]
     with nullcontext() if dry_run else authority.changing():
@@ -100,7 +101,7 @@ def _rotate(ctx: CommandContext, authority: "Pki", step: str, *, dry_run: bool) 
     _emit(ctx, authority, changes=changed)
     ctx.note(next_step)
     if step != "sign":
-        ctx.note(f"this prints the commands that copy a node's files: raftctl tls node NAME... {option}")
+        ctx.note(advise("this prints the commands that copy a node's files", "tls node NAME...", *option))
 
 
 def _emit(ctx: CommandContext, authority: "Pki", *, changes: bool) -> None:

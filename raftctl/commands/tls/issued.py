@@ -11,6 +11,7 @@ from raftctl.cli.context import CommandContext
 from raftctl.commands.tls.places import find_places, own_cluster_file
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_key
+from raftnode.config.advice import raftctl
 from raftnode.config.errors import RefusedError, UsageError
 from raftnode.config.text import quote
 from raftnode.config.values import rfc3339
@@ -119,8 +120,8 @@ def issue(
     _say_what_to_copy(ctx, pki, [identity for identity, _ in wanted], cluster_file)
     for name in names if replaces else ():
         if (old := former[name]) is not None:
-            revoke = f"raftctl tls revoke {old.serial} {pki.option}"
-            ctx.note(f"the former certificate is valid until {rfc3339(old.not_after)[:10]}; to end it now: {revoke}")
+            revoke = raftctl("tls revoke", old.serial, *pki.option)
+            ctx.note(f"the former certificate is valid until {rfc3339(old.not_after)[:10]}; to end it now: " + revoke)
 
 
 def _say_what_to_copy(ctx: CommandContext, pki: "Pki", found: Sequence[Identity], cluster_file: str) -> None:

@@ -72,9 +72,9 @@ def status(
         ctx.note(problem.text)
     for problem in client_problems(statuses, now):
         if problem.subject != ctx.owner:
-            ctx.note(ctx.with_authority(problem.text))
+            ctx.note(problem.text)
     if (differing := access_problem(statuses, present)) is not None:
-        ctx.note(ctx.with_authority(differing.text))
+        ctx.note(differing.text)
 
 
 def nodes_report(view: View, present: str = "") -> Report:

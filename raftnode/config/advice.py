@@ -1,0 +1,59 @@
+"""Advice in messages: a reason and the arguments of a raftctl command.
+
+The code that gives advice does not know which options the command needs, such as -e or --credentials. So the command
+stays a list of arguments until it is printed, and `render()` adds them. Nothing searches a message for commands,
+because a key or a path in it may look like one.
+
+    advise("remove it first", "member remove", name) + "; then add a node"
+
+Combine advice with + or `join()`. An f-string gives plain text, whose commands get no options.
+"""
+
+from collections.abc import Callable, Iterable, Sequence
+
+from raftnode.config.text import quote
+
+Arguments = tuple[str, ...]
+"""The words of a command after "raftctl", not quoted."""
+
+
+class Advice(str):
+    """A message that keeps its commands as arguments. As a string, it has the commands without added options."""
+
+    parts: tuple[str | Arguments, ...]
+
+    def __new__(cls, *parts: str | Arguments) -> "Advice":
+        flat = tuple(inner for part in parts for inner in (part.parts if isinstance(part, Advice) else [part]))
+        advice = super().__new__(cls, _text(flat, tuple))
+        advice.parts = flat
+        return advice
+
+    def __add__(self, other: str) -> "Advice":
+        return Advice(self, other)
+
+    def __radd__(self, other: str) -> "Advice":
+        return Advice(other, self)
+
+
+def raftctl(command: str, *arguments: object) -> Advice:
+    """Return a command. `command` has its fixed words, such as "status -o wide". Each argument is one more word."""
+    return Advice((*command.split(), *map(str, arguments)))
+
+
+def advise(reason: str, command: str, *arguments: object) -> Advice:
+    """Return "reason: raftctl command arguments"."""
+    return reason + ": " + raftctl(command, *arguments)
+
+
+def join(separator: str, texts: Iterable[str]) -> Advice:
+    """Return the texts with a separator between them, like `str.join()`."""
+    return Advice(*[part for text in texts for part in (separator, text)][1:])
+
+
+def render(text: str, complete: Callable[[Arguments], Sequence[str]] = tuple) -> str:
+    """Return a message as plain text. `complete` returns the arguments of each command with their added options."""
+    return _text(text.parts, complete) if isinstance(text, Advice) else text
+
+
+def _text(parts: Iterable[str | Arguments], complete: Callable[[Arguments], Sequence[str]]) -> str:
+    return "".join(p if isinstance(p, str) else " ".join(["raftctl", *map(quote, complete(p))]) for p in parts)
