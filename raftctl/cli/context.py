@@ -5,7 +5,7 @@ import os
 import time
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
-from functools import cached_property
+from functools import cached_property, partial
 from itertools import takewhile
 from typing import TYPE_CHECKING, Any, Final
 
@@ -218,7 +218,7 @@ class CommandContext:
         from raftctl.local.credentials import load_credentials
 
         trust = load_credentials(self.source.credentials, self.source.token_file)
-        trust.on_expired = self.note
+        trust.on_expired, trust.renew_command = self.note, partial(raftctl, "tls renew")
         return trust
 
     @property

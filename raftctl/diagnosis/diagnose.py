@@ -10,7 +10,7 @@ from typing import Final, NoReturn
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
 from raftctl.diagnosis import damage, members, nodes, record, settings, votes
-from raftctl.diagnosis.findings import Facts, Finding, Severity, by_urgency, count_findings, for_program, worst
+from raftctl.diagnosis.findings import Facts, Finding, Severity, by_urgency, count_findings, worst
 from raftctl.view.cluster_view import HEALTHY, View
 from raftctl.view.take import UNKNOWN_DIR, UNKNOWN_TLS_DIR
 from raftnode.client.errors import ConnectionDenied, NotAllowed, WrongCluster
@@ -64,8 +64,7 @@ CHECKS: Final[tuple[Check, ...]] = (
 
 def diagnose(facts: Facts, checks: Sequence[Check] = CHECKS) -> list[Finding]:
     """Return what is wrong, the most urgent first."""
-    found = map(_explain_unknown, chain.from_iterable(check(facts) for check in checks))
-    return by_urgency(map(for_program, found) if facts.view.is_embedded else found)
+    return by_urgency(map(_explain_unknown, chain.from_iterable(check(facts) for check in checks)))
 
 
 def _explain_unknown(finding: Finding) -> Finding:

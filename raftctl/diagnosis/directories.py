@@ -13,12 +13,15 @@ from raftctl.diagnosis.findings import (
     MANUAL_PAGE,
     Finding,
     Severity,
+    Step,
     about_revocation,
     by_urgency,
     edit_settings,
     find_large_files,
-    for_program,
+    recover_step,
     renew_before_joining,
+    start_node,
+    start_step,
 )
 from raftctl.diagnosis.healing import KEEP_RUNNING, advise_healing
 from raftctl.diagnosis.nodes import is_small_disk
@@ -31,7 +34,7 @@ from raftnode.config import data_files
 from raftnode.config.advice import raftctl
 from raftnode.config.cluster_file import join_command, move_away
 from raftnode.config.errors import system_error
-from raftnode.config.text import path_word, quote, quote_path
+from raftnode.config.text import quote, quote_path
 from raftnode.config.values import rfc3339
 from raftnode.wire.address import same_address
 
@@ -58,12 +61,9 @@ def diagnose_directories(
     """
     now = time.time() if now is None else now
     found = [*_copies(directories)]
-    if any(directory.content.is_embedded for directory in directories):
-        found = [*map(for_program, found)]
     for directory in directories:
         node = running.get(directory.content.data_dir)
         occupant = occupants.get(directory.content.data_dir)
-        first = len(found)
         found += _data(directory)
         found += _obstacle(directory) if occupant is None else [address_taken(directory, occupant)]
         if directory.obstacle is None or directory.obstacle.code not in TLS_ERRORS:
@@ -72,8 +72,6 @@ def diagnose_directories(
         found += diagnose_running(directory, node) if node is not None and not directory.removed else ()
         if not any(finding.code == "disk.full" for finding in found):
             found += _disk(directory)
-        if directory.process is not None and directory.process.is_embedded:
-            found[first:] = map(for_program, found[first:])
     return by_urgency(found)
 
 
@@ -89,8 +87,8 @@ def _copies(directories: Sequence[NodeDirectory]) -> Iterator[Finding]:
         key, path = (content.cluster_id, content.id), content.data_dir
         if content.id is not None and key in seen:
             text = f"{seen[key]} and {path} are both of {content.node}: never run both"
-            command = raftctl("recover", path_word(seen[key]), path_word(path))
-            yield Finding(Severity.CRITICAL, "identity.twice", _name(directory), text, command)
+            step = recover_step((seen[key], path), is_embedded=content.is_embedded)
+            yield Finding(Severity.CRITICAL, "identity.twice", _name(directory), text).with_step(step)
         seen.setdefault(key, path)
 
 
@@ -126,9 +124,8 @@ def _data(directory: NodeDirectory) -> Iterator[Finding]:
     if directory.settings_problem:
         text = f"{name} does not start with these settings: {directory.settings_problem}"
         # If access.toml is refused, it must be copied again, not edited here.
-        is_edited = data_files.SETTINGS in directory.settings_problem
         check = f"raftnode config check --data-dir {quote(content.data_dir)}"
-        command = edit_settings(content.data_dir) if is_edited else check
+        command = check if directory.is_access_refused else edit_settings(content.data_dir)
         yield Finding(Severity.CRITICAL, "settings.refused", name, text, command)
 
 
@@ -165,7 +162,8 @@ def _obstacle(directory: NodeDirectory) -> Iterator[Finding]:
     severity, verb = Severity.WARNING, "runs, but would not start again"
     if directory.process is None or directory.process.process is None:
         severity, verb = Severity.CRITICAL, "does not start"
-        evidence.append(f"then start the node: raftnode run --data-dir {quote_path(path)}")
+        is_embedded = directory.process is not None and directory.process.is_embedded
+        evidence.append(f"then start the node: {start_node(path, is_embedded=is_embedded)}")
     text = f"{name} {verb}: {error.what}: {error.why}"
     yield Finding(severity, "start.refused", name, text, command, evidence=tuple(evidence))
 
@@ -206,7 +204,7 @@ def _run(directory: NodeDirectory) -> Iterator[Finding]:
     if process is None:
         return
     can_start = directory.obstacle is None and not directory.settings_problem and directory.content.state != DAMAGED
-    run = f"raftnode run --data-dir {quote(process.data_dir)}" if can_start else ""
+    run = start_step(process.data_dir, is_embedded=process.is_embedded) if can_start else Step("")
     if directory.removed:
         yield _removed(directory, process)
         return
@@ -215,11 +213,10 @@ def _run(directory: NodeDirectory) -> Iterator[Finding]:
         yield Finding(Severity.CRITICAL, "process.stopped", name, text, f"kill -CONT {process.process}")
     elif process.process is None and directory.failure:
         text = f"{name} does not run, because it failed: {directory.failure}"
-        yield Finding(Severity.CRITICAL, "process.failed", name, text, run)
+        yield Finding(Severity.CRITICAL, "process.failed", name, text).with_step(run)
     elif process.process is None and can_start:
-        yield Finding(Severity.WARNING, "process.none", name, f"{name} does not run", run)
+        yield Finding(Severity.WARNING, "process.none", name, f"{name} does not run").with_step(run)
     if directory.content.state == EMPTY:
         text = f"the log of {name} is empty: no leader has reached it yet, or its data was deleted"
-        yield Finding(
-            Severity.NOTE, "directory.empty", name, text, run if process.process is None else raftctl("status")
-        )
+        step = run if process.process is None else Step(raftctl("status"))
+        yield Finding(Severity.NOTE, "directory.empty", name, text).with_step(step)

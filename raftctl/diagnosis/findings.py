@@ -2,7 +2,6 @@
 
 import enum
 import os
-import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import chain
@@ -17,13 +16,15 @@ from raftctl.view.take import UNKNOWN_DIR, UNKNOWN_TLS_DIR, Described, known_dir
 from raftnode.config import data_files
 from raftnode.config.advice import raftctl
 from raftnode.config.cluster_file import ClusterFile
-from raftnode.config.text import printable, quote, quote_path
+from raftnode.config.text import path_word, printable, quote, quote_path
 from raftnode.wire.client import EventRecord, NodeStatus
 from raftnode.wire.details import NodeDetails
 
 MANUAL_PAGE: Final = "raft-operations(7)"
 MANUAL: Final = "man raft-operations"
 """The next step for findings that one command cannot solve."""
+
+LOST_DIRECTORY: Final = "A LOST DIRECTORY in raftnode-embedded(7)"
 
 AT_AUTHORITY: Final = (
     "run the next command on the machine that has the authority, beside its directory pki or with --pki DIR"
@@ -151,6 +152,10 @@ class Facts:
         known = self.known_machine(name)
         return "" if known and known == self.machine and name not in self.apart else name
 
+    def recovery_section(self, heading: str) -> str:
+        """Return the section of the manual about lost data. Embedded nodes have one section for all cases."""
+        return LOST_DIRECTORY if self.view.is_embedded else f"{heading} in {MANUAL_PAGE}"
+
     @property
     def is_on_one_machine(self) -> bool:
         """Whether all nodes that gave their details run on one machine, as in a test cluster."""
@@ -175,6 +180,42 @@ SEVERITIES: Final = tuple(Severity)
 """The most urgent first."""
 
 
+class Step(NamedTuple):
+    """The next step of a finding."""
+
+    command: str
+    on: str = ""
+    """The member on whose machine to run it; empty: here."""
+    instruction: str = ""
+    """What to do if no command can do it, such as starting the program that embeds a node."""
+
+
+def start_node(data_dir: str, *, is_embedded: bool) -> str:
+    """Return the command that starts the daemon on a data directory, or the instruction for an embedded node."""
+    run = "run the program that embeds the node, on" if is_embedded else "raftnode run --data-dir"
+    return f"{run} {quote_path(data_dir)}"
+
+
+def start_step(data_dir: str, on: str = "", *, is_embedded: bool) -> Step:
+    """Return the step that starts a node."""
+    start = start_node(data_dir, is_embedded=is_embedded)
+    return Step("", on, start) if is_embedded else Step(start, on)
+
+
+def service_step(verb: str, on: str, *, is_embedded: bool) -> Step:
+    """Return the step that stops or restarts a node's service."""
+    if is_embedded:
+        return Step("", on, f"{verb} the program that embeds the node")
+    return Step(f"systemctl {verb} raftnode", on)
+
+
+def recover_step(directories: Iterable[str], on: str = "", *, is_embedded: bool) -> Step:
+    """Return the step that finds the best of these data directories."""
+    if is_embedded:
+        return Step("man raftnode-embedded", on, f"keep the directories, and see {LOST_DIRECTORY}")
+    return Step(raftctl("recover", *map(path_word, directories)), on)
+
+
 class Finding(NamedTuple):
     """One thing that was found, with what to do about it."""
 
@@ -191,6 +232,11 @@ class Finding(NamedTuple):
     evidence: tuple[str, ...] = ()
     table: tuple[str, ...] = ()
     """The lines of an aligned table."""
+
+    def with_step(self, step: Step) -> "Finding":
+        """Return the finding with this next step."""
+        evidence = (*self.evidence, step.instruction) if step.instruction else self.evidence
+        return self._replace(next=step.command, on=step.on, evidence=evidence)
 
     def record(self) -> dict[str, Any]:
         """Return the finding as JSON."""
@@ -217,23 +263,6 @@ class Finding(NamedTuple):
         if self.next:
             lines += wrap(pad, f"next{machine}: ", width, f"{pad}  ", command=printable(self.next))
         return lines
-
-
-def for_program(finding: Finding) -> Finding:
-    """Return a finding about embedded nodes without the commands that work only for the daemon."""
-    lost = "A LOST DIRECTORY in raftnode-embedded(7)"
-
-    def reworded(text: str) -> str:
-        text = re.sub(r"raftnode\srun --data-dir ", "run the program that embeds the node, on ", text)
-        text = re.sub(rf"(THE MAJORITY IS LOST|RECOVER FROM A DEAD DISK) in {re.escape(MANUAL_PAGE)}", lost, text)
-        return re.sub(r"systemctl (\w+) raftnode", r"\1 the program that embeds the node", text)
-
-    evidence, command = tuple(map(reworded, finding.evidence)), finding.next
-    if command.split()[:2] == ["raftctl", "recover"]:
-        evidence, command = (*evidence, f"keep the directories, and see {lost}"), "man raftnode-embedded"
-    elif (words := reworded(command)) != command:
-        evidence, command = (*evidence, words.replace(" && ", "; then ")), ""
-    return finding._replace(next=command, evidence=evidence)
 
 
 def by_urgency(findings: Iterable[Finding]) -> list[Finding]:

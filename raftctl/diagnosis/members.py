@@ -8,10 +8,22 @@ from itertools import count
 from pathlib import Path
 from typing import Final
 
-from raftctl.diagnosis.findings import MANUAL, MANUAL_PAGE, Facts, Finding, Severity, by_urgency, find_large_files
+from raftctl.diagnosis.findings import (
+    MANUAL,
+    MANUAL_PAGE,
+    Facts,
+    Finding,
+    Severity,
+    Step,
+    by_urgency,
+    find_large_files,
+    recover_step,
+    start_node,
+    start_step,
+)
 from raftctl.output.text import human_duration
 from raftctl.view.certificates import ROTATE
-from raftctl.view.cluster_view import CUT_OFF, DOWN, FOREIGN, FULL, Member, foreign_options
+from raftctl.view.cluster_view import CUT_OFF, DOWN, FOREIGN, FULL, SAVE_FIRST, Member, foreign_options
 from raftctl.view.problems import COPIED, DAMAGED, REPLACED, SETTLED_MS, Problem, reach_table, replaced_data
 from raftctl.view.take import UNKNOWN_DIR
 from raftnode.config.advice import advise, raftctl
@@ -53,7 +65,9 @@ def member_findings(facts: Facts) -> Iterator[Finding]:
     for problem in facts.view.problems:
         if problem.code == REPLACED:
             evidence = tuple(effect.text for effect in isolated)
-            yield Finding(Severity.CRITICAL, REPLACED, "", problem.text, *_save_the_rest(facts), evidence)
+            yield Finding(Severity.CRITICAL, REPLACED, "", problem.text, evidence=evidence).with_step(
+                _save_the_rest(facts)
+            )
         elif problem in isolated or problem.code == DAMAGED:
             continue
         elif problem.code == COPIED:
@@ -121,14 +135,15 @@ def cluster_findings(facts: Facts) -> Iterator[Finding]:
         missing = [m for m in view.members if m.kind == "voter" and not m.up]
         if missing and cut_off is None:
             evidence.insert(0, "; ".join(_known_state(facts, m) or f"{m.name} is {m.condition}" for m in missing))
-        evidence += [p.text for p in view.problems if p.code == "majority.lost"]
+        if any(p.code == "majority.lost" for p in view.problems):
+            evidence.append(f"{SAVE_FIRST}: see {facts.recovery_section('THE MAJORITY IS LOST')}")
         if cut_off is not None:
-            command, on = _check_network(facts, cut_off)
+            step = _check_network(facts, cut_off)
         elif missing and problem.code == "quorum.lost":
-            command, on = _way_out(facts, missing[0], missing[0].state)
+            step = _way_out(facts, missing[0], missing[0].state)
         else:
-            command, on = raftctl("events explain --since 10m"), ""
-        yield Finding(Severity.CRITICAL, problem.code, "", problem.text, command, on, tuple(evidence))
+            step = Step(raftctl("events explain --since 10m"))
+        yield Finding(Severity.CRITICAL, problem.code, "", problem.text, evidence=tuple(evidence)).with_step(step)
 
 
 def _copy_finding(facts: Facts, problem: Problem) -> Finding:
@@ -156,14 +171,11 @@ def _file_finding(facts: Facts, problem: Problem) -> Finding:
     severity = Severity.CRITICAL if problem.code.endswith(".ended") else Severity.WARNING
     name = problem.subject
     if problem.code == "reload.failed":
-        return Finding(severity, problem.code, name, problem.text, *_check_settings(facts, name))
+        check = f"raftnode config check --data-dir {quote(facts.data_dir(name))}"
+        return Finding(severity, problem.code, name, problem.text, check, facts.machine_of(name))
     there = f"{quote(facts.tls_dir(name))} on the machine of {name}" if name else "all nodes and clients"
     evidence = (f"then copy the new files, whose place it prints, to {there}; no restart is needed",)
     return Finding(severity, problem.code, name, problem.fact, problem.command or ROTATE, evidence=evidence)
-
-
-def _check_settings(facts: Facts, name: str) -> tuple[str, str]:
-    return f"raftnode config check --data-dir {quote(facts.data_dir(name))}", facts.machine_of(name)
 
 
 def _is_about_election(facts: Facts, problem: Problem) -> bool:
@@ -177,81 +189,120 @@ def _rank(problem: Problem) -> int:
 
 
 def _finding(facts: Facts, name: str, problems: Sequence[Problem]) -> Finding:
-    """Return one finding for all problems of a member."""
+    """Return one finding for all problems of a member. The first problem decides its code and its next step."""
     main, member = problems[0], facts.member(name)
     assert member is not None, "a problem is about a member, or about none"
     word = main.code.rpartition(".")[2]
-    is_lost_leader = facts.view.leader is None and member.role == "leader"
-    if word in ("cut-off", "other-cluster") or (
-        member.kind == "voter" and (not member.up or is_lost_leader) and word not in PASSING
-    ):
-        severity = Severity.CRITICAL
-    else:
-        severity = Severity.WARNING
     known = _known_state(facts, member)
     text, *evidence = (known if known and p.code.endswith(f".{DOWN}") else p.text for p in problems)
-    process = facts.processes.get(name)
-    if word == "down" and not member.has_run and process is None:
-        # `raftnode join` leaves no trace on the members.
-        evidence.append(f"if it has not joined yet, first run on its machine: {_join(facts, member)}")
-        if facts.view.leader is not None and facts.view.leader.tls is not None and facts.view.leader.tls.until:
-            evidence.insert(0, advise("its certificate must be there first", "tls node", name))
-        if member.address not in facts.not_listening:
-            text += f": {_why_down(facts, member)}"
-            examine = raftctl("doctor --data-dir", facts.data_dir(name))
-            evidence.append("if it runs already, it may be cut off; see on its machine: " + examine)
-    elif word == "down" and member.has_run:
+    is_awaited = not member.has_run and name not in facts.processes
+    if word == DOWN and (member.has_run or (is_awaited and member.address not in facts.not_listening)):
         text += f": {_why_down(facts, member)}"
-        if member.drained:
-            evidence.append(f"{name} is drained, so it may have been stopped for maintenance")
+    if word == DOWN and is_awaited:
+        evidence += _not_joined(facts, member)
+    if word == DOWN and member.has_run and member.drained:
+        evidence.append(f"{name} is drained, so it may have been stopped for maintenance")
+    evidence += _last_heard(facts, member)
+    if word in _EVIDENCE:
+        evidence += _EVIDENCE[word](facts, member)
+    evidence += _local_process(facts, member, word)
+    finding = Finding(_severity(facts, member, word), main.code, name, text, evidence=tuple(evidence))
+    return finding.with_step(_way_out(facts, member, word))
+
+
+def _severity(facts: Facts, member: Member, word: str) -> Severity:
+    """A member's problem is critical if it costs a vote and does not pass, or if the member reaches no cluster."""
+    is_lost_leader = facts.view.leader is None and member.role == "leader"
+    costs_vote = member.kind == "voter" and (not member.up or is_lost_leader) and word not in PASSING
+    return Severity.CRITICAL if costs_vote or word in ("cut-off", "other-cluster") else Severity.WARNING
+
+
+def _not_joined(facts: Facts, member: Member) -> Iterator[str]:
+    """Give the steps for a member that has never answered. `raftnode join` leaves no trace on the members."""
+    leader = facts.view.leader
+    if leader is not None and leader.tls is not None and leader.tls.until:
+        yield advise("its certificate must be there first", "tls node", member.name)
+    yield f"if it has not joined yet, first run on its machine: {_join(facts, member)}"
+    if member.address not in facts.not_listening:
+        reason = "if it runs already, it may be cut off; see on its machine"
+        yield advise(reason, "doctor --data-dir", facts.data_dir(member.name))
+
+
+def _last_heard(facts: Facts, member: Member) -> Iterator[str]:
     # A full member that cannot store the leader's term answers everybody but the leader.
     is_missed = not member.up and member.state != FULL
     if is_missed and member.seen_ms is not None and facts.view.leader and 0 <= member.seen_ms < SEEN_MS_MAX:
         heard = (facts.now if facts.asked_at is None else facts.asked_at) - member.seen_ms / 1000
         ago = human_duration(max(0.0, facts.now - heard))
-        evidence.append(f"{facts.view.leader.node_name} last heard from it at about {rfc3339(heard)}, {ago} ago")
-    if word == "down" and member.has_run and process is None and member.address in facts.not_listening:
-        start = f"raftnode run --data-dir {quote(facts.data_dir(name))}"
-        evidence.append(f"nothing listens at {member.address}; if {name} does not run, on its machine: {start}")
-    if word == "down" and member.has_run and process is None:
-        evidence += _if_it_is_gone(facts, member)
-    if word == "cut-off":
-        evidence += [p.text for p in facts.view.problems if p.code == "election.silent"]
-    is_certain = facts.view.voters_up >= facts.view.quorum and not _is_displaced(facts, member)
-    if word == "foreign":
-        evidence.append(
-            advise("the node there has data of another cluster; see whose", "status", *foreign_options([member]))
-        )
-        if _is_displaced(facts, member):
-            evidence.append(
-                f"it runs on {facts.foreign_directories[member.address]}, not on the directory of {name}; to bring "
-                f"{name} back, stop that node, then: raftnode run --data-dir {quote(facts.data_dir(name))}"
-            )
-        elif is_certain:
-            if facts.foreign_directories.get(member.address) != (own := facts.data_dir(name)):
-                evidence.append(f"if it does not run on {own}, only stop it, and start {name}: its data may be whole")
-            evidence.append(
-                f"to bring {name} back, first stop that node and move its data away, on its machine: "
-                f"{move_away(Path(facts.data_dir(name)))}"
-            )
-    if word in ("rejected", "lost-log") or (word == "foreign" and is_certain):
-        if facts.view.voters_up >= facts.view.quorum:
-            if word != "foreign":
-                away = move_away(Path(facts.data_dir(name)))
-                evidence.append(f"then stop it and move its data away, on its machine: {away}")
-            evidence.append(f"then let it join again, on its machine: {_join(facts, member)}")
-            evidence.append(f"the whole way: RECOVER FROM A DEAD DISK in {MANUAL_PAGE}")
-        else:
-            down = ", ".join(m.name for m in _may_come_back(facts))
-            first = f"first bring back {down}; if that is impossible, " if down else ""
-            evidence.append(f"it cannot be removed without a quorum: {first}see THE MAJORITY IS LOST in {MANUAL_PAGE}")
-    if (word == "refused" or _is_taken(facts, member)) and process is not None and process.process is None:
-        evidence.append(f"{name} does not run: another program has its address")
-    if word in ("failed", "down") and process is not None and process.process is not None and not process.is_stopped:
+        yield f"{facts.view.leader.node_name} last heard from it at about {rfc3339(heard)}, {ago} ago"
+
+
+def _local_process(facts: Facts, member: Member, word: str) -> Iterator[str]:
+    """Give the state of a member's process, if its data directory is on this machine."""
+    process = facts.processes.get(member.name)
+    if process is None:
+        return
+    if process.process is None:
+        if word == "refused" or _is_taken(facts, member):
+            yield f"{member.name} does not run: another program has its address"
+    elif word in ("failed", DOWN) and not process.is_stopped:
         where = process.listen or process.address
-        evidence.append(f"{name} runs as process {process.process}, which should listen at {where}")
-    command, on = _way_out(facts, member, word)
-    return Finding(severity, main.code, name, text, command, on, tuple(evidence))
+        yield f"{member.name} runs as process {process.process}, which should listen at {where}"
+
+
+def _down_elsewhere(facts: Facts, member: Member) -> Iterator[str]:
+    """Give the steps for a member that is down, and whose process cannot be seen from here."""
+    if not member.has_run or member.name in facts.processes:
+        return
+    if member.address in facts.not_listening:
+        start = start_node(facts.data_dir(member.name), is_embedded=facts.view.is_embedded)
+        yield f"nothing listens at {member.address}; if {member.name} does not run, on its machine: {start}"
+    yield from _if_it_is_gone(facts, member)
+
+
+def _silent_members(facts: Facts, member: Member) -> Iterator[str]:
+    return (problem.text for problem in facts.view.problems if problem.code == "election.silent")
+
+
+def _foreign_node(facts: Facts, member: Member) -> Iterator[str]:
+    """Give the steps for a member at whose address a node of another cluster answers."""
+    name, own, other = member.name, facts.data_dir(member.name), facts.foreign_directories.get(member.address)
+    yield advise("the node there has data of another cluster; see whose", "status", *foreign_options([member]))
+    if _is_displaced(facts, member):
+        start = start_node(own, is_embedded=facts.view.is_embedded)
+        yield f"it runs on {other}, not on the directory of {name}; to bring {name} back, stop that node, then: {start}"
+    elif facts.view.voters_up >= facts.view.quorum:
+        if other != own:
+            yield f"if it does not run on {own}, only stop it, and start {name}: its data may be whole"
+        away = move_away(Path(own))
+        yield f"to bring {name} back, first stop that node and move its data away, on its machine: {away}"
+        yield from _join_again(facts, member)
+
+
+def _lost_data(facts: Facts, member: Member) -> Iterator[str]:
+    """Give the steps for a member that has lost its data."""
+    if facts.view.voters_up >= facts.view.quorum:
+        yield f"then stop it and move its data away, on its machine: {move_away(Path(facts.data_dir(member.name)))}"
+        yield from _join_again(facts, member)
+    else:
+        down = ", ".join(m.name for m in _may_come_back(facts))
+        first = f"first bring back {down}; if that is impossible, " if down else ""
+        yield f"it cannot be removed without a quorum: {first}see {facts.recovery_section('THE MAJORITY IS LOST')}"
+
+
+def _join_again(facts: Facts, member: Member) -> Iterator[str]:
+    yield f"then let it join again, on its machine: {_join(facts, member)}"
+    yield f"the whole way: {facts.recovery_section('RECOVER FROM A DEAD DISK')}"
+
+
+_EVIDENCE: Final[Mapping[str, Callable[[Facts, Member], Iterator[str]]]] = {
+    "cut-off": _silent_members,
+    "foreign": _foreign_node,
+    "rejected": _lost_data,
+    "lost-log": _lost_data,
+    "down": _down_elsewhere,
+}
+"""The function that explains a state and its remedy, by the last word of its code."""
 
 
 def _if_it_is_gone(facts: Facts, member: Member) -> Iterator[str]:
@@ -312,19 +363,19 @@ def _why_down(facts: Facts, member: Member) -> str:
     return facts.failures.get(member.address) or "it does not answer"
 
 
-def _way_out(facts: Facts, member: Member, word: str) -> tuple[str, str]:
-    """Return the next command for a member with a problem, and the member on whose machine to run it."""
+def _way_out(facts: Facts, member: Member, word: str) -> Step:
+    """Return the next step for a member in the state `word`."""
     return _WAYS.get(word, _look_at_events)(facts, member)
 
 
-def _replace(facts: Facts, member: Member) -> tuple[str, str]:
+def _replace(facts: Facts, member: Member) -> Step:
     """Remove a member that lost its data, and let it join again; first start another member if the quorum needs it.
 
     If the others have lost their data too, save the remaining data.
     """
     view = facts.view
     if view.voters_up >= view.quorum:
-        return raftctl("member remove", member.name), ""
+        return Step(raftctl("member remove", member.name))
     other = next((m for m in _may_come_back(facts) if m is not member), None)
     return _save_the_rest(facts) if other is None else _start(facts, other)
 
@@ -335,7 +386,7 @@ def _may_come_back(facts: Facts) -> list[Member]:
     return [m for m in facts.view.members if m.kind == "voter" and m.state == DOWN and m.name not in damaged]
 
 
-def _save_the_rest(facts: Facts) -> tuple[str, str]:
+def _save_the_rest(facts: Facts) -> Step:
     """Compare the data directories of the voters that still have data, if they are on one machine.
 
     The nodes without data run there too. They must be stopped, because they occupy the addresses.
@@ -346,31 +397,31 @@ def _save_the_rest(facts: Facts) -> tuple[str, str]:
     machines = {facts.machine_of(name) for name in holders}
     directories = dict.fromkeys(facts.data_dir(m.name) for m, _ in running if facts.machine_of(m.name) in machines)
     if len(machines) != 1 or UNKNOWN_DIR in directories:
-        return MANUAL, ""
-    return raftctl("recover", *directories), machines.pop()
+        return Step(MANUAL)
+    return recover_step(directories, machines.pop(), is_embedded=facts.view.is_embedded)
 
 
-def _replace_foreign(facts: Facts, member: Member) -> tuple[str, str]:
+def _replace_foreign(facts: Facts, member: Member) -> Step:
     """Without a majority, the node that was asked may itself be of the wrong cluster, so no data may be moved away."""
     if _is_displaced(facts, member):
         return _find_listener(facts, member)
     return (_replace if facts.view.voters_up >= facts.view.quorum else _ask_who_is_there)(facts, member)
 
 
-def _ask_the_others(facts: Facts, member: Member) -> tuple[str, str]:
+def _ask_the_others(facts: Facts, member: Member) -> Step:
     """Ask the cluster of the other machines how to bring this member back."""
-    return raftctl("doctor", *foreign_options([m for m in facts.view.members if m.state == FOREIGN])), ""
+    return Step(raftctl("doctor", *foreign_options([m for m in facts.view.members if m.state == FOREIGN])))
 
 
-def _ask_who_is_there(facts: Facts, member: Member) -> tuple[str, str]:
-    return raftctl("status", *foreign_options([member])), ""
+def _ask_who_is_there(facts: Facts, member: Member) -> Step:
+    return Step(raftctl("status", *foreign_options([member])))
 
 
-def _find_what_fills_the_disk(facts: Facts, member: Member) -> tuple[str, str]:
-    return find_large_files(facts.data_dir(member.name)), facts.machine_of(member.name)
+def _find_what_fills_the_disk(facts: Facts, member: Member) -> Step:
+    return Step(find_large_files(facts.data_dir(member.name)), facts.machine_of(member.name))
 
 
-def _start(facts: Facts, member: Member) -> tuple[str, str]:
+def _start(facts: Facts, member: Member) -> Step:
     """Start a node that does not run, and continue one that is stopped.
 
     A running node may listen elsewhere, or its events may explain the problem. If its process is not visible from here,
@@ -379,9 +430,9 @@ def _start(facts: Facts, member: Member) -> tuple[str, str]:
     on, directory = facts.machine_of(member.name), facts.data_dir(member.name)
     process = facts.processes.get(member.name)
     if process is None and not member.has_run:
-        return f"raftnode run --data-dir {quote(directory)}", on
+        return start_step(directory, on, is_embedded=facts.view.is_embedded)
     if process is not None and process.is_stopped:
-        return f"kill -CONT {process.process}", on
+        return Step(f"kill -CONT {process.process}", on)
     if process is not None and process.damage:
         return _replace(facts, member)
     if _is_taken(facts, member):
@@ -390,28 +441,28 @@ def _start(facts: Facts, member: Member) -> tuple[str, str]:
         if member.address in facts.not_listening:
             return _check_connections(facts, member)
         if member.address in facts.unreached:
-            return raftctl("doctor --data-dir", directory), on
-        return raftctl("events explain --data-dir", directory), on
+            return Step(raftctl("doctor --data-dir", directory), on)
+        return Step(raftctl("events explain --data-dir", directory), on)
     if process is not None:
-        return f"raftnode run --data-dir {quote(directory)}", on
-    return raftctl("doctor --data-dir", directory), on
+        return start_step(directory, on, is_embedded=facts.view.is_embedded)
+    return Step(raftctl("doctor --data-dir", directory), on)
 
 
-def _check_connections(facts: Facts, member: Member) -> tuple[str, str]:
+def _check_connections(facts: Facts, member: Member) -> Step:
     """If no node can connect to a member, examine its own machine, else the network from a node that cannot."""
     statuses = [m.status for m in facts.view.members if m.status is not None and m.id != member.id]
     unable = [status for status in statuses if member.id in status.cannot_dial]
     if address := _right_address(facts, member):
         # The leader makes the change itself, so the command must ask it at its real address.
         reach = ("-e", address) if member.role == "leader" else ()
-        return raftctl("member update", member.name, "--address", address, *reach), ""
+        return Step(raftctl("member update", member.name, "--address", address, *reach))
     if not unable or len(unable) == len(statuses) > 1:
         # Its machine has its addresses, its settings and the node's own status.
-        return raftctl("doctor --data-dir", facts.data_dir(member.name)), facts.machine_of(member.name)
+        return Step(raftctl("doctor --data-dir", facts.data_dir(member.name)), facts.machine_of(member.name))
     one = unable[0]
     has_certificate = one.tls is not None and one.tls.until
     used = ("--credentials", facts.tls_dir(one.node_name)) if has_certificate else ()
-    return raftctl("status -e", member.address, *used), facts.machine_of(one.node_name)
+    return Step(raftctl("status -e", member.address, *used), facts.machine_of(one.node_name))
 
 
 def _right_address(facts: Facts, member: Member) -> str:
@@ -429,45 +480,45 @@ def _right_address(facts: Facts, member: Member) -> str:
     return "" if same_address(address, member.address) else address
 
 
-def _find_who_answers(facts: Facts, member: Member) -> tuple[str, str]:
+def _find_who_answers(facts: Facts, member: Member) -> Step:
     """One side refuses the other: examine the node's own certificate, if that node answers at the address."""
     on, process = facts.machine_of(member.name), facts.processes.get(member.name)
     if process is not None and process.process is None:
         return _find_listener(facts, member)
-    return raftctl("doctor --data-dir", facts.data_dir(member.name)), on
+    return Step(raftctl("doctor --data-dir", facts.data_dir(member.name)), on)
 
 
-def _find_listener(facts: Facts, member: Member) -> tuple[str, str]:
-    return f"ss -ltnp 'sport = :{member.address.rpartition(':')[2]}'", facts.machine_of(member.name)
+def _find_listener(facts: Facts, member: Member) -> Step:
+    return Step(f"ss -ltnp 'sport = :{member.address.rpartition(':')[2]}'", facts.machine_of(member.name))
 
 
-def _check_network(facts: Facts, member: Member) -> tuple[str, str]:
+def _check_network(facts: Facts, member: Member) -> Step:
     """Look at the machine's own addresses, and try another member's machine."""
     other = next(m for m in facts.view.members if m is not member)
-    return f"ip -brief address; {_ping(other)}", facts.machine_of(member.name)
+    return Step(f"ip -brief address; {_ping(other)}", facts.machine_of(member.name))
 
 
-def _try_from_leader(facts: Facts, member: Member) -> tuple[str, str]:
+def _try_from_leader(facts: Facts, member: Member) -> Step:
     """A member runs but does not hear from the leader: check the network between the two machines."""
     leader = facts.view.leader
     assert leader is not None, "no member is isolated without a leader"
-    return _ping(member), facts.machine_of(leader.node_name)
+    return Step(_ping(member), facts.machine_of(leader.node_name))
 
 
 def _ping(member: Member) -> str:
     return f"ping -c 3 {quote(parse_address(member.address)[0])}"
 
 
-def _wait(facts: Facts, member: Member) -> tuple[str, str]:
-    return raftctl("wait --health healthy --timeout 1m"), ""
+def _wait(facts: Facts, member: Member) -> Step:
+    return Step(raftctl("wait --health healthy --timeout 1m"))
 
 
-def _look_at_events(facts: Facts, member: Member) -> tuple[str, str]:
+def _look_at_events(facts: Facts, member: Member) -> Step:
     node = () if member.status is None else ("--node", member.name)
-    return raftctl("events explain --since 10m", *node), ""
+    return Step(raftctl("events explain --since 10m", *node))
 
 
-_WAYS: Final[Mapping[str, Callable[[Facts, Member], tuple[str, str]]]] = {
+_WAYS: Final[Mapping[str, Callable[[Facts, Member], Step]]] = {
     "cut-off": _check_network,
     "other-cluster": _ask_the_others,
     "foreign": _replace_foreign,

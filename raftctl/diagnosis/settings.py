@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from raftctl.diagnosis.findings import Facts, Finding, Severity
+from raftctl.diagnosis.findings import Facts, Finding, Severity, Step, service_step, start_node
 from raftctl.diagnosis.nodes import find_slow_links
 from raftctl.view.certificates import access_problem, client_problems, inherited_problem
 from raftctl.view.plan import plan_steps
@@ -121,18 +121,19 @@ def find_unused_files(facts: Facts) -> Iterator[Finding]:
                 f"{key} = {details.settings.get(key, '?')} instead of {value}" for key, value in sorted(waiting.items())
             )
             text = f"{name} runs with other settings than its file: {changed}"
-            reload = f"kill -HUP {details.process}"
-            command = reload if waiting.keys() <= live else _restart(facts, name)
-            yield Finding(Severity.WARNING, "settings.waiting", name, text, command, on, (details.settings_file,))
+            step = Step(f"kill -HUP {details.process}", on) if waiting.keys() <= live else _restart(facts, name)
+            files = (details.settings_file,)
+            yield Finding(Severity.WARNING, "settings.waiting", name, text, evidence=files).with_step(step)
 
 
-def _restart(facts: Facts, name: str) -> str:
-    """Return the command that restarts a node: with its systemd unit, or by hand if several nodes share a machine."""
-    details = facts.nodes[name].details
+def _restart(facts: Facts, name: str) -> Step:
+    """Return the step that restarts a node: with its systemd unit, or by hand if several nodes share a machine."""
+    details, on, is_embedded = facts.nodes[name].details, facts.machine_of(name), facts.view.is_embedded
     if len(facts.nodes) == 1 or not facts.is_on_one_machine:
-        return "systemctl restart raftnode"
+        return service_step("restart", on, is_embedded=is_embedded)
     stop = f"kill {details.process} && tail --pid={details.process} -f /dev/null"
-    return f"{stop} && raftnode run --data-dir {quote(details.data_dir)}"
+    start = start_node(details.data_dir, is_embedded=is_embedded)
+    return Step("", on, f"{stop}; then {start}") if is_embedded else Step(f"{stop} && {start}", on)
 
 
 def find_plain_connections(facts: Facts) -> Iterator[Finding]:

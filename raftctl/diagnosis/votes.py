@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from pathlib import Path
 
-from raftctl.diagnosis.findings import MANUAL, Facts, Finding, Severity, renew_before_joining
+from raftctl.diagnosis.findings import MANUAL, Facts, Finding, Severity, Step, renew_before_joining, service_step
 from raftctl.view.problems import COPIED, COPY_ADVICE
 from raftnode.config.advice import raftctl
 from raftnode.config.cluster_file import join_command, move_away
@@ -98,16 +98,17 @@ def find_twins(facts: Facts) -> Iterator[Finding]:
 def find_removed_nodes(facts: Facts) -> Iterator[Finding]:
     """Nodes that still run after their removal: the others refuse them."""
     for address, (status, described) in facts.removed.items():
-        name, on, command, directory = status.node_name, status.node_name, "systemctl stop raftnode", None
+        name, on, directory = status.node_name, status.node_name, None
         if described is not None:
             on = "" if described.details.machine == facts.machine and name not in facts.apart else name
             directory = Path(described.details.data_dir)
-            if facts.is_on_one_machine:
-                command = f"kill {described.details.process}"
+        stop = service_step("stop", on, is_embedded=facts.view.is_embedded)
+        if described is not None and facts.is_on_one_machine:
+            stop = Step(f"kill {described.details.process}", on)
         join = join_command([m.address for m in facts.view.members if m.up], name, status.address, directory)
         text = f"{name} still runs at {address}, although it was removed from the cluster"
         moved = "move its data away" if directory is None else f"move its data away: {move_away(directory)}"
         evidence = [f"to let it join again as a new member, stop it, and on its machine {moved}; then: {join}"]
         if status.tls is not None and status.tls.until:
             evidence.append(renew_before_joining(name))
-        yield Finding(Severity.WARNING, "node.removed", name, text, command, on, tuple(evidence))
+        yield Finding(Severity.WARNING, "node.removed", name, text, evidence=tuple(evidence)).with_step(stop)

@@ -122,6 +122,8 @@ class NodeDirectory:
     If the node runs, this is about its next start, without the lock and ports that it holds itself. None: the node was
     removed, has refused settings, or could start as far as this shows.
     """
+    is_access_refused: bool = False
+    """Whether `settings_problem` is about access.toml."""
 
 
 def read_node_directory(data_dir: str) -> NodeDirectory:
@@ -142,8 +144,10 @@ def read_node_directory(data_dir: str) -> NodeDirectory:
     if foreign is None:
         _check_readable(data_dir)
     settings_problem, access, tls = "", AccessList(), tls_dir_of(data_dir)
+    has_settings = False
     try:
         read_settings(data_dir)
+        has_settings = True
         access = AccessList.load(tls / ACCESS_FILE)
     except (SettingsError, OSError) as error:
         settings_problem = str(error)
@@ -165,6 +169,7 @@ def read_node_directory(data_dir: str) -> NodeDirectory:
         removed,
         missing,
         obstacle,
+        is_access_refused=has_settings and bool(settings_problem),
     )
 
 

@@ -42,10 +42,7 @@ CUT_OFF: Final = "node.cut-off"
 OTHER_CLUSTER: Final = "node.other-cluster"
 """The code of the problem that more members of a node's list belong to another cluster than to its own."""
 
-MAJORITY_LOST: Final = (
-    "if voters are gone for good, do not restart the others before you have saved: "
-    "see THE MAJORITY IS LOST in raft-operations(7)"
-)
+SAVE_FIRST: Final = "if voters are gone for good, do not restart the others before you have saved"
 
 _MAYBE_LOST: Final = (DOWN, FOREIGN, REJECTED, MemberState.LOST_LOG.value)
 """States of a voter whose data may be gone for good."""
@@ -499,7 +496,8 @@ def _judge(
         left = sum(m.kind == "voter" and m.state not in _MAYBE_LOST for m in members)
         # The nodes of a new cluster have no data to save.
         has_data = any(m.status is not None and _has_data(m.status) for m in members)
-        lost = (Problem("majority.lost", "", MAJORITY_LOST),) if left < quorum and has_data else ()
+        save = f"{SAVE_FIRST}: see THE MAJORITY IS LOST in raft-operations(7)"
+        lost = (Problem("majority.lost", "", save),) if left < quorum and has_data else ()
         text = f"{count_up(up)} and {quorum} are needed"
         if leader is None and _may_work_unseen(members, quorum):
             text += "; the voters that cannot be reached from here may have a quorum"

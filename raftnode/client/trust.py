@@ -38,6 +38,8 @@ class Trust:
         """Sent to nodes that were accepted. Not needed by a client with a certificate."""
         self.on_expired: Callable[[str], object] = log_warning
         """Called with a warning: once for each node with an expired certificate, and before the client's own ends."""
+        self.renew_command: Callable[[str], str] = "raftctl tls renew {}".format
+        """Returns the command in that warning, given the certificate's name."""
         owner = self.credentials.owner
         self.owner = "" if owner is None else owner.name
         """The name in the client's own certificate."""
@@ -75,7 +77,7 @@ class Trust:
         days = round((own.not_after - now) / 86400)
         self.on_expired(
             f"the certificate of {self.owner} in {self.credentials.directory} ends on {until}, in {days} "
-            f"day{'s' * (days != 1)}; renew it: raftctl tls renew {self.owner}"
+            f"day{'s' * (days != 1)}; renew it: " + self.renew_command(self.owner)
         )
 
     def learn(self, members: Iterable[MemberStatus], configuration_index: int) -> None:

@@ -9,7 +9,7 @@ import pytest
 from raftctl.cluster import command_error
 from raftctl.commands.wait import build_conditions, parse_comparison
 from raftctl.output.table import plain_lines
-from raftctl.view.cluster_view import MAJORITY_LOST, build_view, find_member, status_report
+from raftctl.view.cluster_view import SAVE_FIRST, build_view, find_member, status_report
 from raftctl.view.problems import replaced_data, replaced_problems
 from raftnode.client.errors import NoLeader
 from raftnode.config.errors import Unreachable, UsageError
@@ -18,6 +18,8 @@ from raftnode.wire.client import GetStatus, MemberState, MemberStatus, NodeStatu
 from tests.raftctl.conftest import Cli
 from tests.raftctl.scripted import FOLLOWER, LEADER, MEMBERS
 from tests.support.fake_node import SILENCE, FakeCluster, Reply, make_status
+
+MAJORITY_LOST = f"{SAVE_FIRST}: see THE MAJORITY IS LOST in raft-operations(7)"
 
 
 def test_the_table_reads_as_documented() -> None:
