@@ -1,6 +1,5 @@
 """Turns errors of the client library into errors for the user."""
 
-import re
 from collections.abc import Mapping
 from typing import Final
 
@@ -22,6 +21,7 @@ from raftnode.config.errors import (
     Unreachable,
     UsageError,
 )
+from raftnode.wire import legacy
 from raftnode.wire.client import ErrorCode
 from raftnode.wire.codes import Refusal
 
@@ -43,9 +43,6 @@ _NEXT_STEPS: Final[Mapping[str, str]] = {
     Refusal.DAMAGED: advise("use another node; see what is damaged, and what to do", "doctor"),
 }
 """What to do after a refusal. `_checked()` has the refusals that need more than a next step."""
-
-_SHORT_TTL: Final = r"the TTL is \S+ s; the least is (\S+) s"
-"""How nodes refuse a TTL that is too short. They give no code for it."""
 
 
 def explain(error: client.ClientError, address: str = "") -> CommandError:
@@ -90,12 +87,12 @@ def explain(error: client.ClientError, address: str = "") -> CommandError:
         case client.NotAllowed(denial=client.ConnectionDenied() as denial):
             return connection_denied(denial)
         case client.NotAllowed(reason=reason):
-            return NotAllowedError(
-                "this is not allowed", reason, advise("see who you are and what you may do", "whoami")
-            )
+            why, *grant = error.advice or legacy.granting_advice(reason) or [reason]
+            look = advise("see who you are and what you may do", "whoami")
+            return NotAllowedError("this is not allowed", advise(why, "", *grant) if grant else why, look)
         case client.VersionMismatch(reason=reason, version=version, reason_code=code):
-            what = reason.rpartition("; ")[0]
-            upgrade = "" if code == client.UNREADABLE_ANSWER else f"upgrade {what.partition(' runs ')[0]}, or "
+            node, what = legacy.unknown_request(reason)
+            upgrade = "" if code == client.UNREADABLE_ANSWER else f"upgrade {node}, or "
             return UsageError(
                 what, f"this is raftctl {__version__}", f"{upgrade}use raftctl {version}", code="E_VERSION"
             )
@@ -168,8 +165,8 @@ def _refused(error: client.Refused) -> CommandError:
         case ErrorCode.BAD_REQUEST:
             # A node of another version raises VersionMismatch instead.
             next_step = "correct the command or its input; repeating it unchanged does not help"
-            if least := re.search(_SHORT_TTL, message):
-                next_step = f"give a TTL of at least {least[1]}s"
+            if least_ms := error.detail or legacy.least_ttl_ms(message):
+                next_step = f"give a TTL of at least {least_ms / 1000:g}s"
             return UsageError(message, "a node refused the request", next_step)
         case ErrorCode.TOO_LARGE:
             return UsageError(

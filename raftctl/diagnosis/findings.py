@@ -17,7 +17,7 @@ from raftnode.config import data_files
 from raftnode.config.advice import raftctl
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.text import path_word, printable, quote, quote_path
-from raftnode.wire.client import EventRecord, NodeStatus
+from raftnode.wire.client import EventRecord, Failed, NodeStatus
 from raftnode.wire.details import NodeDetails
 
 MANUAL_PAGE: Final = "raft-operations(7)"
@@ -82,8 +82,8 @@ class Facts:
     """Why there was no status from an address."""
     undescribed: Mapping[str, str] = field(default_factory=dict)
     """The members that gave their status but not their details, with the reason."""
-    is_denied: bool = False
-    """Whether `undescribed` is because the caller lacks a right."""
+    denial: Failed | None = None
+    """The answer of an `undescribed` member, if the caller lacks a right."""
     not_listening: Collection[str] = ()
     """The addresses whose machine answers, but where no program listens."""
     unreached: Collection[str] = ()

@@ -9,6 +9,7 @@ from raftctl.view.cluster_view import FULL
 from raftnode.config.advice import raftctl
 from raftnode.config.text import quote
 from raftnode.config.values import parse_duration, rfc3339
+from raftnode.wire import legacy
 from raftnode.wire.details import Durations, NodeDetails
 
 ROOM_SHARE: Final = 0.1
@@ -193,12 +194,9 @@ def find_undescribed(facts: Facts) -> Iterator[Finding]:
         nodes.setdefault(reason, []).append(name)
     for reason, names in nodes.items():
         # A node of another version may not know the request, and a busy node may answer too late.
-        next_step = raftctl("whoami") if facts.is_denied else raftctl("status -o wide")
-        why, _, command = reason.rpartition(": ")
-        if command.startswith("raftctl "):
-            # If a node denies the request, its error has the command that grants the right.
-            next_step = command
-        else:
-            why = reason
+        why, next_step = reason, raftctl("status -o wide" if facts.denial is None else "whoami")
+        denial = facts.denial if facts.denial is not None and facts.denial.message == reason else None
+        if advice := (denial and denial.advice) or legacy.granting_advice(reason):
+            why, next_step = advice[0], raftctl("", *advice[1:])
         text = f"the disk, clock and settings of {', '.join(sorted(names))} were not checked: {why}"
         yield Finding(Severity.NOTE, "node.unchecked", names[0] if len(names) == 1 else "", text, next_step)

@@ -44,6 +44,7 @@ from raftnode.config.tls_path import tls_dir_of
 from raftnode.config.values import parse_duration
 from raftnode.storage.data_dir import DataDirError
 from raftnode.storage.moves import read_moves
+from raftnode.wire import legacy
 from raftnode.wire.address import cannot_connect, normal_address, parse_address, same_address
 from raftnode.wire.client import GetDetails, GetStatus, MemberState, MemberStatus, NodeStatus
 from raftnode.wire.codes import dial_refusal
@@ -380,7 +381,7 @@ def _refusals(process: NodeProcess, node: RunningNode, status: NodeStatus) -> It
             command, evidence = nodes.SET_CLOCK, ("if the clocks are right, renew the certificate that has ended",)
         elif code == REJECT_DENIED:
             # Either side may be the revoked one, and only the reason names it.
-            command, evidence = about_revocation(names if f" node {names} " in reason else name)
+            command, evidence = about_revocation(names if legacy.names_node(reason, names) else name)
         elif code in DISTRUST:
             suspects, evidence = [name], (AT_AUTHORITY,)
             if sum(dial_refusal(status, m.id) in DISTRUST for m in node.others) == 1:

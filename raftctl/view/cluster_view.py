@@ -1,6 +1,5 @@
 """Builds the operator's view of a cluster from its nodes' `NodeStatus` answers, without I/O."""
 
-import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
@@ -21,6 +20,7 @@ from raftnode.client.fanout import Answers
 from raftnode.config.advice import Arguments, advise
 from raftnode.config.errors import NotFound, UsageError
 from raftnode.config.text import did_you_mean, nearest
+from raftnode.wire import legacy
 from raftnode.wire.client import MemberStatus, NodeStatus, StatusResult
 from raftnode.wire.counted import counted
 from raftnode.wire.tolerance import LAGGING_ENTRIES, MemberState
@@ -46,8 +46,6 @@ SAVE_FIRST: Final = "if voters are gone for good, do not restart the others befo
 
 _MAYBE_LOST: Final = (DOWN, FOREIGN, REJECTED, MemberState.LOST_LOG.value)
 """States of a voter whose data may be gone for good."""
-
-_NODES: Final = r"\bnode (\d+(?:, \d+)*)\b"
 
 _EXPLAINED: Final = {
     REJECTED: "the others refuse it, because it was wiped or replaced",
@@ -597,16 +595,12 @@ def _election_problems(members: Sequence[Member], failures: Mapping[str, str]) -
         if member.status is None and member.address in failures:
             text = f"{member.name} at {member.address}: {failures[member.address]}"
             yield Problem("election.silent", member.name, text, cause=failures[member.address])
-    names = {str(member.id): member.name for member in members}
+    names = {member.id: member.name for member in members}
     answering = [(member, member.status) for member in members if member.status is not None]
     for member, status in answering:
         if status.no_leader_reason:
-            text = re.sub(
-                _NODES,
-                lambda found: ", ".join(names.get(node, f"node {node}") for node in found[1].split(", ")),
-                status.no_leader_reason,
-            )
-            yield Problem("election.state", member.name, f"{member.name}: {text.replace('this node', 'it')}")
+            text = legacy.with_member_names(status.no_leader_reason, names)
+            yield Problem("election.state", member.name, f"{member.name}: {text}")
     logs = {member.name: status.last_log_index for member, status in answering if member.kind == "voter"}
     if len(logs) > 1 and len(set(logs.values())) > 1:
         longest = max(logs, key=lambda name: logs[name])

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from raftctl.incidents.fields import node_id_of
 from raftctl.view.problems import describe_damage
+from raftnode.wire import legacy
 from raftnode.wire.client import EventRecord
 
 
@@ -24,12 +25,13 @@ class Damage:
     @property
     def reason(self) -> str:
         """The file and what is wrong with it."""
-        return describe_damage(self.file, str(self.found.data.get("reason", "")))
+        reason = str(self.found.data.get("reason", ""))
+        return describe_damage(self.file, reason) if self.file else legacy.damage(reason)[1]
 
     @property
     def kind(self) -> str:
         """Either "log" or "snapshot"."""
-        return str(self.found.data.get("kind") or ("snapshot" if ".snap " in self.reason else "log"))
+        return str(self.found.data.get("kind") or legacy.damage(self.reason)[0])
 
     @property
     def is_self_healing(self) -> bool:

@@ -245,9 +245,8 @@ DAMAGED: Final = "storage.damaged"
 
 
 def describe_damage(file: str, reason: str) -> str:
-    """Return what is wrong with a file. The advice at the end of `reason` is left out: it is for a failed start."""
-    what = reason.partition("; ")[0]
-    return what if file in what else f"{file}: {what}"
+    """Return what is wrong with a file."""
+    return reason if file in reason else f"{file}: {reason}"
 
 
 def damage_problems(statuses: Iterable[NodeStatus]) -> Iterator[Problem]:

@@ -23,6 +23,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, Self, TypeVar
 
+from raftnode.wire import legacy
 from raftnode.wire.client import UNKNOWN, ErrorCode, Failed, NodeStatus
 from raftnode.wire.codes import refusal_of
 from raftnode.wire.hello import REJECT_DENIED, REJECT_TLS_CA, REJECT_TLS_PLAIN, REJECT_TLS_REQUIRED
@@ -170,7 +171,8 @@ class Refused(ClientError):
     """The cluster refuses the request: nothing happened, and repeating it does not help.
 
     `code` says why. With ErrorCode.REFUSED, `reason_code` says which check of the node refused it: a `Refusal` of
-    `raftnode.wire.codes`. `detail` is the first available index if entries were compacted.
+    `raftnode.wire.codes`. `detail` is the first available index if entries were compacted, and the
+    shortest TTL in milliseconds if a TTL was too short.
     """
 
     def __init__(self, reason: str, code: ErrorCode, detail: int = 0, reason_code: str = "") -> None:
@@ -219,7 +221,9 @@ class VersionMismatch(Refused):
 class NotAllowed(Refused):
     """This client may not do what it asked for, or may no longer connect."""
 
-    def __init__(self, reason: str, denial: ConnectionDenied | None = None) -> None:
+    def __init__(self, reason: str, denial: ConnectionDenied | None = None, advice: tuple[str, ...] = ()) -> None:
+        self.advice = advice
+        """How to get the missing right, as in `Failed.advice`."""
         self.denial = denial
         """The refused connection; None if only a request was refused."""
         super().__init__(reason, ErrorCode.DENIED)
@@ -256,9 +260,6 @@ class ClientClosed(ClientError):
         super().__init__(message)
 
 
-_RAFTCTL_ADVICE: Final = " (raftctl --credentials DIR)"
-"""Nodes of earlier versions add this to their reason. It is removed, because a program has no such option."""
-
 _ADVICE: Final = {
     REJECT_TLS_REQUIRED: 'name the directory that has them: Client(..., credentials="DIR")',
     REJECT_TLS_PLAIN: "leave out credentials=, or switch TLS on at the nodes",
@@ -268,7 +269,7 @@ _ADVICE: Final = {
 
 def denied_error(denial: ConnectionDenied) -> NotAllowed:
     """Return the error for a request whose connection was refused."""
-    text = str(denial).removesuffix(_RAFTCTL_ADVICE)
+    text = legacy.without_raftctl_option(str(denial))
     if advice := _ADVICE.get(denial.code):
         text += f"; {advice}"
     return (NotAllowed if denial.code == REJECT_DENIED else NotTrusted)(text, denial)
@@ -286,5 +287,5 @@ def failed_error(failed: Failed) -> ClientError:
     if failed.version:
         return VersionMismatch(failed.message, failed.version, failed.reason_code)
     if code is ErrorCode.DENIED:
-        return NotAllowed(failed.message)
+        return NotAllowed(failed.message, advice=failed.advice)
     return Refused(failed.message, code, failed.detail, refusal_of(failed))

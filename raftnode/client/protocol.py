@@ -25,6 +25,7 @@ from msgspec.structs import replace
 from raftnode import __version__
 from raftnode.client.errors import UNREADABLE_ANSWER, ConnectionFailed, Refused
 from raftnode.client.guard import ClusterGuard
+from raftnode.wire import legacy
 from raftnode.wire.client import (
     ANSWERED_BY,
     NOT_DONE,
@@ -266,13 +267,9 @@ def unreadable_answer(request: type[Request[Any]], number: int, node: str, versi
     return Failed(number, ErrorCode.BAD_REQUEST, message, outcome, version=version, reason_code=UNREADABLE_ANSWER)
 
 
-_UNKNOWN_COMMAND: Final = tuple(f"not a key-value command: Invalid value {tag} - at `$[0]`" for tag in (5, 7, 8))
-"""How the released versions refuse PutExpiring, DeletePrefix and Transact. They give no code for it."""
-
-
 def of_older_leader(failed: Failed, node: str) -> Failed:
     """Return the failure at a node of feature level 1, in the words of a newer leader if it lacks the command."""
-    if failed.message not in _UNKNOWN_COMMAND:
+    if failed.message not in legacy.UNKNOWN_COMMAND:
         return failed
     message = f"{node} runs an older version without locks: upgrade it"
     return replace(failed, code=ErrorCode.REFUSED, message=message, reason_code=Refusal.OLD_MEMBER)

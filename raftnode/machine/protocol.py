@@ -10,10 +10,14 @@ SLOW_COMMAND: Final = -1
 
 
 class CommandRefused(RaftError):
-    """A command that may not enter the log, or a query that cannot be answered. `too_large`: it is over a limit."""
+    """A command that may not enter the log, or a query that cannot be answered. `too_large`: it is over a limit.
 
-    def __init__(self, reason: str, *, too_large: bool = False) -> None:
+    `least_ttl_ms` is the shortest TTL that is accepted, if the command has a shorter one.
+    """
+
+    def __init__(self, reason: str, *, too_large: bool = False, least_ttl_ms: int = 0) -> None:
         self.too_large = too_large
+        self.least_ttl_ms = least_ttl_ms
         super().__init__(reason)
 
 

@@ -10,7 +10,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from raftnode.config.text import quote
+from raftnode.config.advice import Advice, raftctl, render
 from raftnode.core.types import EntryKind
 from raftnode.machine.protocol import CommandRefused, KeyedMachine
 from raftnode.machine.sessions.machine import NO_SESSION, SessionMachine
@@ -150,7 +150,8 @@ class Access(Part):
 
     def _deny(self, client: Hashable, request: AnyRequest, message: str, **data: str | int) -> None:
         right = _right_words(request.right)
-        by, answer = self.name_of(client), Failed(request.id, ErrorCode.DENIED, message)
+        advice = _advice_field(message)
+        by, answer = self.name_of(client), Failed(request.id, ErrorCode.DENIED, render(message), advice=advice)
         self._audit.denied(client, by, request, right, **data)
         if type(request) in ADMIN_REQUESTS:
             self._audit.asked(client, by, request)(answer)
@@ -164,11 +165,11 @@ class Access(Part):
         else:
             asked = f"this request concerns {printable(key) if key else 'all keys'}"
         advice = (
-            f"to allow more: {_wider_command(caller, key[:PREFIX_BYTES_MAX])}"
+            "to allow more: " + _wider_command(caller, key[:PREFIX_BYTES_MAX])
             if key
             else _other_client(caller, request)
         )
-        return f"{caller.identity} may use only keys that begin with {allowed}, and {asked}; {advice}"
+        return f"{caller.identity} may use only keys that begin with {allowed}, and {asked}; " + advice
 
 
 @lru_cache(maxsize=1000)
@@ -184,6 +185,15 @@ def _may_read(identity: Identity, shown: str) -> bool:
     return not identity.prefixes or any(shown.startswith(printable(prefix)[:-1]) for prefix in identity.prefixes)
 
 
+def _advice_field(message: str) -> tuple[str, ...]:
+    """Return `Failed.advice` for a message that ends with a colon and a command; empty for another one."""
+    if not isinstance(message, Advice):
+        return ()
+    *texts, arguments = message.parts
+    # A prefix that is not UTF-8 cannot be sent as a string. The message has it escaped.
+    return (Advice(*texts)[: -len(": ")], *arguments) if all(map(str.isprintable, arguments)) else ()
+
+
 def _right_words(right: Right) -> str:
     return " or ".join(str(one.name).lower() for one in right)
 
@@ -197,10 +207,10 @@ def _missing_right(caller: Caller, request: AnyRequest) -> str:
     if (ROLES[role] | identity.rights) & _OVER_CLUSTER:
         advice = _other_client(caller, request)
     else:
-        advice = f"to grant it: {_wider_command(caller, role=role)}"
+        advice = "to grant it: " + _wider_command(caller, role=role)
     return (
         f"{identity} may not {_ACTIONS[next(iter(needed))]}: that needs the right {_right_words(needed)}, which the "
-        f"roles {' and '.join(roles)} have, and {identity} has {' and '.join(identity.roles) or 'no role'}; {advice}"
+        f"roles {' and '.join(roles)} have, and {identity} has {' and '.join(identity.roles) or 'no role'}; " + advice
     )
 
 
@@ -220,8 +230,8 @@ def _other_client(caller: Caller, request: AnyRequest) -> str:
     A client for some keys should not get rights over the cluster or over all keys, and the reverse.
     """
     kind, role = "token" if caller.by == "token" else "client", _role_for(request.right)
-    command = f"raftctl tls {kind} {quote(caller.identity.name)}-{role} --role {role}"
-    return f"use another client for that, with the role {role}, which may {_MEANINGS[role]}: {command}"
+    command = raftctl("tls", kind, f"{caller.identity.name}-{role}", "--role", role)
+    return f"use another client for that, with the role {role}, which may {_MEANINGS[role]}: " + command
 
 
 def _wider_command(caller: Caller, prefix: bytes = b"", *, role: str = "") -> str:
@@ -229,9 +239,9 @@ def _wider_command(caller: Caller, prefix: bytes = b"", *, role: str = "") -> st
     identity = caller.identity
     roles = [*identity.roles, *([role] if role else [])]
     prefixes = [*identity.prefixes, *([prefix] if prefix else [])]
-    options = [f"--role {role}" for role in roles]
-    options += [f"--prefix {quote(str(each, 'utf-8', 'surrogateescape'))}" for each in prefixes]
+    options = [word for role in roles for word in ("--role", role)]
+    options += [word for each in prefixes for word in ("--prefix", str(each, "utf-8", "surrogateescape"))]
     # A new certificate replaces the present one, but a new token does not replace a token.
     if caller.by == "token":
-        return f"raftctl tls token {quote(identity.name)}-{role or 'more'} {' '.join(options)}"
-    return f"raftctl tls client {quote(identity.name)} --replace {' '.join(options)}"
+        return raftctl("tls token", f"{identity.name}-{role or 'more'}", *options)
+    return raftctl("tls client", identity.name, "--replace", *options)

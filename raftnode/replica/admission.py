@@ -77,7 +77,8 @@ class Admission:
         if hello.cluster_id != me.cluster_id:
             return self._other_cluster(hello.cluster_id)
         if hello.target_id != me.node_id:
-            return Rejected(REJECT_NODE, f"this is node {me.node_id} ({me.node_name}), not node {hello.target_id}")
+            reason = f"this is node {me.node_id} ({me.node_name}), not node {hello.target_id}"
+            return Rejected(REJECT_NODE, reason, wanted_id=hello.target_id)
         if hello.node_id == me.node_id:
             return Rejected(REJECT_NODE, f"node {hello.node_id} is this node itself: two data directories share an id")
         if hello.node_id <= committed.highest_id and hello.node_id not in committed.members():
@@ -111,7 +112,9 @@ class Admission:
         if welcome.cluster_id != me.cluster_id:
             return self._other_cluster(welcome.cluster_id)
         if welcome.node_id != peer:
-            return Rejected(REJECT_NODE, f"node {welcome.node_id} answers at the address of node {peer}")
+            return Rejected(
+                REJECT_NODE, f"node {welcome.node_id} answers at the address of node {peer}", wanted_id=peer
+            )
         if welcome.level < self.level:
             return self._too_old(peer)
         if (machine := MachineId.of(welcome.machine, welcome.declarations)) is not None:

@@ -85,7 +85,8 @@ class Refusals(Part):
         """
         # A new member may have the address of a removed one. It then calls itself until it knows the present members.
         if peer not in (0, self._directory.identity.node_id) and isinstance(answer, Rejected):
-            self._note("node.refused", peer, answer.code, answer.reason, code=answer.code, address=address)
+            wanted = {"wanted_id": answer.wanted_id} if answer.wanted_id else {}
+            self._note("node.refused", peer, answer.code, answer.reason, code=answer.code, address=address, **wanted)
 
     def note_message(self, peer: NodeId, message: PeerMessage, error: Exception) -> None:
         """Note that a peer sent a message that it may not send."""

@@ -862,6 +862,8 @@ class Failed(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=79):
     """The node's version, if it does not know the request (BAD_REQUEST); else empty."""
     reason_code: str = ""
     """The reason in `message` as a `Refusal` of `raftnode.wire.codes`; empty if `code` is enough."""
+    advice: tuple[str, ...] = ()
+    """With DENIED: `message` without the raftctl command that grants the right, then the arguments of that command."""
 
     @property
     def is_session_full(self) -> bool:

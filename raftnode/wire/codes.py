@@ -5,14 +5,14 @@
     who refuses a connection      the REJECT_    in `NodeStatus.cannot_dial_codes`  `dial_refusal()`
                                   constants
 
-Earlier nodes send the texts only. Each function then reads the text, by words that no name can contain.
+Earlier nodes send the texts only. Each function then has `legacy.py` read the text.
 """
 
-import re
 from enum import StrEnum
 from typing import Final
 
 from raftnode.core.causes import RoleCause as RoleCause
+from raftnode.wire import legacy
 from raftnode.wire.client import ErrorCode, EventRecord, Failed, NodeStatus
 from raftnode.wire.hello import (
     DISTRUST,
@@ -58,32 +58,18 @@ class Refusal(StrEnum):
     """The command needs a newer version on all members, and one member's version is not known."""
 
 
-_REFUSALS_IN_TEXT: Final = (
-    (Refusal.QUORUM, re.compile(r"the cluster would lose its quorum\b")),
-    (Refusal.OTHER_CLUSTER, re.compile(r"the loss of the quorum was accepted for cluster ")),
-    (Refusal.NOT_CAUGHT_UP, re.compile(r"(node )?\S+ (has not caught up|is not up): it has entry \d")),
-)
-
-
 def refusal_of(failed: Failed) -> str:
     """Return the `Refusal` in an answer; empty if there is none. A later version may send others."""
     if failed.reason_code or failed.code is not ErrorCode.REFUSED:
         return failed.reason_code
-    return next((refusal for refusal, words in _REFUSALS_IN_TEXT if words.match(failed.message)), "")
+    return legacy.refusal(failed.message)
 
 
 def role_cause(event: EventRecord) -> str:
     """Return the `RoleCause` of a role.changed event; empty for other events. A later version may send others."""
     if event.type != "role.changed":
         return ""
-    if code := event.data.get("code"):
-        return str(code)
-    words, _, details = str(event.data.get("reason", "")).partition(": ")
-    if words == RoleCause.NO_LEADER.words:
-        if details.endswith(" broke"):
-            return RoleCause.LEADER_DISCONNECTED
-        return RoleCause.LEADER_SILENT if " was last heard from " in details else RoleCause.NO_LEADER
-    return next((cause for cause in RoleCause if cause.words == words), "")
+    return str(event.data.get("code") or legacy.role_cause(str(event.data.get("reason", ""))))
 
 
 def role_details(event: EventRecord) -> str:
@@ -104,7 +90,7 @@ def electors(event: EventRecord) -> set[int]:
     voters = event.data.get("voters")
     if isinstance(voters, list):
         return set(voters)
-    return {int(node) for node in re.findall(r"\d+", role_details(event))}
+    return legacy.electors(str(event.data.get("reason", "")))
 
 
 _REFUSED_DIALS: Final = (
@@ -123,6 +109,5 @@ def dial_refusal(status: NodeStatus, member: int) -> str:
 
     Empty: the node can connect to it, or gets no answer from it.
     """
-    in_text = status.cannot_dial.get(member, "").partition(": ")[0]
-    code = status.cannot_dial_codes.get(member, in_text)
+    code = status.cannot_dial_codes.get(member, legacy.dial_code(status.cannot_dial.get(member, "")))
     return code if code in _REFUSED_DIALS else ""

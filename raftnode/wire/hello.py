@@ -72,11 +72,13 @@ class Rejected(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=3):
 
     `code` is one of the REJECT_ constants; `reason` is for a person. `cause` is one of the DENIED_ constants if the
     code is REJECT_DENIED; "" from earlier nodes.
+    `wanted_id` is the node that was dialed if another one answered, else 0.
     """
 
     code: str
     reason: str
     cause: str = ""
+    wanted_id: int = 0
 
 
 class Receiving(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=19):

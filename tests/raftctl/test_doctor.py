@@ -41,6 +41,7 @@ from raftnode.storage.event_files import EventFiles, StoredEvent
 from raftnode.storage.filesystem import RealFilesystem
 from raftnode.storage.format import format_node
 from raftnode.wire import client as wire
+from raftnode.wire.client import ErrorCode, Failed
 from raftnode.wire.details import Durations, NodeDetails, Place
 from raftnode.wire.tls import Credentials
 from tests.raftctl.conftest import Cli
@@ -292,7 +293,7 @@ CASES: dict[str, tuple[Callable[[], Facts], str, str]] = {
         "raftctl status -e 10.0.0.7:1",
     ),
     "node.unchecked": (
-        lambda: replace(healthy(), undescribed={"n2": "you lack a right"}, is_denied=True),
+        lambda: replace(healthy(), undescribed={"n2": "you lack a right"}, denial=Failed(0, ErrorCode.DENIED, "")),
         "were not checked: you lack a right",
         "raftctl whoami",
     ),
@@ -303,7 +304,9 @@ def test_what_all_nodes_deny_is_said_once_with_the_command_that_grants_it() -> N
     """A second command behind a colon would make both useless."""
     grant = "raftctl tls client dev --replace --role writer --role monitor"
     denial = f"dev may not see events: it has writer; to grant it: {grant}"
-    (found,) = diagnose(replace(healthy(), undescribed={"n1": denial, "n2": denial}, is_denied=True))
+    (found,) = diagnose(
+        replace(healthy(), undescribed={"n1": denial, "n2": denial}, denial=Failed(0, ErrorCode.DENIED, denial))
+    )
     assert found.next == grant
     assert "n1, n2" in found.text
     assert "raftctl" not in found.text

@@ -1,6 +1,7 @@
 """The next step of an error fits the refusal."""
 
 import pytest
+from msgspec.structs import replace
 
 from raftctl.client_errors import explain
 from raftctl.output.text import duration
@@ -37,5 +38,7 @@ def test_only_another_version_is_a_reason_to_compare_versions(code: ErrorCode) -
 def test_the_advice_for_a_short_ttl_has_one_that_is_accepted(least_ms: int) -> None:
     with pytest.raises(CommandRefused) as caught:
         check_least_ttl(kv.PutExpiring(b"k", b"v", 1), least_ms)
-    advised = next_step(refusal(1, caught.value)).split()[-1]
-    assert kv.whole_ms(duration(advised)) == least_ms
+    failed = refusal(1, caught.value)
+    reworded, older = replace(failed, message="too short"), replace(failed, detail=0)
+    for answer in (failed, reworded, older):
+        assert kv.whole_ms(duration(next_step(answer).split()[-1])) == least_ms

@@ -10,7 +10,7 @@ from raftctl.cli.context import CommandContext
 from raftctl.output.text import bytes_field, escape_bytes, escape_key
 from raftnode.config.advice import advise, raftctl
 from raftnode.config.errors import ConflictError, InternalError, UsageError
-from raftnode.wire import kv
+from raftnode.wire import kv, legacy
 
 R = TypeVar("R")
 
@@ -125,8 +125,7 @@ def kv_result(data: bytes, expected: type[R], key: bytes = b"") -> R:
         raise ConflictError(result.reason, current_text(result.current), "read it again: " + get_command(key))
     if isinstance(result, kv.BadCommand):
         raise UsageError(
-            # The nodes store results, so this text must be the same in all versions.
-            result.reason.replace("(1 bytes)", "(1 byte)"),
+            legacy.with_singular(result.reason),
             "the store refused the command, and nothing changed",
             "see what is there: " + get_command(key) if key else advise("see the keys", "kv list"),
         )

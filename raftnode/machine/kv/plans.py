@@ -102,7 +102,8 @@ def check_least_ttl(command: LaterCommand, least_ms: int) -> None:
         if isinstance(operation, PutExpiring) and 0 < operation.ttl_ms < least_ms:
             raise CommandRefused(
                 f"the TTL is {operation.ttl_ms / 1000:g} s; the least is {least_ms / 1000:g} s, which is 3 times "
-                f"raft.election_timeout_max ({least_ms / 3000:g} s)"
+                f"raft.election_timeout_max ({least_ms / 3000:g} s)",
+                least_ttl_ms=least_ms,
             )
 
 

@@ -182,7 +182,8 @@ def refused(request_id: int, refusal: Refusal, message: str) -> Failed:
 
 def refusal(request_id: int, error: CommandRefused) -> Failed:
     """Return the answer for a command or a query that the state machine does not accept."""
-    return Failed(request_id, ErrorCode.TOO_LARGE if error.too_large else ErrorCode.BAD_REQUEST, str(error))
+    code = ErrorCode.TOO_LARGE if error.too_large else ErrorCode.BAD_REQUEST
+    return Failed(request_id, code, str(error), detail=error.least_ttl_ms)
 
 
 def unreadable(request_id: int, error: StorageError) -> Failed:
