@@ -194,14 +194,10 @@ def save(
             _confirm(ctx, cluster, member, snapshot)
         after = _view_after(ctx, cluster)
     name = member.name
-    # Otherwise the member's own log does not show what the copy lacks.
-    had_all = barrier is not None and max(snapshot.index, longest_log(member)) >= barrier.commit_index
-    is_chosen = had_all and after is not None and _is_current(after, member, is_named=from_ is not None)
-    log_end = longest_log(member, *(() if is_chosen else (after or view).members))
+    missing, warning = _missing_entries(member, snapshot.index, view, after, is_named=from_ is not None)
     (removed, exception), failure = (
         (Rotation([]), None) if backups is None else backups.remove_old(file, snapshot.index)
     )
-    missing = max(log_end - snapshot.index, 0)
     emit = ctx.output.emit_beside if file == STANDARD_OUTPUT else ctx.output.emit
     record, line = ctx.changed(
         True,
@@ -220,19 +216,30 @@ def save(
     if backups is not None:
         record["removed"] = removed
     emit(Report("snapshot.save", record, line, names=[file]))
-    if is_chosen and missing:
-        ctx.note(
-            f"the copy ends at entry {snapshot.index}, and the log of {name} ended at entry {log_end}: {missing} "
-            f"{'entry is' if missing == 1 else 'entries are'} not in the copy"
-        )
-    elif after is None:
-        ctx.note(f"{name} gave the snapshot, and entries may be missing: no member answers any more")
-    elif not is_chosen and ((why := why_not_led(after)) or missing):
-        ctx.note(f"{why}{name} gave the snapshot, and {may_miss(after, missing)}")
+    if warning:
+        ctx.note(warning)
     if exception:
         ctx.note(f"kept {exception}")
     if failure is not None:
         raise failure
+
+
+def _missing_entries(giver: Member, index: int, before: View, after: View | None, *, is_named: bool) -> tuple[int, str]:
+    """Return how many entries a copy that ends at `index` lacks, and the warning about them, if there is one."""
+    name, barrier = giver.name, barrier_of(before)
+    # Otherwise the member's own log does not show what the copy lacks.
+    had_all = barrier is not None and max(index, longest_log(giver)) >= barrier.commit_index
+    is_chosen = had_all and after is not None and _is_current(after, giver, is_named=is_named)
+    log_end = longest_log(giver, *(() if is_chosen else (after or before).members))
+    missing = max(log_end - index, 0)
+    if is_chosen and missing:
+        ends = f"the copy ends at entry {index}, and the log of {name} ended at entry {log_end}"
+        return missing, f"{ends}: {missing} {'entry is' if missing == 1 else 'entries are'} not in the copy"
+    if after is None:
+        return missing, f"{name} gave the snapshot, and entries may be missing: no member answers any more"
+    if not is_chosen and ((why := why_not_led(after)) or missing):
+        return missing, f"{why}{name} gave the snapshot, and {may_miss(after, missing)}"
+    return missing, ""
 
 
 def _view_after(ctx: CommandContext, cluster: Cluster) -> View | None:
