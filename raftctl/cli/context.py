@@ -236,7 +236,7 @@ class CommandContext:
         from raftctl.bundle.recording import Recording
 
         recording = Recording(file)
-        self.note(f"as of {recording.created_at}, from {file}")
+        self.note(f"as of {recording.created_at}, from {file}", local_times=True)
         self.output.origin = {"as_of": recording.created_at, "bundle": file}
         return recording
 
@@ -278,10 +278,10 @@ class CommandContext:
             self._strangers = text
             self.note(text if self.command.path == "doctor" else advise(f"{text}; see why", "doctor"))
 
-    def note(self, *lines: str) -> None:
+    def note(self, *lines: str, local_times: bool = False) -> None:
         """Print a message on standard error, unless the output is for programs."""
         if not self.output.structured:
-            note(*map(self.render, lines))
+            note(*map(self.render, lines), local_times=local_times)
 
     def changed(self, changes: bool, text: str = "", would: str = "", **fields: Any) -> tuple[dict[str, Any], str]:
         """Return the result of a change, or of its dry run, as JSON with these fields and as a line.

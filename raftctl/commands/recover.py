@@ -126,7 +126,7 @@ def recover(
     )
     for record in records:
         for remark in record["remarks"]:
-            ctx.note(escape_text(f"{record['data_dir']}: {remark}"))
+            ctx.note(escape_text(f"{record['data_dir']}: {remark}"), local_times=True)
     if not ranked:
         raise NotFound(
             "no directory has anything to save",

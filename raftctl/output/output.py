@@ -238,10 +238,13 @@ def _json(schema: str, data: "Json") -> str:
     return json_text(with_schema(schema, data))
 
 
-def note(*lines: str) -> None:
-    """Print a message for people on standard error, one or more lines. Never data."""
+def note(*lines: str, local_times: bool = True) -> None:
+    """Print a message for people on standard error, one or more lines. Never data.
+
+    `local_times`: a terminal shows its times as local times. Not for messages with keys, which may look like times.
+    """
     wipe_progress()
-    if sys.stderr.isatty():
+    if local_times and sys.stderr.isatty():
         lines = tuple(map(with_local_times, lines))
     print(*map(printable, lines), sep="\n", file=sys.stderr, flush=True)
 

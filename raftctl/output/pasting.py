@@ -42,7 +42,7 @@ def wrap(first: str, text: str, width: int, rest: str = "", *, command: str = ""
     if not command and (found := _COMMAND.search(text)) is not None:
         text, command = text[: found.end()], text[found.end() :]
     line, gap = first, ""
-    for word in text.split():
+    for word in text.rstrip(" ").split(" "):
         if gap and cell_width(line) + 1 + cell_width(word) > width:
             yield line
             line, gap = rest, ""

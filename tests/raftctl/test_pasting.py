@@ -4,6 +4,9 @@ import shlex
 
 import pytest
 
+from raftctl.cli import registry
+from raftctl.cli.context import CommandContext
+from raftctl.commands.kv.earlier import in_the_log
 from raftctl.output.pasting import wrap
 from raftnode.config.advice import advise, render
 from tests.raftctl.conftest import Cli
@@ -63,6 +66,19 @@ def test_a_wrapped_command_is_the_same_command(width: int, inside: bool) -> None
     assert shlex.split(shown[shown.index("raftctl") :].replace("\\\n", "")) == shlex.split(COMMAND)
     assert all(len(line) <= width or len(line.split()) <= 2 for line in lines)
     assert shown.replace(" \\\n", " ").split() == f"- {text}{COMMAND}".split()
+
+
+def test_wrapping_keeps_the_blanks_in_a_key() -> None:
+    assert list(wrap("", "there is no key 'a  b' at revision 7", 25)) == ["there is no key 'a  b' at", "revision 7"]
+
+
+def test_a_key_that_looks_like_a_time_stays_on_a_terminal(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("_pytest.capture.CaptureIO.isatty", lambda _: True, raising=False)
+    key, history = "2026-01-02T03:04:05.000Z", registry.load("kv history")
+    CommandContext(history, history.bind({"key": key})).note(in_the_log(key.encode()))
+    assert f"--key {key} " in capsys.readouterr().err
 
 
 def test_lines_stay_whole_where_there_is_no_terminal() -> None:
