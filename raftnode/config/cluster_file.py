@@ -23,6 +23,7 @@ from typing import Any, Final
 import tomli_w
 
 from raftnode.config import data_files
+from raftnode.config.advice import raftctl
 from raftnode.config.errors import NotFound, RefusedError
 from raftnode.config.settings import SettingsError, one_of, parse_toml, read_file, unknown, whole_number
 from raftnode.config.text import did_you_mean, nearest, quote, quote_path
@@ -284,8 +285,8 @@ def _node(path: Path, number: int, table: Any, flawed: _Flawed, data_dirs: bool)
         parse_member_address(node.address)
     except ValueError as error:
         port = node.address.rpartition(":")[2]
-        update = f"raftctl member update {quote(node.name)} --address HOST:{quote(port)} -e {quote(node.address)}"
-        next_step = f"give {node.name} such an address: {update}; then write it into the file"
+        update = raftctl("member update", node.name, "--address", f"HOST:{port}", "-e", node.address)
+        next_step = f"give {node.name} such an address: " + update + "; then write it into the file"
         flawed(SettingsError(path, f"{where}address", node.address, str(error)), next_step)
     return node
 
