@@ -36,7 +36,7 @@ from raftctl.view.take import Described
 from raftnode.client.fanout import ask_all
 from raftnode.client.transport import Deadline
 from raftnode.config import data_files
-from raftnode.config.advice import Arguments, advise, raftctl, render
+from raftnode.config.advice import Advice, Arguments, advise, raftctl, render
 from raftnode.config.cluster_file import join_command, move_away
 from raftnode.config.errors import CommandError, system_error
 from raftnode.config.text import quote
@@ -403,7 +403,7 @@ def _reach(node: RunningNode) -> Arguments:
     return _at([member.address for member in node.others]) + _with(node)
 
 
-def _ask_all_command(node: RunningNode) -> str:
+def _ask_all_command(node: RunningNode) -> Advice:
     """Return the command that asks the whole cluster, from this machine."""
     return raftctl("doctor -e", node.address, *_with(node))
 

@@ -178,7 +178,8 @@ def change_when_caught_up(
                 return True
         if lost is not None:
             change.fail_unknown(lost)
-        why, first = f"last known: {known}", advise("follow it", "status --watch")
+        why = f"last known: {known}"
+        first: str = advise("follow it", "status --watch")
         if (obstacle := _find_obstacle(ctx, cluster, member)) is not None:
             why, first = f"{obstacle.what}: {obstacle.why}; {why}", obstacle.next_step
     raise UnknownOutcomeError(

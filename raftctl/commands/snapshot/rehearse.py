@@ -323,7 +323,7 @@ def _restored(ctx: CommandContext, stored: Any) -> Iterator[Cluster]:
             with reported("starting a node with the restored data"):
                 wait_for_answers(plan.nodes, plan.id, children, deadline, trust)
                 with Cluster([node.address], deadline, plan.id, trust) as cluster:
-                    wait_for_leader(cluster, children, f"-e {node.address}", required=True)
+                    wait_for_leader(cluster, children, ("-e", node.address), required=True)
         except CommandError as error:
             _explain(error, children)
             raise

@@ -112,7 +112,7 @@ def restore(
     if not dry_run and (machine := machine_of(stored)):
         ctx.note(f"when every node is restored from the same file, start the program of {machine} on each directory")
     elif not dry_run:
-        start = advise("start them", "cluster up -f", cluster_file) + ", or on each machine"
+        start: str = advise("start them", "cluster up -f", cluster_file) + ", or on each machine"
         if not cluster.is_on_one_machine:
             start = "and has its node.toml and the directory tls, start each on its machine"
         # A directory that is copied to its machine may have another path there.
