@@ -5,7 +5,7 @@ from typing import Final
 
 from raftnode import __version__
 from raftnode.client import errors as client
-from raftnode.client.fanout import Answers
+from raftnode.client.dispatch.fanout import Answers
 from raftnode.config.advice import advise, raftctl
 from raftnode.config.denials import connection_denied
 from raftnode.config.errors import (

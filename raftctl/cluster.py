@@ -7,18 +7,18 @@ from collections.abc import Callable, Coroutine, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from raftctl.output.output import note
-from raftnode.client.blocking import BlockingNetwork, pause, run
-from raftnode.client.cluster import Applied, Dispatcher
+from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.blocking import BlockingNetwork, pause, run
+from raftnode.client.dispatch.dispatcher import Applied, Dispatcher
+from raftnode.client.dispatch.fanout import Answers, Round
 from raftnode.client.errors import ClientError, NoNodeAnswers
-from raftnode.client.fanout import Answers, Round
-from raftnode.client.guard import ClusterGuard
-from raftnode.client.transport import Deadline
 from raftnode.config.errors import CommandError
 from raftnode.wire.client import GetStatus, NodeStatus, Request, StatusResult
 
 if TYPE_CHECKING:
     from raftctl.bundle.recording import Recording
-    from raftnode.client.trust import Trust
+    from raftnode.client.connections.tls import TlsConfig
 
 LOOK_S: Final = 0.2
 """The least time for a follower to say whether it still hears from a leader that does not answer us."""
@@ -39,7 +39,7 @@ class Cluster:
         endpoints: Sequence[str],
         deadline: Deadline,
         cluster_id: str = "",
-        trust: Trust | None = None,
+        trust: TlsConfig | None = None,
         recording: Recording | None = None,
         warn: Callable[[str], object] = note,
     ) -> None:

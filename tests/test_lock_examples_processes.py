@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from raftctl import main as raftctl_main
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from tests.faults.machines import PATIENCE, PORT, Machines, ip
 from tests.support.paths import ROOT
 from tests.support.processes import neighboring_ports

@@ -18,7 +18,7 @@ from typing import Self
 import pytest
 
 from raftnode.client import Client
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from tests.support.paths import ROOT
 from tests.support.processes import READY_SECONDS, ProcessCluster, running_cluster
 

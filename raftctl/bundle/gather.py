@@ -32,7 +32,7 @@ from raftctl.bundle.format import (
 )
 from raftctl.cluster import Cluster
 from raftctl.inspect.log_entries import EntryWithoutData, Statistics, operation_of
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from raftnode.config.text import printable
 from raftnode.wire.client import (
     EventRecord,

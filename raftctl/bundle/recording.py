@@ -29,12 +29,12 @@ from raftctl.bundle.format import (
     log_entry,
     node_file,
 )
-from raftnode.client.blocking import BlockingNetwork
+from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.connections.long_poll import LongPoll
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.blocking import BlockingNetwork
+from raftnode.client.dispatch.fanout import Answers, Round
 from raftnode.client.errors import ConnectionFailed, NoNodeAnswers
-from raftnode.client.fanout import Answers, Round
-from raftnode.client.guard import ClusterGuard
-from raftnode.client.long_poll import LongPoll
-from raftnode.client.transport import Deadline
 from raftnode.config.advice import advise
 from raftnode.config.errors import NotFound
 from raftnode.wire import client as wire

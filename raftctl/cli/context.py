@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from raftctl.bundle.recording import Recording
     from raftctl.cluster import Cluster
     from raftctl.output.progress import ProgressReporter
-    from raftnode.client.trust import Trust
+    from raftnode.client.connections.tls import TlsConfig
 
 _ISSUING: Final = ("tls client", "tls node", "tls renew", "tls revoke", "tls token")
 """The commands that need the authority. Only tls revoke also needs the nodes."""
@@ -211,7 +211,7 @@ class CommandContext:
         return self.place.name != DEFAULT_PLACE
 
     @cached_property
-    def trust(self) -> "Trust | None":
+    def trust(self) -> "TlsConfig | None":
         """The credentials for TLS connections to the endpoints; None: no TLS. Raises CommandError."""
         if not self.source.credentials:
             return None
@@ -224,7 +224,7 @@ class CommandContext:
     @property
     def owner(self) -> str:
         """The name in the credentials that this command has used; "" if it has not connected, or without TLS."""
-        trust: Trust | None = self.__dict__.get("trust")
+        trust: TlsConfig | None = self.__dict__.get("trust")
         return "" if trust is None else trust.owner
 
     @cached_property
@@ -253,7 +253,7 @@ class CommandContext:
         Raises CommandError.
         """
         from raftctl.cluster import Cluster
-        from raftnode.client.transport import Deadline
+        from raftnode.client.deadline import Deadline
 
         if self.recording is not None:
             return Cluster(self.recording.endpoints, Deadline(self.timeout), recording=self.recording)

@@ -6,7 +6,7 @@ from typing import Final, TypeVar
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
 from raftctl.output.output import note
-from raftnode.client.blocking import pause
+from raftnode.client.dispatch.blocking import pause
 from raftnode.config.advice import advise
 from raftnode.config.errors import CommandError, NoLeaderError, NotAllowedError, UnknownOutcomeError, Unreachable
 

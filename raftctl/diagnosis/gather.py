@@ -15,8 +15,8 @@ from raftctl.inspect.node_directory import NodeProcess, find_process
 from raftctl.local.cluster_files import holder_of, is_surely_here
 from raftctl.view.cluster_view import Member, View, view_of
 from raftctl.view.take import ROUND_S, Described, ahead_by_id, ask_details
+from raftnode.client.dispatch.fanout import Answers
 from raftnode.client.errors import ConnectionDenied
-from raftnode.client.fanout import Answers
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.system import machine_id
 from raftnode.config.values import rfc3339

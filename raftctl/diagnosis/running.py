@@ -33,8 +33,8 @@ from raftctl.local.credentials import load_credentials
 from raftctl.view.cluster_view import build_view
 from raftctl.view.problems import COPIED, COPY_ADVICE, HEARD_MS, describe_copies, hosts_of
 from raftctl.view.take import Described
-from raftnode.client.fanout import ask_all
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.fanout import ask_all
 from raftnode.config import data_files
 from raftnode.config.advice import Advice, Arguments, advise, raftctl, render
 from raftnode.config.cluster_file import join_command, move_away

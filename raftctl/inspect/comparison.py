@@ -25,9 +25,9 @@ from msgspec.structs import astuple, replace
 from raftctl.cluster import Cluster, command_error
 from raftctl.output.progress import ProgressReporter
 from raftctl.output.text import bytes_field, escape_key
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.fanout import Answers
 from raftnode.client.errors import failed_error
-from raftnode.client.fanout import Answers
-from raftnode.client.transport import Deadline
 from raftnode.wire import kv
 from raftnode.wire.client import (
     Consistency,

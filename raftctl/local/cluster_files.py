@@ -10,9 +10,9 @@ from typing import Final
 from raftctl.cli.command import Opt
 from raftctl.local.credentials import load_credentials
 from raftctl.output.output import note
-from raftnode.client.fanout import ask_all
-from raftnode.client.transport import Deadline
-from raftnode.client.trust import Trust
+from raftnode.client.connections.tls import TlsConfig
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.fanout import ask_all
 from raftnode.config import data_files
 from raftnode.config.advice import advise
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
@@ -119,7 +119,7 @@ def made_for_other_machines(file: ClusterFile) -> tuple[ClusterNode, ...]:
     return tuple(n for n in with_data if not is_of_this_machine(listening_address(n)))
 
 
-def answering_for(nodes: Sequence[ClusterNode], deadline: Deadline, trust: Trust | None) -> list[ClusterNode]:
+def answering_for(nodes: Sequence[ClusterNode], deadline: Deadline, trust: TlsConfig | None) -> list[ClusterNode]:
     """Return the nodes at whose addresses a process answers with the identity that their data directories here have."""
     answers = ask_all([n.address for n in nodes], GetStatus(0), deadline.capped(ASK_S), trust=trust).answers
     found = {address: (a.status.cluster_id, a.status.node_id) for address, a in answers.items()}
@@ -201,7 +201,7 @@ def find_lost_data(cluster: ClusterFile, node: ClusterNode, path: Path | None = 
     return lost_data(cluster, node, path, witnesses_here(cluster, node), asked.answers.values())
 
 
-def _usable_credentials(file: ClusterFile) -> Trust | None:
+def _usable_credentials(file: ClusterFile) -> TlsConfig | None:
     """Return the first credentials for a cluster file's nodes that can be used; None if there are none.
 
     Unusable credentials only cause a warning, because the data directories on this machine can be read without them.

@@ -3,7 +3,7 @@
 import os
 from typing import Final
 
-from raftnode.client.trust import Trust
+from raftnode.client.connections.tls import TlsConfig
 from raftnode.config.denials import unusable_credentials
 from raftnode.config.paths import is_directory
 from raftnode.config.text import nearest
@@ -14,7 +14,7 @@ TOKEN_FILE: Final = "token"
 """The token's default file in a directory of credentials."""
 
 
-def load_credentials(directory: str, token_file: str = "") -> Trust:
+def load_credentials(directory: str, token_file: str = "") -> TlsConfig:
     """Return the credentials in these files, for connections. Raises UsageError with E_TLS_FILES.
 
     The token is read only if the directory has no certificate.
@@ -24,7 +24,7 @@ def load_credentials(directory: str, token_file: str = "") -> Trust:
         near = _nearest_directory(directory)
         raise unusable_credentials(f"{what}; did you mean {near}?" if near else what)
     try:
-        trust = Trust(directory)
+        trust = TlsConfig(directory)
         if trust.credentials.is_anonymous:
             trust.token = _read_token(directory, token_file)
         return trust

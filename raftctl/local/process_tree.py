@@ -17,7 +17,7 @@ import signal
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final, NoReturn, Self
 
-from raftnode.client.holding import now
+from raftnode.client.locks.lease import now
 from raftnode.config.paths import exists
 
 PASSED_ON: Final = frozenset(

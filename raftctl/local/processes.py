@@ -19,10 +19,10 @@ from raftctl.output.output import note
 from raftctl.output.report import Report
 from raftctl.view.cluster_view import REJECTED, count_up, status_report, view_of
 from raftctl.view.take import ROUND_S
+from raftnode.client.connections.tls import TlsConfig
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.fanout import ask_all
 from raftnode.client.errors import ConnectionDenied, denied_error
-from raftnode.client.fanout import ask_all
-from raftnode.client.transport import Deadline
-from raftnode.client.trust import Trust
 from raftnode.config import data_files
 from raftnode.config.advice import Arguments, advise
 from raftnode.config.cluster_file import ClusterNode
@@ -243,7 +243,11 @@ SETTLE_S: Final = 3.0
 
 
 def wait_for_answers(
-    nodes: Sequence[ClusterNode], cluster_id: str, children: Sequence[Child], deadline: Deadline, trust: Trust | None
+    nodes: Sequence[ClusterNode],
+    cluster_id: str,
+    children: Sequence[Child],
+    deadline: Deadline,
+    trust: TlsConfig | None,
 ) -> None:
     """Wait until every node answers at its address. Raises CommandError if one ended, or another node answers there."""
     settled = Deadline(SETTLE_S if children else 0.0)
@@ -280,7 +284,11 @@ def _no_answer(silent: Sequence[ClusterNode], children: Sequence[Child], deadlin
 
 
 def wait_for_start(
-    nodes: Sequence[ClusterNode], cluster_id: str, children: Sequence[Child], deadline: Deadline, trust: Trust | None
+    nodes: Sequence[ClusterNode],
+    cluster_id: str,
+    children: Sequence[Child],
+    deadline: Deadline,
+    trust: TlsConfig | None,
 ) -> None:
     """Wait until every node answers, or after SETTLE_S has locked its data directory: it may have a long log to read.
 

@@ -16,7 +16,7 @@ from raftctl.view.problems import (
     replaced_data,
     replaced_problems,
 )
-from raftnode.client.fanout import Answers
+from raftnode.client.dispatch.fanout import Answers
 from raftnode.config.advice import Arguments, advise
 from raftnode.config.errors import NotFound, UsageError
 from raftnode.config.text import did_you_mean, nearest

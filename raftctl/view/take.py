@@ -7,11 +7,11 @@ from typing import Final, NamedTuple
 
 from raftctl.cluster import Cluster, command_error
 from raftctl.view.cluster_view import Member, View, build_view, view_of
-from raftnode.client.cluster import EXPLAIN_S
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.discovery import PROBED_SURVEY_S
+from raftnode.client.dispatch.dispatcher import EXPLAIN_S
+from raftnode.client.dispatch.fanout import Answers
 from raftnode.client.errors import failed_error
-from raftnode.client.fanout import Answers
-from raftnode.client.nodes import PROOF_S
-from raftnode.client.transport import Deadline
 from raftnode.config.advice import advise
 from raftnode.config.errors import NoLeaderError, Unreachable
 from raftnode.wire.address import same_address
@@ -122,7 +122,7 @@ def take_details(cluster: Cluster, members: Sequence[Member]) -> dict[int, NodeD
 
 
 POLL_S: Final = 0.1
-ROUND_S: Final = PROOF_S
+ROUND_S: Final = PROBED_SURVEY_S
 """How long one round may take. It ends earlier once the leader and a majority have answered."""
 LEADER_S: Final = 5.0
 """How long to wait for a cluster to elect a leader, as in other commands."""

@@ -9,7 +9,7 @@ from raftctl.output.report import Column, Report
 from raftctl.output.text import format_bytes, human_duration
 from raftctl.view.cluster_view import HEALTHY, Member, View, status_report
 from raftctl.view.take import take_details, take_view
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from raftnode.config.errors import Unreachable
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import NodeStatus

@@ -13,44 +13,26 @@
     keep()                                  a key that exists while a `with` block runs
     members(), status(), call()             the cluster itself
 
-The modules, from the bottom up:
+A call goes down this list. Begin with client.py.
 
-    errors          what can go wrong, grouped by what the caller can do next
-    activity        counters and log lines
-    guard           keeps a client to one cluster
-    trust           TLS: the client's credentials, and the nodes that it accepts
-    protocol        one connection without I/O: bytes in, answers out; also with nodes of other versions
-    detector        decides when a silent node has failed
-    long_poll       requests that wait at their node
-    transport       deadlines
-    sockets         socket options, and the reasons why sockets fail
-    forks           notices that the process was forked
-    backoff         the delays between retries
-    dialer          looks up a host in the background, and connects to its first address that accepts
-    connection      one node, over a socket, and open connections that wait for their next request
-    fanout          many nodes at once
-    sharing         limits concurrent calls, and lets one caller do work for all
-    blocking        the blocking network; async_network and link are that of asyncio
-    nodes           the nodes that a client knows; membership has the newest list of members
-    session         numbers the writes of a session
-    cluster         finds the leader and repeats requests, over any network
-    arguments       checks the callers' arguments
-    reading         reads keys part by part, and their changes
-    watching        reads the changes for watch() and mirror(); lag notices that their node has fallen behind
-    history         the result of history()
-    holding         when the holder of a lock renews it, and when it must have stopped
-    locking         renews held keys
-    fencing         writes that only the holder of a lock can make
-    key_contender   creates a key that does not exist, or waits for its deletion
-    contender       acquires locks, in the order of the leader's queue
-    transactions    the conditions and operations of txn()
-    shared_keeper   the background work for locks and kept keys; loop_keeper is that of asyncio
-    locks           the result of lock()
-    kept            the result of keep(); async_locks has both for asyncio
-    store           runs commands and queries within their timeouts
-    operations      put, get and the others that return one answer
-    iterators       the results of list() and watch(); mirror has that of mirror()
-    client          Client; async_client and async_iterators are its counterparts for asyncio
+    client.py       Client; async_client.py has AsyncClient
+    operations.py   put, get and the other operations that both share
+    store.py        runs commands and queries within their timeouts
+    locks/          locks and ephemeral keys, and their leases
+    watches/        watches and mirrors
+    keys/           transactions, listings and histories
+    dispatch/       finds the leader, and retries requests
+    connections/    one connection to one node
+
+All of them use these modules:
+
+    errors.py       what can go wrong, grouped by what the caller can do next
+    arguments.py    checks the callers' arguments
+    deadline.py     time limits
+    backoff.py      the delays between retries
+    sync.py         a semaphore and single flight, for threads and for asyncio
+    forks.py        notices that the process was forked
+    stats.py        counters and log lines
 """
 
 from typing import TYPE_CHECKING, Any
@@ -60,11 +42,6 @@ if TYPE_CHECKING:
     from raftnode.client.arguments import Reading as Reading
     from raftnode.client.arguments import Text as Text
     from raftnode.client.async_client import AsyncClient as AsyncClient
-    from raftnode.client.async_iterators import AsyncListing as AsyncListing
-    from raftnode.client.async_iterators import AsyncMirror as AsyncMirror
-    from raftnode.client.async_iterators import AsyncWatcher as AsyncWatcher
-    from raftnode.client.async_locks import AsyncKept as AsyncKept
-    from raftnode.client.async_locks import AsyncLock as AsyncLock
     from raftnode.client.client import Client as Client
     from raftnode.client.errors import ClientClosed as ClientClosed
     from raftnode.client.errors import ClientError as ClientError
@@ -83,26 +60,31 @@ if TYPE_CHECKING:
     from raftnode.client.errors import SessionLost as SessionLost
     from raftnode.client.errors import VersionMismatch as VersionMismatch
     from raftnode.client.errors import WrongCluster as WrongCluster
-    from raftnode.client.history import History as History
-    from raftnode.client.iterators import Listing as Listing
-    from raftnode.client.iterators import Watcher as Watcher
-    from raftnode.client.kept import Kept as Kept
-    from raftnode.client.kept import KeptKey as KeptKey
-    from raftnode.client.locks import HeldLock as HeldLock
-    from raftnode.client.locks import Lock as Lock
-    from raftnode.client.mirror import Mirror as Mirror
+    from raftnode.client.keys.history import History as History
+    from raftnode.client.keys.reading import Gap as Gap
+    from raftnode.client.keys.transactions import Absent as Absent
+    from raftnode.client.keys.transactions import Condition as Condition
+    from raftnode.client.keys.transactions import Delete as Delete
+    from raftnode.client.keys.transactions import Get as Get
+    from raftnode.client.keys.transactions import Increment as Increment
+    from raftnode.client.keys.transactions import Operation as Operation
+    from raftnode.client.keys.transactions import Put as Put
+    from raftnode.client.keys.transactions import Unchanged as Unchanged
+    from raftnode.client.keys.transactions import Value as Value
+    from raftnode.client.locks.async_locks import AsyncKept as AsyncKept
+    from raftnode.client.locks.async_locks import AsyncLock as AsyncLock
+    from raftnode.client.locks.ephemeral import Kept as Kept
+    from raftnode.client.locks.ephemeral import KeptKey as KeptKey
+    from raftnode.client.locks.lock import HeldLock as HeldLock
+    from raftnode.client.locks.lock import Lock as Lock
     from raftnode.client.operations import Members as Members
     from raftnode.client.operations import Statuses as Statuses
-    from raftnode.client.reading import Gap as Gap
-    from raftnode.client.transactions import Absent as Absent
-    from raftnode.client.transactions import Condition as Condition
-    from raftnode.client.transactions import Delete as Delete
-    from raftnode.client.transactions import Get as Get
-    from raftnode.client.transactions import Increment as Increment
-    from raftnode.client.transactions import Operation as Operation
-    from raftnode.client.transactions import Put as Put
-    from raftnode.client.transactions import Unchanged as Unchanged
-    from raftnode.client.transactions import Value as Value
+    from raftnode.client.watches.async_iterators import AsyncListing as AsyncListing
+    from raftnode.client.watches.async_iterators import AsyncMirror as AsyncMirror
+    from raftnode.client.watches.async_iterators import AsyncWatcher as AsyncWatcher
+    from raftnode.client.watches.iterators import Listing as Listing
+    from raftnode.client.watches.iterators import Watcher as Watcher
+    from raftnode.client.watches.mirror import Mirror as Mirror
     from raftnode.wire.client import ErrorCode as ErrorCode
     from raftnode.wire.client import MemberStatus as MemberStatus
     from raftnode.wire.client import NodeStatus as NodeStatus
@@ -118,16 +100,16 @@ if TYPE_CHECKING:
     from raftnode.wire.tls import CredentialsError as CredentialsError
 
 _HOMES = {
-    "raftnode.client.async_locks": (
+    "raftnode.client.locks.async_locks": (
         "AsyncKept",
         "AsyncLock",
     ),
-    "raftnode.client.locks": (
+    "raftnode.client.locks.lock": (
         "HeldLock",
         "Lock",
     ),
-    "raftnode.client.kept": ("Kept", "KeptKey"),
-    "raftnode.client.transactions": (
+    "raftnode.client.locks.ephemeral": ("Kept", "KeptKey"),
+    "raftnode.client.keys.transactions": (
         "Absent",
         "Condition",
         "Delete",
@@ -164,15 +146,15 @@ _HOMES = {
         "VersionMismatch",
         "WrongCluster",
     ),
-    "raftnode.client.history": ("History",),
-    "raftnode.client.mirror": ("Mirror",),
+    "raftnode.client.keys.history": ("History",),
+    "raftnode.client.watches.mirror": ("Mirror",),
     "raftnode.client.operations": (
         "Members",
         "Statuses",
     ),
-    "raftnode.client.reading": ("Gap",),
-    "raftnode.client.async_iterators": ("AsyncListing", "AsyncMirror", "AsyncWatcher"),
-    "raftnode.client.iterators": ("Listing", "Watcher"),
+    "raftnode.client.keys.reading": ("Gap",),
+    "raftnode.client.watches.async_iterators": ("AsyncListing", "AsyncMirror", "AsyncWatcher"),
+    "raftnode.client.watches.iterators": ("Listing", "Watcher"),
     "raftnode.wire.client": (
         "ErrorCode",
         "MemberStatus",

@@ -8,18 +8,18 @@ from contextlib import suppress
 from functools import partial
 
 from raftnode.client.arguments import Duration, Text, check_text, parse_endpoints
-from raftnode.client.async_iterators import AsyncListing, AsyncMirror, AsyncWatcher
-from raftnode.client.async_locks import AsyncKept, AsyncLock
-from raftnode.client.async_network import AsyncioNetwork, LoopSignal
-from raftnode.client.copying import Copy
+from raftnode.client.connections.guard import ClusterGuard, load_tls_config
+from raftnode.client.deadline import TIMEOUT_S
+from raftnode.client.dispatch.async_network import AsyncioNetwork, LoopEvent
 from raftnode.client.errors import ClientClosed, LockLost
-from raftnode.client.guard import ClusterGuard, load_trust
-from raftnode.client.holding import TTL_S
-from raftnode.client.loop_keeper import LoopKeeper
+from raftnode.client.keys.reading import SILENCE_S
+from raftnode.client.locks.async_locks import AsyncKept, AsyncLock
+from raftnode.client.locks.async_renewer import AsyncRenewer
+from raftnode.client.locks.lease import TTL_S
 from raftnode.client.operations import Operations
-from raftnode.client.reading import SILENCE_S
 from raftnode.client.store import Store
-from raftnode.client.transport import TIMEOUT_S
+from raftnode.client.watches.async_iterators import AsyncListing, AsyncMirror, AsyncWatcher
+from raftnode.client.watches.cache import WatchCache
 from raftnode.wire.kv import Change
 
 
@@ -42,7 +42,7 @@ class AsyncClient(Operations):
         timeout: Duration = TIMEOUT_S,
     ) -> None:
         addresses = parse_endpoints(endpoints)
-        trust = load_trust(credentials, check_text("token", token))
+        trust = load_tls_config(credentials, check_text("token", token))
         guard = ClusterGuard(check_text("cluster_id", cluster_id or ""), trust=trust)
         self._network = AsyncioNetwork(guard)
         self._is_closing = False
@@ -70,8 +70,8 @@ class AsyncClient(Operations):
         """
         self._is_closing = True
         with suppress(ClientClosed):
-            if (keeper := LoopKeeper.of(self._store)).unsettled:
-                await keeper.settle(self._close_now)
+            if (renewer := AsyncRenewer.of(self._store)).unsettled:
+                await renewer.drain(self._close_now)
                 return
         self._close_now()
 
@@ -86,7 +86,7 @@ class AsyncClient(Operations):
 
         They are calls, not_done, unknown and refused (how calls ended), retries, connections and leader_changes.
         """
-        return self._network.guard.activity.counters()
+        return self._network.guard.stats.counters()
 
     def lock(
         self,
@@ -175,5 +175,7 @@ class AsyncClient(Operations):
         mirror waits for it.
         """
         return AsyncMirror(
-            partial(Copy, self._store, prefix, timeout=timeout, silence=silence, signal=LoopSignal, on_change=on_change)
+            partial(
+                WatchCache, self._store, prefix, timeout=timeout, silence=silence, event=LoopEvent, on_change=on_change
+            )
         )

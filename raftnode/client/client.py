@@ -12,21 +12,21 @@ from functools import partial
 from typing import TypeVar
 
 from raftnode.client.arguments import Duration, Reading, Text, check_text, parse_endpoints
-from raftnode.client.blocking import BlockingNetwork, ThreadSignal, run
-from raftnode.client.copying import Copy
+from raftnode.client.connections.guard import ClusterGuard, load_tls_config
+from raftnode.client.deadline import TIMEOUT_S
+from raftnode.client.dispatch.blocking import BlockingNetwork, ThreadEvent, run
 from raftnode.client.errors import LockLost
-from raftnode.client.guard import ClusterGuard, load_trust
-from raftnode.client.history import History
-from raftnode.client.holding import TTL_S
-from raftnode.client.iterators import Listing, Watcher
-from raftnode.client.kept import Kept
-from raftnode.client.locks import HeldLock, Lock
-from raftnode.client.mirror import Mirror
+from raftnode.client.keys.history import History
+from raftnode.client.keys.reading import SILENCE_S
+from raftnode.client.keys.transactions import Condition, Operation
+from raftnode.client.locks.ephemeral import Kept
+from raftnode.client.locks.lease import TTL_S
+from raftnode.client.locks.lock import HeldLock, Lock
 from raftnode.client.operations import Members, Operations, Statuses
-from raftnode.client.reading import SILENCE_S
 from raftnode.client.store import Store
-from raftnode.client.transactions import Condition, Operation
-from raftnode.client.transport import TIMEOUT_S
+from raftnode.client.watches.cache import WatchCache
+from raftnode.client.watches.iterators import Listing, Watcher
+from raftnode.client.watches.mirror import Mirror
 from raftnode.wire.client import Request
 from raftnode.wire.kv import Change, KeyValue, Transacted
 from raftnode.wire.kv import PutResult as Written
@@ -70,7 +70,7 @@ class Client:
         timeout: Duration = TIMEOUT_S,
     ) -> None:
         addresses = parse_endpoints(endpoints)
-        trust = load_trust(credentials, check_text("token", token))
+        trust = load_tls_config(credentials, check_text("token", token))
         guard = ClusterGuard(check_text("cluster_id", cluster_id or ""), trust=trust)
         self._network = BlockingNetwork(guard)
         self._store = Store(addresses, self._network, timeout, blocks=True)
@@ -102,7 +102,7 @@ class Client:
 
         They are calls, not_done, unknown and refused (how calls ended), retries, connections and leader_changes.
         """
-        return self._network.guard.activity.counters()
+        return self._network.guard.stats.counters()
 
     def put(
         self,
@@ -252,7 +252,13 @@ class Client:
         """
         return Mirror(
             partial(
-                Copy, self._store, prefix, timeout=timeout, silence=silence, signal=ThreadSignal, on_change=on_change
+                WatchCache,
+                self._store,
+                prefix,
+                timeout=timeout,
+                silence=silence,
+                event=ThreadEvent,
+                on_change=on_change,
             )
         )
 

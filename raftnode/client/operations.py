@@ -16,13 +16,13 @@ from raftnode.client.arguments import (
     check_integer,
     require_integer,
 )
+from raftnode.client.deadline import Deadline
 from raftnode.client.errors import ClientError, Conflict, LockLost, NoNodeAnswers, OutcomeUnknown
-from raftnode.client.fencing import KeyWrite, as_transaction, conflict_reason, fenced, only_result
-from raftnode.client.history import History, read_history
-from raftnode.client.locks import HeldLock
+from raftnode.client.keys.history import History, read_history
+from raftnode.client.keys.transactions import Condition, Operation, transaction
+from raftnode.client.locks.fencing import KeyWrite, as_transaction, conflict_reason, fenced, only_result
+from raftnode.client.locks.lock import HeldLock
 from raftnode.client.store import Store
-from raftnode.client.transactions import Condition, Operation, transaction
-from raftnode.client.transport import Deadline
 from raftnode.wire import kv
 from raftnode.wire.client import GetTtl, MemberStatus, NodeStatus, Request
 from raftnode.wire.kv import KeyValue, Transacted
@@ -233,7 +233,7 @@ class Operations:
     async def members(self, *, timeout: Duration | None = None) -> Members:
         """Return the members as the leader sees them, in the order of their ids."""
         deadline = self._store.deadline(timeout)
-        with self._store.activity:
+        with self._store.stats:
             return (await self._store.dispatcher.leader_status(deadline)).members
 
     async def status(self, *, timeout: Duration | None = None) -> Statuses:
@@ -243,7 +243,7 @@ class Operations:
         if `timeout` is too short to wait for a silent member.
         """
         deadline = self._store.deadline(timeout)
-        with self._store.activity:
+        with self._store.stats:
             found = await self._store.dispatcher.survey(deadline, probe=True)
             if not found.answers:
                 raise NoNodeAnswers(found.failures)

@@ -6,16 +6,16 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import TypeVar
 
-from raftnode.client.activity import log_warning
 from raftnode.client.arguments import Duration, Text, as_bytes, check_integer, check_seconds
-from raftnode.client.cluster import Dispatcher
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.dispatcher import Dispatcher
+from raftnode.client.dispatch.network import ClientNetwork
 from raftnode.client.errors import NotDone
-from raftnode.client.iterators import ChangeQueue
-from raftnode.client.lag import LagMonitor
-from raftnode.client.network import ClientNetwork
-from raftnode.client.reading import PartReader, expect
-from raftnode.client.transport import Deadline
-from raftnode.client.watching import WatchReader
+from raftnode.client.keys.reading import Paginator, expect
+from raftnode.client.stats import log_warning
+from raftnode.client.watches.iterators import ChangeQueue
+from raftnode.client.watches.lag import LagMonitor
+from raftnode.client.watches.reader import WatchReader
 from raftnode.wire import kv
 from raftnode.wire.client import Consistency, Read, Request
 
@@ -35,7 +35,7 @@ class Store:
         self.blocks = blocks
         self.timeout = check_seconds("timeout", timeout)
         self.dispatcher = Dispatcher(endpoints, network, explain_s=0.0)
-        self.activity = network.guard.activity
+        self.stats = network.guard.stats
         self._monitor = LagMonitor(self.dispatcher, log_warning)
 
     def deadline(self, timeout: Duration | None) -> Deadline:
@@ -45,7 +45,7 @@ class Store:
     async def write(self, command: kv.KvCommand, expected: type[R], timeout: Duration | None) -> R:
         """Apply a command exactly once, and return its result."""
         data, deadline = kv.encode(command), self.deadline(timeout)
-        with self.activity:
+        with self.stats:
             written = await with_permit(self.dispatcher, partial(self.dispatcher.write, data, deadline), deadline)
             return expect(written.result, expected)
 
@@ -58,7 +58,7 @@ class Store:
     ) -> R:
         """Return the result of a query."""
         request, deadline = Read(0, kv.encode(query), consistency), self.deadline(timeout)
-        with self.activity:
+        with self.stats:
             answer = await with_permit(self.dispatcher, partial(self.dispatcher.call, request, deadline), deadline)
             return expect(answer.result, expected)
 
@@ -66,19 +66,19 @@ class Store:
         """Send any request to a node that can answer it."""
         deadline = self.deadline(timeout)
         send = partial(self.dispatcher.call, request, deadline)
-        with self.activity:
+        with self.stats:
             # A request that waits at its node can take long, so it must not take a permit from other calls.
             return await (with_permit(self.dispatcher, send, deadline) if request.wait_s() == 0.0 else send())
 
     def parts(
         self, prefix: Text, *, start: Text, limit: int | None, keys_only: bool, timeout: Duration | None
-    ) -> PartReader:
+    ) -> Paginator:
         """Return a reader for the keys that begin with `prefix`, from `start` on."""
         check_integer("limit", limit)
         if timeout is not None:
             check_seconds("timeout", timeout)
         query = kv.List(as_bytes("prefix", prefix), as_bytes("start", start), keys_only=bool(keys_only))
-        return PartReader(
+        return Paginator(
             lambda part: self.read(part, kv.ListResult, timeout), query, None if limit is None else max(limit, 0)
         )
 

@@ -15,12 +15,12 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from msgspec.structs import replace
 
-from raftnode.client.blocking import BlockingNetwork, run
-from raftnode.client.cluster import Dispatcher
+from raftnode.client.connections.guard import ClusterGuard, load_tls_config
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.blocking import BlockingNetwork, run
+from raftnode.client.dispatch.dispatcher import Dispatcher
+from raftnode.client.dispatch.fanout import ask_all
 from raftnode.client.errors import ClientError, NoLeader, NotAllowed, OutcomeUnknown, Refused, WrongCluster
-from raftnode.client.fanout import ask_all
-from raftnode.client.guard import ClusterGuard, load_trust
-from raftnode.client.transport import Deadline
 from raftnode.config import data_files, errors
 from raftnode.config.cluster_file import move_away
 from raftnode.config.denials import connection_denied, unusable_credentials
@@ -36,7 +36,7 @@ from raftnode.wire.client import ChangeMembers, GetStatus, MemberAction, MemberO
 from raftnode.wire.peer import encode_member_context
 
 if TYPE_CHECKING:
-    from raftnode.client.trust import Trust
+    from raftnode.client.connections.tls import TlsConfig
 
 RETRY_PAUSE_S: Final = 0.2
 CHANGE_S: Final = 5.0
@@ -139,14 +139,14 @@ def _access_of(leader: NodeStatus | None) -> str:
     return "" if leader is None or leader.tls is None else leader.tls.access
 
 
-def _trust(request: JoinRequest) -> "Trust | None":
+def _trust(request: JoinRequest) -> "TlsConfig | None":
     """Return the node's credentials; None: there are none, so the cluster must have no TLS. Raises CommandError."""
     if (directory := request.tls) is None:
         return None
     from raftnode.wire.tls import CredentialsError
 
     try:
-        return load_trust(directory)
+        return load_tls_config(directory)
     except CredentialsError as error:
         reason = str(error)
     raise unusable_credentials(reason, _which_credentials(request))
@@ -156,7 +156,7 @@ def _which_credentials(request: JoinRequest) -> str:
     return f"without --credentials, the files in {request.data_dir / data_files.TLS} are used"
 
 
-def _check_same(request: JoinRequest, trust: "Trust | None", identity: NodeIdentity) -> NodeStatus | None:
+def _check_same(request: JoinRequest, trust: "TlsConfig | None", identity: NodeIdentity) -> NodeStatus | None:
     """Refuse a directory of another node. If the cluster answers, also one of another cluster or a removed member.
 
     Returns the status of a leader that lists the node as a member; None: no leader answered.

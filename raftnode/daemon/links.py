@@ -5,9 +5,9 @@ import contextlib
 import random
 from typing import Final, Protocol
 
-from raftnode.client.async_dialer import dial
-from raftnode.client.dialer import Dialer
-from raftnode.client.sockets import os_reason
+from raftnode.client.connections.async_dialer import dial
+from raftnode.client.connections.dialer import Dialer
+from raftnode.client.connections.sockets import os_reason
 from raftnode.daemon.dialed import Dialed, DialedHandler
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.security import OPTIONAL, REQUIRED

@@ -9,9 +9,9 @@ import socket
 from collections.abc import Callable, Iterable
 from typing import Final, TypeAlias
 
-from raftnode.client.async_dialer import dial, look_up
-from raftnode.client.dialer import Dialer
-from raftnode.client.sockets import os_reason
+from raftnode.client.connections.async_dialer import dial, look_up
+from raftnode.client.connections.dialer import Dialer
+from raftnode.client.connections.sockets import os_reason
 from raftnode.config import data_files
 from raftnode.config.errors import CommandError, ConflictError
 from raftnode.daemon.connections import address_text

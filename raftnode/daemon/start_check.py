@@ -5,9 +5,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from raftnode.client.fanout import ask_all
-from raftnode.client.guard import load_trust
-from raftnode.client.transport import Deadline
+from raftnode.client.connections.guard import load_tls_config
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.fanout import ask_all
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.errors import CommandError, InternalError, NotFound
 from raftnode.config.lost_data import AS_NEW_MEMBER, ASK_S, LostData, check_never_ran, lost_data, no_data_advice
@@ -25,7 +25,7 @@ from raftnode.wire.client import GetStatus
 from raftnode.wire.tls import CredentialsError
 
 if TYPE_CHECKING:
-    from raftnode.client.trust import Trust
+    from raftnode.client.connections.tls import TlsConfig
 
 
 def check_security(data_path: Path, settings: NodeSettings) -> None:
@@ -134,12 +134,12 @@ def _directories(nodes: list[ClusterNode]) -> list[Path]:
     return [node.data_dir for node in nodes if node.data_dir is not None]
 
 
-def _find_trust(directories: Sequence[Path]) -> "Trust | None":
+def _find_trust(directories: Sequence[Path]) -> "TlsConfig | None":
     """Return the first usable credentials in these directories; None: nodes with TLS will not answer."""
     for tls in directories:
         try:
             if tls.exists():
-                return load_trust(tls)
+                return load_tls_config(tls)
         except (CredentialsError, OSError):
             # Another node's files may belong to another user.
             continue

@@ -5,9 +5,9 @@ from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager, nullcontext
 from typing import Any, TypeVar
 
-from raftnode.client.cluster import Dispatcher
+from raftnode.client.connections.guard import ClusterGuard, load_tls_config
+from raftnode.client.dispatch.dispatcher import Dispatcher
 from raftnode.client.errors import ClientClosed, ClientError, NotDone, OutcomeUnknown
-from raftnode.client.guard import ClusterGuard, load_trust
 from raftnode.config.text import quote
 from raftnode.daemon.loop import DRAIN_TIMEOUT
 from raftnode.embedded.adapter import Adapter
@@ -60,7 +60,7 @@ class Lifecycle:
 
         status = thread.status
         has_tls = status.tls is not None and status.tls.mode != "off"
-        trust = load_trust(self._opening.tls_directory if has_tls else None)
+        trust = load_tls_config(self._opening.tls_directory if has_tls else None)
         guard = ClusterGuard(status.cluster_id, trust=trust)
         guard.on_left_out = warn
         if trust is not None:

@@ -6,9 +6,9 @@ from typing import Any, ClassVar, Final, Protocol
 
 import msgspec
 
+from raftnode.client.connections.timeouts import Timeouts
+from raftnode.client.deadline import Deadline
 from raftnode.client.errors import ConnectionFailed
-from raftnode.client.timeouts import Timeouts
-from raftnode.client.transport import Deadline
 from raftnode.daemon.loop import Runtime
 from raftnode.wire.client import Answer, AnyRequest
 

@@ -9,7 +9,7 @@ import threading
 from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
-from raftnode.client import blocking
+from raftnode.client.dispatch import blocking
 from raftnode.daemon.loop import new_event_loop
 from raftnode.embedded.thread import block_signals
 

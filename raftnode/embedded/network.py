@@ -3,11 +3,11 @@
 from collections.abc import Awaitable
 from typing import TypeVar, cast
 
-from raftnode.client.async_network import AsyncioNetwork, LoopScope
+from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.connections.long_poll import LongPoll
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.async_network import AsyncioNetwork, LoopScope
 from raftnode.client.errors import ClientClosed, ConnectionFailed
-from raftnode.client.guard import ClusterGuard
-from raftnode.client.long_poll import LongPoll
-from raftnode.client.transport import Deadline
 from raftnode.embedded.thread import NodeThread
 from raftnode.wire.client import AnyRequest, Failed, Request
 

@@ -12,9 +12,9 @@ from typing import Final
 
 import tomli_w
 
-from raftnode.client.fanout import ask_all
-from raftnode.client.transport import Deadline
-from raftnode.client.trust import Trust
+from raftnode.client.connections.tls import TlsConfig
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.fanout import ask_all
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.storage.format import format_node
@@ -113,7 +113,7 @@ class NodeProcesses:
         self.addresses = dict(zip(self.names, addresses, strict=True))
         self.silent: set[str] = set()
         """The nodes not to ask for their status, because they cannot answer."""
-        self.trust: Trust | None = None
+        self.trust: TlsConfig | None = None
         """The credentials for asking the nodes; None: they speak no TLS."""
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
         nodes = [

@@ -9,9 +9,9 @@ import time
 from pathlib import Path
 from typing import Final
 
+from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.connections.protocol import ClientProtocol
 from raftnode.client.errors import ConnectionFailed
-from raftnode.client.guard import ClusterGuard
-from raftnode.client.protocol import ClientProtocol
 from raftnode.daemon.connections import HELLO_TIMEOUT
 from raftnode.wire.client import OpenSession, SessionOpened
 from tests.benchmarks import costs

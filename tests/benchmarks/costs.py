@@ -19,7 +19,7 @@ from typing import Final, NamedTuple, TypeVar
 
 from raftctl.commands.cluster.load import Load, Maker, Nodes, each_key, put_each, run_load
 from raftnode.client import Client
-from raftnode.client.guard import ClusterGuard
+from raftnode.client.connections.guard import ClusterGuard
 from tests.support.processes import ProcessCluster, frozen, running_cluster
 from tests.support.target import running_target
 

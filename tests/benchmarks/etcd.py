@@ -15,9 +15,9 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple, cast
 
 from raftctl.commands.cluster.load import Load, Maker, Nodes, key
-from raftnode.client.connection import Connection
+from raftnode.client.connections.connection import Connection
+from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.errors import ConnectionFailed
-from raftnode.client.guard import ClusterGuard
 from raftnode.wire.client import ErrorCode, Failed
 from tests.support.processes import READY_SECONDS, free_ports
 

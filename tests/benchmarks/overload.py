@@ -6,8 +6,8 @@ from signal import SIGCONT, SIGSTOP
 from typing import Final, NamedTuple
 
 from raftctl.commands.cluster.load import run_load
-from raftnode.client.connection import Connection
-from raftnode.client.transport import Deadline
+from raftnode.client.connections.connection import Connection
+from raftnode.client.deadline import Deadline
 from raftnode.wire.client import ErrorCode
 from tests.benchmarks.costs import SATURATED, cluster_of, nodes_of, once, rate, resident, silent
 

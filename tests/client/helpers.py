@@ -7,7 +7,7 @@ from typing import Any
 from raftnode.client import (
     AsyncClient,
 )
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from raftnode.wire import kv
 from tests.support.fake_node import FakeCluster
 

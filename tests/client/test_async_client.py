@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 
 from raftnode.client import AsyncClient, Change, Conflict, NotDone, OutcomeUnknown
-from raftnode.client.async_network import AsyncioNetwork
+from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.async_network import AsyncioNetwork
 from raftnode.client.errors import NoNodeAnswers, WrongCluster
-from raftnode.client.guard import ClusterGuard
-from raftnode.client.transport import Deadline
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from raftnode.wire.hello import Welcome

@@ -15,10 +15,10 @@ import pytest
 
 import raftnode.client
 from raftnode.client import Change, Client, ClientError, Conflict, Gap, NotDone, OutcomeUnknown, Refused
-from raftnode.client import nodes as known
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch import discovery as known
+from raftnode.client.dispatch.fanout import ask_all
 from raftnode.client.errors import NoLeader, NoNodeAnswers, WrongCluster
-from raftnode.client.fanout import ask_all
-from raftnode.client.transport import Deadline
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from tests.support.fake_node import HANG_UP, SILENCE, FakeCluster, FakeNode, Reply, make_status
@@ -77,7 +77,7 @@ def test_every_operation(client: Client) -> None:
 
 def test_a_long_list_is_read_in_pages(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
     """`limit` counts over all of them."""
-    monkeypatch.setattr("raftnode.client.reading.PART_KEYS", 2)
+    monkeypatch.setattr("raftnode.client.keys.reading.PAGE_KEYS", 2)
     for key in "abcde":
         client.put(key, key)
     assert [i.key for i in client.list()] == [b"a", b"b", b"c", b"d", b"e"]
@@ -347,7 +347,7 @@ def test_an_endpoint_that_the_leader_never_heard_may_belong_to_another_cluster(
 ) -> None:
     """The leader lists it as a member, and it says otherwise: it is given the moment to say so."""
     # On a busy machine the other one may need longer than the 50 ms that a user is made to wait.
-    monkeypatch.setattr("raftnode.client.nodes.MOMENT_S", 10.0)
+    monkeypatch.setattr("raftnode.client.dispatch.discovery.UNREACHED_MEMBER_WAIT_S", 10.0)
     with FakeCluster(1, cluster_id="beef") as other:
 
         def answer(request: Any) -> Reply:

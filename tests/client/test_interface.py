@@ -150,7 +150,7 @@ def test_every_class_that_help_names_can_be_imported_from_the_client() -> None:
     # Of the standard library, or an example's.
     known |= {"Iterable", "Iterator", "Mapping", "Sequence", "PathLike", "TypeVar", "T", "ItemsView", "KeysView"}
     known |= {"ValuesView"}
-    internal = {"PartReader", "ChangeQueue", "Copy", "Store", "Callable"}
+    internal = {"Paginator", "ChangeQueue", "WatchCache", "Store", "Callable"}
     unknown: dict[str, set[str]] = {}
     for name, value in public_functions():
         texts = [inspect.getdoc(value) or ""]

@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 
 from raftnode.client import Client
-from raftnode.client.async_network import LoopSignal
-from raftnode.client.sharing import Semaphore
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.async_network import LoopEvent
+from raftnode.client.sync import Semaphore
 from tests.support.fake_node import FakeCluster
 from tests.support.programs import run_program
 from tests.support.scale import FAULTS_EVERY
@@ -110,7 +110,7 @@ def test_an_exception_at_any_line_of_a_release_leaves_the_permit_to_a_waiter() -
         return True
 
     async def story(interrupted: Interrupted) -> None:
-        semaphore = Semaphore(1, LoopSignal)
+        semaphore = Semaphore(1, LoopEvent)
         waiter = asyncio.create_task(semaphore.run(succeed, Deadline(60.0)))
         with ExitStack() as stack:
 

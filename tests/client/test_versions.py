@@ -10,11 +10,11 @@ import pytest
 
 from raftnode import __version__
 from raftnode.client import AsyncClient, Client, NoNodeAnswers, OutcomeUnknown, Refused, VersionMismatch
+from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.connections.protocol import ClientProtocol
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.fanout import ask_all
 from raftnode.client.errors import ConnectionFailed, failed_error
-from raftnode.client.fanout import ask_all
-from raftnode.client.guard import ClusterGuard
-from raftnode.client.protocol import ClientProtocol
-from raftnode.client.transport import Deadline
 from raftnode.core.types import EntryKind
 from raftnode.wire import client as wire
 from raftnode.wire.frame import HEADER_BYTES, encode_frame

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from raftnode.client.fanout import ask_all
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.fanout import ask_all
 from raftnode.wire.client import GetDetails
 from raftnode.wire.details import NodeDetails, decode_details
 from tests.support.processes import ProcessCluster

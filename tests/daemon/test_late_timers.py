@@ -6,8 +6,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from raftnode.client.holding import now
-from raftnode.client.loop_keeper import LoopKeeper
+from raftnode.client.locks.async_renewer import AsyncRenewer
+from raftnode.client.locks.lease import now
 from tests.conftest import use_default_signals
 from tests.replica.fakes import running, until
 
@@ -25,7 +25,7 @@ async def turn_twice() -> None:
 
 
 async def guard_two_late_locks() -> None:
-    keeper = LoopKeeper(Mock())
+    keeper = AsyncRenewer(Mock())
     stops = [asyncio.Event(), asyncio.Event()]
     for stop in stops:
         held = Mock(time=Mock(stop_at=now() - 1, is_deleted=False))

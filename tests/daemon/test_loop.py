@@ -667,7 +667,7 @@ def test_the_replica_learns_why_a_peer_cannot_be_dialed(run: Run) -> None:
 def test_a_peer_is_found_at_any_address_of_its_name(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     """Nobody listens at the first, and at the second a proxy that hangs up."""
     found = [(socket.AF_INET, socket.SOCK_STREAM, 6, "", (ip, 0)) for ip in ("127.0.0.9", "127.0.0.8", "127.0.0.1")]
-    monkeypatch.setattr("raftnode.client.dialer.socket.getaddrinfo", lambda *_, **__: found)
+    monkeypatch.setattr("raftnode.client.connections.dialer.socket.getaddrinfo", lambda *_, **__: found)
 
     async def main() -> None:
         async with running(1) as one, running(2) as two:

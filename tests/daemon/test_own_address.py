@@ -41,7 +41,7 @@ def test_a_node_warns_where_the_others_cannot_reach_it(
     address: str, others: list[str], expected: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The reason names what the address resolves to."""
-    monkeypatch.setattr("raftnode.client.dialer.socket.getaddrinfo", look_up)
+    monkeypatch.setattr("raftnode.client.connections.dialer.socket.getaddrinfo", look_up)
     line = asyncio.run(warning(address, others))
     assert "event=node.address_unreachable" in line
     assert expected in line
@@ -67,7 +67,7 @@ def test_a_dead_name_server_neither_delays_nor_stops_a_node(monkeypatch: pytest.
         over.wait(30)
         return []
 
-    monkeypatch.setattr("raftnode.client.dialer.socket.getaddrinfo", never)
+    monkeypatch.setattr("raftnode.client.connections.dialer.socket.getaddrinfo", never)
     monkeypatch.setattr("raftnode.daemon.listener.LOOKUP_TIMEOUT", 0.01)
     try:
         assert "the name unanswered was not resolved within 0.01 s" in asyncio.run(warning("unanswered:7001", []))

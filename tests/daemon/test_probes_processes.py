@@ -10,7 +10,7 @@ import pytest
 import tomli_w
 from prometheus_client.parser import text_string_to_metric_families
 
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from tests.support.processes import READY_SECONDS, ProcessCluster, free_ports
 
 

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from raftnode.client.guard import ClusterGuard
-from raftnode.client.protocol import ClientProtocol
-from raftnode.client.trust import Trust
+from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.connections.protocol import ClientProtocol
+from raftnode.client.connections.tls import TlsConfig
 from raftnode.core.errors import StorageError
 from raftnode.core.messages import AppendEntriesRequest, AppendEntriesResponse
 from raftnode.daemon import accepted, links
@@ -629,7 +629,7 @@ def test_the_library_resumes_its_sessions_at_a_node(run: Run, files: Files) -> N
     async def main() -> None:
         async with running(security=files.security(1)) as node:
             echo(node)
-            guard = ClusterGuard(trust=Trust(files.of("raft://demo/client/alice").directory))
+            guard = ClusterGuard(trust=TlsConfig(files.of("raft://demo/client/alice").directory))
             for is_resumed in (False, False, True, True):
                 protocol, wire = ClientProtocol(guard, node.address), await Wire.open(node.address)
                 protocol.send(Read(0, b""))

@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from tests.embedded.nodes import address
 from tests.embedded.program import door_of
 from tests.simulation.history import Operation

@@ -18,8 +18,8 @@ from typing import Any
 import pytest
 
 from raftnode.client import AsyncClient, NotDone, OutcomeUnknown, Refused
+from raftnode.client.deadline import Deadline
 from raftnode.client.errors import ConnectionFailed
-from raftnode.client.transport import Deadline
 from raftnode.config.errors import CommandError
 from raftnode.daemon.listener import Listener
 from raftnode.daemon.loop import new_event_loop
@@ -129,7 +129,7 @@ def test_more_calls_than_one_connection_may_have_need_no_second_try(alone: Alone
         async with alone(settings={"limits": {"requests_in_flight": 2, "request_timeout": 60}}) as node:
             await node.apply(Counters.add, "x")
             await asyncio.gather(*(node.refresh() for _ in range(20)))
-            assert node._lifecycle.dispatcher().network.guard.activity.retries == 0
+            assert node._lifecycle.dispatcher().network.guard.stats.retries == 0
 
     asyncio.run(main())
 

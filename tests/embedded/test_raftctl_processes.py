@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from raftnode.client.trust import Trust
+from raftnode.client.connections.tls import TlsConfig
 from raftnode.config.errors import EXIT_CONFLICT
 from tests.embedded.nodes import address
 from tests.embedded.programs import Programs, running_programs
@@ -115,7 +115,7 @@ def test_cluster_verify_finds_machines_that_differ_or_cannot_be_saved(tmp_path: 
 def test_with_credentials_a_follower_forwards_calls_and_raftctl_needs_a_certificate(tmp_path: Path) -> None:
     cluster = Programs(tmp_path, size=2)
     admin = authority().issue(tmp_path / "admin", "raft://test/client/admin?role=admin")
-    cluster.trust = Trust(admin)
+    cluster.trust = TlsConfig(admin)
 
     def credentials(name: str) -> list[str]:
         return ["--credentials", str(authority().issue(tmp_path / f"tls-{name}", f"raft://test/node/{name}"))]

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from raftctl.cluster import Cluster
 from raftctl.inspect.verification import verify_members
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from raftnode.testing.nodes import NodeProcesses
 from tests.support import processes, proxy, target
 from tests.support.processes import READY_SECONDS, ProcessCluster

@@ -20,8 +20,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import NamedTuple, get_args
 
-from raftnode.client.fanout import ask_all
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.fanout import ask_all
 from raftnode.wire.client import GetStatus
 from tests.faults.clusters import proxied_cluster, running_cluster
 from tests.support.callers import ENDLESS, MANY_THREADS, Again, Burst, Callers, ClientKind, ClockWatcher, Ended, callers

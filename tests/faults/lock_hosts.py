@@ -18,7 +18,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import NamedTuple
 
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from tests.faults.disk import small_disk
 from tests.faults.machines import PATIENCE, PORT, Machines, ip
 from tests.support.processes import python_module

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.storage.format import format_node
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from raftnode.client import Client
-from raftnode.client.trust import Trust
+from raftnode.client.connections.tls import TlsConfig
 from raftnode.config import data_files
 from tests.faults.clusters import Settings, assert_members_equal
 from tests.support.certificates import authority
@@ -89,7 +89,7 @@ class SlowCluster(ProcessCluster):
             for name in self.names:
                 authority().issue(self.data_dir(name) / "tls", f"raft://test/node/{name}")
             self.credentials = authority().issue(path / "admin", "raft://test/client/admin?role=admin")
-            self.trust = Trust(self.credentials)
+            self.trust = TlsConfig(self.credentials)
 
     @property
     def options(self) -> list[str]:

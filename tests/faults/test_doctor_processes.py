@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.values import rfc3339
 from raftnode.storage.format import format_node

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from raftnode.client import Client, LockLost, NotDone, OutcomeUnknown
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from tests.faults.clusters import leaves, running_cluster
 from tests.faults.disk import fill_up, small_disk
 from tests.support.processes import ProcessCluster, python_module

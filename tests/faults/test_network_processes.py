@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from tests.faults.clusters import proxied_cluster
 from tests.support.load import Load, load
 from tests.support.processes import READY_SECONDS, ProcessCluster

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from raftnode.client.connection import Connection
+from raftnode.client.connections.connection import Connection
+from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.deadline import Deadline
 from raftnode.client.errors import ConnectionFailed
-from raftnode.client.guard import ClusterGuard
-from raftnode.client.transport import Deadline
 from raftnode.wire import kv
 from raftnode.wire.client import Read
 from tests.faults.clusters import proxied_cluster

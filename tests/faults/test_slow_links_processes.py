@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from raftnode.client import Client
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.fanout import ask_all
 from raftnode.client.errors import OutcomeUnknown
-from raftnode.client.fanout import ask_all
-from raftnode.client.transport import Deadline
 from raftnode.wire.client import Read, Write
 from raftnode.wire.kv import Get, Put, encode
 from tests.faults.clusters import Settings

@@ -18,7 +18,7 @@ import msgspec
 import pytest
 import tomli_w
 
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from raftnode.core.messages import (
     AppendEntriesRequest,
     InstallSnapshotRequest,

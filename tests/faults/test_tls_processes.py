@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from raftnode.client.trust import Trust
+from raftnode.client.connections.tls import TlsConfig
 from tests.faults.clusters import running_cluster
 from tests.support.certificates import Authority, authority
 from tests.support.load import load
@@ -28,7 +28,7 @@ def test_a_cluster_moves_to_tls_and_to_another_authority_and_back_without_a_fail
         reload(cluster, "optional")
         cluster.wait_for("links with TLS", lambda found: all(s.tls and not s.tls.plain_peers for s in found.values()))
         clients.move_to(both)
-        cluster.trust = Trust(both)
+        cluster.trust = TlsConfig(both)
         reload(cluster, "required")
         clients.progress(5)
 
@@ -38,7 +38,7 @@ def test_a_cluster_moves_to_tls_and_to_another_authority_and_back_without_a_fail
         reload(cluster, "required")
         next_admin = new.issue(tmp_path / "admin of the next CA", uri)
         clients.move_to(next_admin)
-        cluster.trust = Trust(next_admin)
+        cluster.trust = TlsConfig(next_admin)
         install(cluster, new, [new])
         reload(cluster, "required")
         clients.progress(5)

@@ -31,7 +31,7 @@ from raftctl.local.processes import Child, locked_by
 from raftctl.main import dispatch
 from raftctl.output.output import Output
 from raftctl.view.cluster_view import status_report, view_of
-from raftnode.client.fanout import Answers
+from raftnode.client.dispatch.fanout import Answers
 from raftnode.commands import config_check
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.errors import CommandError

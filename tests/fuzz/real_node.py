@@ -21,8 +21,8 @@ from itertools import pairwise
 from pathlib import Path
 from types import TracebackType
 
-from raftnode.client.fanout import ask_all
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.fanout import ask_all
 from raftnode.core.messages import (
     AppendEntriesRequest,
     AppendEntriesResponse,

@@ -7,11 +7,11 @@ import pytest
 
 from raftctl.inspect.data_dir import members_record
 from raftctl.local.contexts import split_address
-from raftnode.client.connection import Connection
+from raftnode.client.connections.connection import Connection
+from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.fanout import ask_all
 from raftnode.client.errors import ConnectionFailed
-from raftnode.client.fanout import ask_all
-from raftnode.client.guard import ClusterGuard
-from raftnode.client.transport import Deadline
 from raftnode.config.errors import UsageError
 from raftnode.core.config import RaftConfig
 from raftnode.core.errors import InvariantError, StorageError

@@ -8,7 +8,7 @@ import pytest
 
 from raftctl.cli import registry
 from raftnode.client import Client
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from tests.raftctl.command_lines import COMMANDS
 from tests.raftctl.conftest import Cli
 from tests.support.processes import READY_SECONDS, running_cluster

@@ -16,7 +16,7 @@ import pytest
 
 from raftctl.local import processes
 from raftctl.local.cluster_files import chosen_credentials, load_cluster_file
-from raftnode.client.fanout import Answers
+from raftnode.client.dispatch.fanout import Answers
 from raftnode.config.errors import UsageError
 from raftnode.core.types import EntryKind, LogEntry
 from raftnode.storage.data_dir import DataDir

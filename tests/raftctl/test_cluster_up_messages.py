@@ -6,7 +6,7 @@ import pytest
 
 from raftctl.local.cluster_files import load_cluster_file
 from raftctl.local.processes import wait_for_answers
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from raftnode.config.errors import UnknownOutcomeError
 
 

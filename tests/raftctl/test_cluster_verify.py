@@ -11,7 +11,7 @@ import pytest
 
 from raftctl.inspect import comparison
 from raftctl.inspect.comparison import KeyPage, first_surplus, is_written_by
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from raftnode.config.errors import NoLeaderError
 from raftnode.core.types import EntryKind, LogEntry
 from raftnode.machine.kv.machine import KvMachine

@@ -5,7 +5,7 @@ from collections import Counter
 import msgspec
 import pytest
 
-from raftnode.client import nodes as client_nodes
+from raftnode.client.dispatch import discovery as client_nodes
 from raftnode.wire import kv
 from tests.raftctl.conftest import Cli
 from tests.support.fake_node import FakeCluster

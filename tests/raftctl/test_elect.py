@@ -20,7 +20,7 @@ TOO_OLD = wire.Failed(0, wire.ErrorCode.REFUSED, "n3 is too old: upgrade it", re
 @pytest.fixture
 def cluster(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeCluster]:
     """Scripted nodes with locks, and commands that hardly rest after an error."""
-    monkeypatch.setattr("raftctl.commands.lock.acquiring.REST_S", 0.01)
+    monkeypatch.setattr("raftctl.commands.lock.acquiring.LOCK_RETRY_S", 0.01)
     with FakeCluster(level=2) as nodes:
         monkeypatch.setenv("RAFTCTL_ENDPOINTS", nodes.endpoints)
         yield nodes

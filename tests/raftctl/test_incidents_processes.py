@@ -5,7 +5,7 @@ import re
 import signal
 from pathlib import Path
 
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from tests.support.processes import running_cluster
 
 SETTINGS: dict[str, dict[str, object]] = {

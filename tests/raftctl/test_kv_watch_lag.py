@@ -15,7 +15,11 @@ def test_a_watch_says_that_its_only_node_is_stale(
     cluster: FakeCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It says so once, and keeps trying."""
-    for name in ("raftnode.client.lag.CHECK_S", "raftnode.client.lag.LAG_S", "raftctl.commands.patience.PAUSE_S"):
+    for name in (
+        "raftnode.client.watches.lag.LAG_CHECK_S",
+        "raftnode.client.watches.lag.LAG_S",
+        "raftctl.commands.patience.PAUSE_S",
+    ):
         monkeypatch.setattr(name, 0.0)
     full = wire.StatusResult(0, replace(cluster.status(2), storage_state="full"))
     nothing = wire.ReadResult(0, 0, kv.encode(kv.ChangesResult([], 0)))

@@ -16,7 +16,7 @@ import pytest
 from msgspec.structs import replace
 
 import raftnode
-from raftnode.client.holding import now
+from raftnode.client.locks.lease import now
 from raftnode.machine.protocol import CommandRefused
 from raftnode.wire import client as wire
 from raftnode.wire import kv

@@ -8,7 +8,7 @@ import pytest
 from raftctl.cluster import Cluster
 from raftctl.view.take import view_with_leader
 from raftnode.client import Client, NoLeader
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from raftnode.config.errors import Unreachable
 from raftnode.wire import client as wire
 from tests.raftctl.conftest import Cli

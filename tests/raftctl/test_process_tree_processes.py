@@ -15,7 +15,7 @@ from tests.support.terminal import WITH_TERMINAL, Terminal
 RUNNER = """
 import os, sys
 from raftctl.local.process_tree import ProcessTree
-from raftnode.client.holding import now
+from raftnode.client.locks.lease import now
 grace, *words = sys.argv[1:]
 try:
     with ProcessTree(words, os.environ, now() + 3600) as tree:

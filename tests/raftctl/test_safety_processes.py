@@ -5,7 +5,7 @@ import shutil
 from pathlib import Path
 from typing import Any
 
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.storage.format import format_node
 from tests.support.processes import READY_SECONDS, ProcessCluster, running_cluster

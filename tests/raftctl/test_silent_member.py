@@ -13,7 +13,7 @@ from msgspec import structs
 
 from raftctl.commands.snapshot import nodes
 from raftnode.client import Client
-from raftnode.client.nodes import SILENT_S
+from raftnode.client.dispatch.discovery import SILENT_S
 from raftnode.wire.client import (
     STATUS_PROBE_S,
     ErrorCode,

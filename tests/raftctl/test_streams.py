@@ -14,8 +14,8 @@ import pytest
 from raftctl.cluster import Cluster
 from raftctl.commands.events.stream import EventStream
 from raftctl.commands.events.when import Range, parse_range
-from raftnode.client.cluster import Dispatcher
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.dispatcher import Dispatcher
 from raftnode.config.errors import NoLeaderError, RefusedError, Unreachable, UsageError
 from raftnode.storage.event_files import EventFiles, StoredEvent
 from raftnode.storage.filesystem import RealFilesystem

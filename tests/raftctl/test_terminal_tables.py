@@ -18,7 +18,7 @@ from raftctl.output.output import Output
 from raftctl.output.report import Column, Report
 from raftctl.output.table import cell_width
 from raftctl.output.terminal import hanging
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from raftnode.config.event_types import EVENT_LEVELS
 from raftnode.config.values import rfc3339
 from raftnode.core.types import LogEntry

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from raftnode.wire.client import GetStatus, NodeStatus, StatusResult, decode_answer
 from raftnode.wire.frame import FrameDecoder, encode_frame
 from raftnode.wire.hello import PROTOCOL_VERSION, Hello, Rejected, decode_hello_answer

@@ -21,7 +21,7 @@ from raftctl.view.top import (
     headline,
     top_report,
 )
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from raftnode.wire.client import GetDetails, TlsStatus
 from raftnode.wire.details import Durations, NodeDetails
 from tests.raftctl.conftest import Cli

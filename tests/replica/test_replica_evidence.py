@@ -6,7 +6,7 @@ from functools import partial
 
 import pytest
 
-from raftnode.client.cluster import ATTEMPT_S
+from raftnode.client.dispatch.dispatcher import ATTEMPT_S
 from raftnode.core.types import NodeRole
 from raftnode.wire import client as wire
 from raftnode.wire.client import NOT_DONE, ErrorCode, MemberAction, MemberOperation, MembersChanged

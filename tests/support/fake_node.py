@@ -18,7 +18,7 @@ import msgspec
 from msgspec.structs import astuple
 
 from raftnode import __version__
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from raftnode.core.types import EntryKind, LogEntry
 from raftnode.machine.kv.slots import Slots
 from raftnode.wire import client as wire

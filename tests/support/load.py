@@ -15,12 +15,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from raftnode.client import Client
-from raftnode.client.blocking import BlockingNetwork, run
-from raftnode.client.cluster import Dispatcher
-from raftnode.client.connection import Connection
+from raftnode.client.connections.connection import Connection
+from raftnode.client.connections.guard import ClusterGuard, load_tls_config
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.blocking import BlockingNetwork, run
+from raftnode.client.dispatch.dispatcher import Dispatcher
 from raftnode.client.errors import ConnectionFailed, NotDone, OutcomeUnknown, Refused
-from raftnode.client.guard import ClusterGuard, load_trust
-from raftnode.client.transport import Deadline
 from raftnode.wire import kv
 from raftnode.wire.client import Answer, Failed, Read, ReadResult, Write
 from tests.simulation.commands import command_of, output_of
@@ -74,7 +74,7 @@ class LoadClient(threading.Thread):
 
     def _work_with(self, credentials: Path | None) -> None:
         """Work until the load stops or changes its credentials, which takes a new connection and a new session."""
-        with contextlib.closing(BlockingNetwork(ClusterGuard(trust=load_trust(credentials)))) as network:
+        with contextlib.closing(BlockingNetwork(ClusterGuard(trust=load_tls_config(credentials)))) as network:
             dispatcher, self._session = Dispatcher(self._load.endpoints, network), 0
             while self._load.credentials == credentials:
                 if self._load.stopping.wait(self._rng.uniform(0, 2 * THINK_SECONDS)):

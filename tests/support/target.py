@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from raftnode.client import Client
-from raftnode.client.trust import Trust
+from raftnode.client.connections.tls import TlsConfig
 from tests.support.certificates import Authority, authority
 from tests.support.processes import ProcessCluster
 
@@ -21,7 +21,7 @@ class Target:
         self.cluster = cluster
         self._files = files
         self.admin = self.certificate("raft://test/client/admin?role=admin")
-        cluster.trust = Trust(self.admin)
+        cluster.trust = TlsConfig(self.admin)
 
     def certificate(self, *uris: str, ca: Authority | None = None, **details: Any) -> Path:
         place = self._files / str(len(list(self._files.iterdir())))

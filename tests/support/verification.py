@@ -8,11 +8,11 @@ from msgspec.structs import replace
 
 from raftctl.cluster import Cluster as CommandCluster
 from raftctl.inspect.verification import EQUAL, Verification, verify_members
-from raftnode.client.blocking import BlockingNetwork
+from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.blocking import BlockingNetwork
+from raftnode.client.dispatch.fanout import Answers, Round
 from raftnode.client.errors import ConnectionFailed
-from raftnode.client.fanout import Answers, Round
-from raftnode.client.guard import ClusterGuard
-from raftnode.client.transport import Deadline
 from raftnode.replica.members import member_context
 from raftnode.wire.client import Request
 from tests.support.replicas import CLUSTER_ID, Cluster
@@ -87,7 +87,7 @@ def verify_simulated(cluster: Cluster, timeout: float = TIMEOUT_S) -> Verificati
     leader = cluster.leader()
     network, time = SimulatedNetwork(cluster), SimulatedTime(cluster)
     endpoints = [cluster.replica(leader).directory.address_of(leader)]
-    with patch("raftnode.client.transport.time", time), patch("raftctl.inspect.comparison.time", time):
+    with patch("raftnode.client.deadline.time", time), patch("raftctl.inspect.comparison.time", time):
         return verify_members(CommandCluster(endpoints, Deadline(timeout), recording=network), timeout, no_progress)
 
 

@@ -10,7 +10,7 @@ import textwrap
 import pytest
 
 import raftnode.testing.pytest as plugin
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from raftnode.testing.nodes import READY_SECONDS
 
 pytestmark = pytest.mark.timeout(300)

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftnode.client.guard import load_trust
+from raftnode.client.connections.guard import load_tls_config
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.main import run_paths
 from raftnode.wire.files import expand_home, exposure
@@ -37,7 +37,7 @@ def test_both_programs_and_the_library_know_it(home: Path) -> None:
     assert ClusterFile.load(file).nodes[0].data_dir == home / "n1"
     assert run_paths(["--data-dir=~/n1"]) == (home / "n1", None)
     authority().issue(home / "alice", "raft://demo/client/alice?role=reader")
-    trust = load_trust("~/alice")
+    trust = load_tls_config("~/alice")
     assert trust is not None
     assert trust.owner == "alice"
 

@@ -21,7 +21,7 @@ from raftctl.commands.kv.store import CONSISTENCY, read
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_text, positive_duration
 from raftctl.view.take import view_with_leader
-from raftnode.client.guard import ClusterGuard
+from raftnode.client.connections.guard import ClusterGuard
 from raftnode.config.errors import CommandError, NotAllowedError
 from raftnode.config.interrupts import tell_if_interrupted
 from raftnode.wire.counted import counted

@@ -16,10 +16,10 @@ from typing import Any, Final, NamedTuple
 from raftctl.cluster import command_error
 from raftctl.commands.cluster.figures import Figures, merge
 from raftctl.output.progress import ProgressReporter
-from raftnode.client.connection import Connection
+from raftnode.client.connections.connection import Connection
+from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.deadline import Deadline
 from raftnode.client.errors import ClientError, NotAllowed, failed_error
-from raftnode.client.guard import ClusterGuard
-from raftnode.client.transport import Deadline
 from raftnode.config.advice import advise
 from raftnode.config.errors import CommandError, Unreachable
 from raftnode.wire.client import Answer, Consistency, ErrorCode, Failed, OpenSession, Read, Request, Write

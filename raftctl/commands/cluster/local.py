@@ -39,8 +39,8 @@ from raftctl.local.processes import (
 )
 from raftctl.output.output import note
 from raftctl.output.report import Column, Report, list_report
-from raftnode.client.transport import Deadline
-from raftnode.client.trust import Trust
+from raftnode.client.connections.tls import TlsConfig
+from raftnode.client.deadline import Deadline
 from raftnode.config import data_files
 from raftnode.config.advice import advise, raftctl
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
@@ -232,7 +232,7 @@ def _check_data(file: ClusterFile, nodes: Sequence[ClusterNode]) -> None:
     raise NotFound(what, reason, f"{way}format it: {format_command(file, node)}", code="E_NO_DATA_DIR")
 
 
-def _check_not_running(stopped: Sequence[ClusterNode], deadline: Deadline, trust: Trust | None) -> None:
+def _check_not_running(stopped: Sequence[ClusterNode], deadline: Deadline, trust: TlsConfig | None) -> None:
     """Raise ConflictError for a node that runs on another data directory, before any is started."""
     for node in answering_for(stopped, deadline, trust):
         # Another command may have started it on this directory since the first look.
@@ -260,7 +260,7 @@ def _offer_other_credentials(error: NotAllowedError, file: ClusterFile, used: st
         error.next_step = f"use those beside the cluster file: --credentials {quote(beside)}; or " + error.next_step
 
 
-def _load_trust(credentials: str, *, needed: bool) -> Trust | None:
+def _load_trust(credentials: str, *, needed: bool) -> TlsConfig | None:
     """Load the credentials. If they are unusable and not `needed`, return None."""
     try:
         return load_credentials(credentials, expand_home(os.environ.get("RAFTCTL_TOKEN_FILE", "")))

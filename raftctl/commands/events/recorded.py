@@ -14,7 +14,7 @@ from raftctl.commands.events.when import SINCE, UNTIL, chosen_range
 from raftctl.inspect.data_dir import DATA_DIR
 from raftctl.output.output import note, note_wrapped
 from raftctl.output.report import Report, StreamedList
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from raftnode.config.advice import advise, raftctl
 from raftnode.config.errors import NotFound, Unreachable
 from raftnode.config.values import rfc3339

@@ -8,7 +8,7 @@ from raftctl.commands.kv.store import resolve_prefix, stopped_halfway
 from raftctl.commands.kv.values import decode_key, kv_result
 from raftctl.output.report import Report
 from raftctl.output.text import bytes_field, escape_key
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from raftnode.config.errors import CommandError, UsageError
 from raftnode.config.interrupts import tell_if_interrupted
 from raftnode.wire import kv

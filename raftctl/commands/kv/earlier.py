@@ -4,7 +4,7 @@ from raftctl.cli.context import CommandContext
 from raftctl.commands.kv.store import read, resolve_key
 from raftctl.commands.kv.values import decode_key
 from raftctl.output.text import escape_key
-from raftnode.client.history import History, read_history
+from raftnode.client.keys.history import History, read_history
 from raftnode.config.advice import advise
 from raftnode.config.errors import NotFound, UsageError
 from raftnode.wire import kv

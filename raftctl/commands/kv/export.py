@@ -15,7 +15,7 @@ from raftctl.commands.kv.values import decode_key
 from raftctl.commands.snapshot.files import opened, read_snapshot, read_standard_input
 from raftctl.inspect.snapshot_contents import keys_needed, read_ttls, store_parts
 from raftctl.output.text import escape_key
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from raftnode.config.advice import advise
 from raftnode.config.errors import ConditionFalse, UsageError
 from raftnode.wire import kv

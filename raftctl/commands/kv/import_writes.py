@@ -27,7 +27,7 @@ from raftctl.commands.kv.store import evaluate, stopped_halfway
 from raftctl.commands.kv.values import kv_result
 from raftctl.output.text import escape_key
 from raftctl.view.keys import readable_prefixes
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from raftnode.config.errors import CommandError, ConflictError, UsageError
 from raftnode.config.interrupts import tell_if_interrupted
 from raftnode.wire import kv

@@ -7,8 +7,8 @@ from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
 from raftctl.commands.kv.store import check_complete, read
 from raftctl.output.output import note
+from raftnode.client.deadline import Deadline
 from raftnode.client.errors import Refused
-from raftnode.client.transport import Deadline
 from raftnode.config.errors import UsageError
 from raftnode.wire import kv
 from raftnode.wire.client import ErrorCode

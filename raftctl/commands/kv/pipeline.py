@@ -9,12 +9,12 @@ from typing import TypeVar, cast
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
-from raftnode.client.blocking import BlockingNetwork
-from raftnode.client.cluster import Dispatcher
-from raftnode.client.connection import Connection
-from raftnode.client.long_poll import LongPoll
-from raftnode.client.session import WRITES_AHEAD_MAX
-from raftnode.client.transport import Deadline
+from raftnode.client.connections.connection import Connection
+from raftnode.client.connections.long_poll import LongPoll
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.blocking import BlockingNetwork
+from raftnode.client.dispatch.dispatcher import Dispatcher
+from raftnode.client.dispatch.session import WRITES_AHEAD_MAX
 from raftnode.wire import kv
 from raftnode.wire.client import UNKNOWN, Failed, OpenSession, Request, Write, Written
 

@@ -18,10 +18,10 @@ from raftctl.commands.programs import tell_systemd
 from raftctl.output.output import note
 from raftctl.output.text import escape_key
 from raftctl.view.take import ROUND_S, take_view
-from raftnode.client.lag import LagMonitor
-from raftnode.client.reading import SILENCE_S, Gap
-from raftnode.client.transport import Deadline
-from raftnode.client.watching import WatchReader
+from raftnode.client.deadline import Deadline
+from raftnode.client.keys.reading import SILENCE_S, Gap
+from raftnode.client.watches.lag import LagMonitor
+from raftnode.client.watches.reader import WatchReader
 from raftnode.config.advice import advise
 from raftnode.config.errors import UsageError
 from raftnode.wire import kv

@@ -14,7 +14,7 @@ from raftctl.commands.programs import explained
 from raftctl.local.process_tree import LOOK_S, ProcessTree, check_program
 from raftctl.output.output import note
 from raftctl.output.text import escape_key
-from raftnode.client.holding import GRACE_S, now
+from raftnode.client.locks.lease import GRACE_S, now
 from raftnode.config.errors import EXIT_CANNOT_RUN, ExitWith
 from raftnode.config.streams import write_all
 from raftnode.wire.files import memory_file

@@ -15,7 +15,7 @@ from raftnode.config.values import WHOLE_MAX
 from raftnode.wire import kv
 
 if TYPE_CHECKING:
-    from raftnode.client.fencing import KeyWrite
+    from raftnode.client.locks.fencing import KeyWrite
 
 R = TypeVar("R")
 

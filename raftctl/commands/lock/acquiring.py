@@ -12,11 +12,11 @@ from raftctl.commands.lock.signals import Signals
 from raftctl.commands.lock.terms import Terms
 from raftctl.commands.programs import tell_systemd
 from raftctl.output.text import escape_bytes, escape_key
-from raftnode.client.contender import Contender
+from raftnode.client.deadline import Deadline
 from raftnode.client.errors import Refused
-from raftnode.client.holding import ELECTION_S, now
-from raftnode.client.locking import LAST_S, REST_S, HeldKey, write_as_holder
-from raftnode.client.transport import Deadline
+from raftnode.client.locks.contender import Contender
+from raftnode.client.locks.lease import ELECTION_S, now
+from raftnode.client.locks.renewer import LAST_TRY_S, LOCK_RETRY_S, HeldKey, write_as_holder
 from raftnode.config.errors import CommandError, ExitWith, LockTakenError, UsageError
 from raftnode.wire import kv
 from raftnode.wire.slots import slot_keys
@@ -75,7 +75,7 @@ class CommandLock:
                 if patience.passed or not self._outlasts(error):
                     raise
                 self._obstacles.report(error)
-                self._cluster.pause(min(REST_S, patience.remaining()))
+                self._cluster.pause(min(LOCK_RETRY_S, patience.remaining()))
                 if patience.passed:
                     raise
             else:
@@ -94,7 +94,7 @@ class CommandLock:
         """Wait for the lock for CHECK_S at most. Raises CommandError if the cluster fails or refuses."""
         left, timeout = patience.remaining(), self._ctx.timeout
         if not is_first:
-            timeout = min(timeout, max(left, LAST_S))
+            timeout = min(timeout, max(left, LAST_TRY_S))
         if self._terms.is_election and left > CHECK_S:
             timeout = min(timeout, ELECT_TIMEOUT_S_MAX)
         if self._unreleased is not None:
@@ -171,7 +171,7 @@ class CommandLock:
 
     def release(self, held: HeldKey, hold_s: float = 0.0) -> bool:
         """Release the lock, or keep it for some more seconds without renewing it. Return False if its key was gone."""
-        limit = Deadline(min(self._ctx.timeout, max(held.time.until - now(), LAST_S)))
+        limit = Deadline(min(self._ctx.timeout, max(held.time.until - now(), LAST_TRY_S)))
         try:
             return self._keep(held, hold_s, limit) if hold_s > 0 else self._write(held, kv.Delete(held.key), limit)
         except CommandError as error:

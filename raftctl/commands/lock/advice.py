@@ -7,7 +7,7 @@ from raftctl.cluster import Cluster
 from raftctl.commands.kv.parts import read_with_ttls
 from raftctl.commands.kv.store import read
 from raftctl.output.text import escape_key
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from raftnode.config.advice import Advice, raftctl
 from raftnode.config.errors import CommandError, NoLeaderError, Unreachable
 from raftnode.wire import kv

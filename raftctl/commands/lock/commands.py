@@ -14,7 +14,7 @@ from raftctl.commands.lock.signals import Signals
 from raftctl.commands.lock.terms import Terms
 from raftctl.output.report import Report
 from raftctl.output.text import bytes_field, duration, escape_bytes, escape_key, positive_duration
-from raftnode.client.holding import GRACE_S, TTL_S, TTL_S_MAX, grace_max
+from raftnode.client.locks.lease import GRACE_S, TTL_S, TTL_S_MAX, grace_max
 from raftnode.config.advice import advise
 from raftnode.config.errors import NotFound, UsageError
 from raftnode.config.values import format_duration

@@ -8,7 +8,7 @@ from raftctl.commands.kv.store import read, write
 from raftctl.commands.kv.values import current_text, get_command, show_value
 from raftctl.commands.lock.advice import about_key
 from raftctl.output.text import escape_key
-from raftnode.client.fencing import KeyWrite, as_transaction, conflict_reason, fenced, only_result
+from raftnode.client.locks.fencing import KeyWrite, as_transaction, conflict_reason, fenced, only_result
 from raftnode.config.advice import advise
 from raftnode.config.errors import CommandError, ConflictError, UsageError
 from raftnode.wire import kv

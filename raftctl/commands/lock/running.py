@@ -19,9 +19,9 @@ from raftctl.local.process_tree import ProcessTree, can_see_processes, check_pro
 from raftctl.output.formats import json_text
 from raftctl.output.output import note
 from raftctl.output.text import escape_key
-from raftnode.client.blocking import run
-from raftnode.client.holding import now
-from raftnode.client.locking import HeldKey, Keeper
+from raftnode.client.dispatch.blocking import run
+from raftnode.client.locks.lease import now
+from raftnode.client.locks.renewer import HeldKey, LeaseRenewer
 from raftnode.config.errors import (
     EXIT_INTERRUPTED,
     CannotRunError,
@@ -108,7 +108,7 @@ class Runner:
             raise UsageError("/proc is not mounted", why, "mount it: mount -t proc proc /proc")
         held = self._lock.acquire()
         keep_until = now() + self._terms.hold
-        keeper = Keeper(self._renewals)
+        keeper = LeaseRenewer(self._renewals)
         with self._start(held, keeper) as tree:
             code = self._watch(tree, held)
             reason = keeper.why_lost(held) if code is None else ""
@@ -127,7 +127,7 @@ class Runner:
             raise LockLostError(f"{escape_key(held.key)} was lost{stopped}", reason, next_step)
         return code
 
-    def _start(self, held: HeldKey, keeper: Keeper) -> ProcessTree:
+    def _start(self, held: HeldKey, keeper: LeaseRenewer) -> ProcessTree:
         """Start the program and the renewals. If that fails, or a signal came first, release the lock."""
         program = self._words[0]
         try:
@@ -160,7 +160,7 @@ class Runner:
                 break
         return None if tree.was_killed else tree.exit_code
 
-    def _stop(self, tree: ProcessTree, held: HeldKey, keeper: Keeper) -> bool:
+    def _stop(self, tree: ProcessTree, held: HeldKey, keeper: LeaseRenewer) -> bool:
         """End the program's processes. Return False if some are left; this command then ends.
 
         The lock is renewed while this waits, so that no other host starts the program beside these processes.

@@ -9,7 +9,7 @@ from typing import Final
 
 from raftctl.cluster import Cluster
 from raftctl.commands.kv.store import read
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from raftnode.config.errors import CommandError
 from raftnode.wire import kv
 from raftnode.wire.client import GetCaller

@@ -16,7 +16,7 @@ from raftctl.local.whole_file import cannot_read
 from raftctl.output.report import Column
 from raftctl.view.cluster_view import Member, View, find_one_member
 from raftctl.view.take import ROUND_S, take_view
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from raftnode.config import data_files
 from raftnode.config.advice import advise, raftctl
 from raftnode.config.errors import CommandError, InternalError, NotFound, Unreachable, UsageError

@@ -11,9 +11,9 @@ from raftctl.commands.member.membership import MemberChange
 from raftctl.output.text import format_bytes
 from raftctl.view.cluster_view import Member, View
 from raftctl.view.take import POLL_S, as_leader_sees
-from raftnode.client.cluster import EXPLAIN_S
-from raftnode.client.fanout import ask_all
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.dispatcher import EXPLAIN_S
+from raftnode.client.dispatch.fanout import ask_all
 from raftnode.config.advice import advise, raftctl
 from raftnode.config.cluster_file import join_command
 from raftnode.config.errors import (
@@ -35,7 +35,7 @@ from raftnode.wire.client import GetStatus, MemberAction, MemberOperation
 from raftnode.wire.counted import counted
 
 if TYPE_CHECKING:
-    from raftnode.client.trust import Trust
+    from raftnode.client.connections.tls import TlsConfig
 
 STRANGER_S: Final = 1.0
 """How long to wait for an answer from a new member's address, where usually nothing listens yet."""
@@ -87,7 +87,7 @@ def _removed(what: str) -> ConflictError:
     return ConflictError(what, "someone else changed the membership", advise("see who is a member", "member list"))
 
 
-def check_newcomer(view: View, name: str, address: str, trust: "Trust | None") -> None:
+def check_newcomer(view: View, name: str, address: str, trust: "TlsConfig | None") -> None:
     """Raise UsageError for an invalid name, and RefusedError if another node answers at `address`."""
     try:
         parse_node_name(name)
@@ -96,7 +96,7 @@ def check_newcomer(view: View, name: str, address: str, trust: "Trust | None") -
     check_stranger(view, address, trust)
 
 
-def check_stranger(view: View, address: str, trust: "Trust | None", member: int = 0) -> None:
+def check_stranger(view: View, address: str, trust: "TlsConfig | None", member: int = 0) -> None:
     """Raise RefusedError if a node answers at `address` that is not the member with the id `member`.
 
     It may be a node of another cluster, a removed node, or another member. `trust` is used to connect to it.

@@ -14,7 +14,7 @@ from raftctl.output.report import Report
 from raftctl.view.certificates import access_problem, present_access
 from raftctl.view.cluster_view import View, build_view, view_of
 from raftctl.view.take import LEADER_S, POLL_S, ROUND_S, as_leader_sees
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from raftnode.config.advice import advise, raftctl
 from raftnode.config.errors import (
     CommandError,

@@ -19,10 +19,10 @@ from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_text, format_bytes
 from raftctl.view.cluster_view import REJECTED, Member, View, find_one_member
 from raftctl.view.take import LEADER_S, view_when_led
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.discovery import SILENT_S
+from raftnode.client.dispatch.fanout import Answers
 from raftnode.client.errors import ConnectionDenied, ConnectionFailed, NoNodeAnswers, denied_error, failed_error
-from raftnode.client.fanout import Answers
-from raftnode.client.nodes import SILENT_S
-from raftnode.client.transport import Deadline
 from raftnode.config.advice import advise, raftctl
 from raftnode.config.errors import CommandError, Unreachable, UsageError
 from raftnode.config.values import rfc3339

@@ -34,7 +34,7 @@ from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_key, escape_text
 from raftctl.view.cluster_view import View
 from raftctl.view.take import view_with_leader
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from raftnode.config import data_files
 from raftnode.config.advice import advise
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
@@ -56,7 +56,7 @@ from raftnode.wire.frame import FrameError
 from raftnode.wire.kv import CHANGED_KEYS_MAX
 
 if TYPE_CHECKING:
-    from raftnode.client.trust import Trust
+    from raftnode.client.connections.tls import TlsConfig
 
 
 @dataclass
@@ -345,7 +345,7 @@ def _explain(error: CommandError, children: list[Child]) -> None:
         error.next_step = "free some space, or name a directory on another disk in TMPDIR"
 
 
-def _secure(ctx: CommandContext, plan: ClusterFile) -> "Trust | None":
+def _secure(ctx: CommandContext, plan: ClusterFile) -> "TlsConfig | None":
     """Give the node certificates, so that no other user of this machine can read the backup's keys from it."""
     try:
         pki = new_pki(plan)

@@ -48,8 +48,8 @@ from raftctl.output.report import Report
 from raftctl.output.text import escape_text, format_bytes
 from raftctl.view.cluster_view import Member, View, find_one_member
 from raftctl.view.take import ROUND_S, take_view
-from raftnode.client.nodes import SILENT_S
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.discovery import SILENT_S
 from raftnode.config.advice import advise
 from raftnode.config.errors import (
     CommandError,

@@ -28,7 +28,7 @@ from raftctl.commands.tls.places import NodeMachine, NodeMachines, find_places, 
 from raftctl.local.cluster_files import CLUSTER_FILE
 from raftctl.local.whole_file import STANDARD_OUTPUT, destination
 from raftctl.output.report import Report
-from raftnode.client.transport import Deadline
+from raftnode.client.deadline import Deadline
 from raftnode.config.access_file import Token, render_revoked, render_token
 from raftnode.config.advice import advise, raftctl
 from raftnode.config.cluster_file import ClusterFile

@@ -20,8 +20,8 @@ from raftctl.view.take import (
     known_tls_directories,
     take_view,
 )
+from raftnode.client.dispatch.fanout import Answers
 from raftnode.client.errors import ConnectionDenied
-from raftnode.client.fanout import Answers
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.errors import CommandError, NotAllowedError

@@ -1,0 +1,12 @@
+"""One connection to one node. Begin with protocol.py, which has no I/O.
+
+protocol.py           bytes in, answers out; also with nodes of other versions
+connection.py         the protocol over a socket, and the connection pool
+async_connection.py   the protocol in an event loop; timeouts.py has its time limits
+dialer.py             looks up a host, and connects; async_dialer.py does so in an event loop
+sockets.py            socket options, and the reasons why sockets fail
+failure_detector.py   decides when a silent node has failed
+long_poll.py          requests that wait at their node
+guard.py              admits only the nodes of one cluster; membership.py has its members
+tls.py                the client's credentials, and the nodes that it accepts
+"""

@@ -1,0 +1,146 @@
+"""Keeps a client from talking to two clusters, or to a node that it does not trust."""
+
+from __future__ import annotations
+
+import math
+import os
+import time
+from collections.abc import Callable
+from threading import RLock
+from typing import TYPE_CHECKING, Final
+
+from raftnode import __version__
+from raftnode.client.connections.membership import Membership
+from raftnode.client.errors import ConnectionDenied, ConnectionFailed, UnknownProtocol
+from raftnode.client.stats import ClientStats, log_warning
+from raftnode.wire.client import NodeStatus
+from raftnode.wire.hello import (
+    DISTRUST,
+    PROTOCOL_VERSION,
+    REJECT_CLUSTER,
+    REJECT_VERSION,
+    Hello,
+    Rejected,
+    Welcome,
+    decode_hello_answer,
+)
+
+if TYPE_CHECKING:
+    from raftnode.client.connections.tls import NodeStream, TlsConfig
+
+MEMBERS_REFRESH_S: Final = 1.0
+"""How often a busy client asks for the members. It must know the new members before the old ones are gone."""
+
+
+class ClusterGuard:
+    """Admits the nodes of one cluster: the cluster with the given id, or that of the first node that sends a Welcome.
+
+    If that node turns out to be of the wrong cluster, `decide()` corrects the choice.
+
+    An address in a member list may be wrong, or may have passed to another cluster. Without the guard, the client would
+    accept that cluster's answers, and send writes there. All connections of a client share one guard. `any_cluster`
+    admits every node, to find out which cluster owns an address. With `trust`, the connections use TLS, and admit only
+    nodes that `trust` accepts.
+    """
+
+    def __init__(self, cluster_id: str = "", *, any_cluster: bool = False, trust: TlsConfig | None = None) -> None:
+        self.cluster_id = cluster_id
+        """The id of the cluster; "" while no node has been admitted."""
+        self._lock = RLock()
+        """Held while `cluster_id` changes. It is reentrant, because a signal handler may make a call."""
+        self.trust = trust
+        self.stats = ClientStats()
+        self.membership = Membership()
+        self._refresh_at = math.inf
+        """When to ask for the members again, on the monotonic clock; inf: no node has named them yet."""
+        self.is_decided = cluster_id != ""
+        """Whether the id is final: the user gave it, most of its voters answered, or a request was sent there."""
+        self.mistaken_id = ""
+        """The cluster id of the first node that sent a Welcome, if that was the wrong cluster."""
+        self.on_left_out: Callable[[str], object] = log_warning
+        """Called with a warning that names the endpoints of other clusters, once for each set of them."""
+        self._any_cluster = any_cluster
+
+    def decide(self, cluster_id: str) -> None:
+        """Admit only nodes of this cluster from now on. Open connections to other clusters refuse further requests."""
+        with self._lock:
+            if self.cluster_id != cluster_id:
+                self.mistaken_id, self.cluster_id = self.cluster_id, cluster_id
+            self.is_decided = True
+
+    def learn(self, status: NodeStatus) -> None:
+        """Remember the members in a node's status, for all dispatchers and connections that share this guard."""
+        if self._any_cluster:
+            return
+        self.membership = self.membership.updated(status)
+        self._refresh_at = min(self._refresh_at, time.monotonic() + MEMBERS_REFRESH_S)
+        if self.trust is not None:
+            self.trust.learn(status.members, status.configuration_index)
+
+    def claim_refresh(self) -> bool:
+        """Return whether the caller should ask for the members now. That is true once in MEMBERS_REFRESH_S."""
+        if (now := time.monotonic()) < self._refresh_at:
+            return False
+        self._refresh_at = now + MEMBERS_REFRESH_S
+        return True
+
+    def for_any_cluster(self) -> ClusterGuard:
+        """Return a guard that admits nodes of any cluster id, with the same credentials."""
+        return ClusterGuard(any_cluster=True, trust=self.trust)
+
+    def stream(self, address: str) -> NodeStream | None:
+        """Return the TLS of a new connection; None: it is plain."""
+        if self.trust is None:
+            return None
+        from raftnode.client.connections.tls import NodeStream
+
+        return NodeStream(self.trust, address)
+
+    def hello(self) -> Hello:
+        """Return the Hello that opens a connection. A node of another cluster refuses it."""
+        return Hello(PROTOCOL_VERSION, self.cluster_id, token="" if self.trust is None else self.trust.token)
+
+    def admit(self, address: str, body: bytes) -> Welcome:
+        """Return a node's Welcome. Raises FrameError; ConnectionFailed if it refuses or is of another cluster."""
+        answer = decode_hello_answer(body)
+        if isinstance(answer, Rejected):
+            if answer.code == REJECT_CLUSTER and self.cluster_id:
+                raise ConnectionFailed(address, f"another cluster answers there: {answer.reason}", foreign=True)
+            if answer.code in DISTRUST:
+                owner = "" if self.trust is None else self.trust.owner
+                raise ConnectionDenied(
+                    address, answer.reason, answer.code, by_node=True, owner=owner, cause=answer.cause
+                )
+            if answer.code == REJECT_VERSION:
+                own = f"this client is {__version__}, and speaks version {PROTOCOL_VERSION}"
+                raise UnknownProtocol(address, f"{answer.reason}; {own}")
+            raise ConnectionFailed(address, f"refused the connection: {answer.reason}")
+        if self._any_cluster:
+            return answer
+        with self._lock:
+            self.cluster_id = self.cluster_id or answer.cluster_id
+        self.check(address, answer)
+        self.stats.connected(address, answer.node_id)
+        return answer
+
+    def check(self, address: str, welcome: Welcome) -> None:
+        """Raise ConnectionFailed if a node's Welcome shows another cluster."""
+        if not self._any_cluster and welcome.cluster_id != self.cluster_id:
+            reason = f"another cluster answers there: this is cluster {welcome.cluster_id}, not {self.cluster_id}"
+            raise ConnectionFailed(address, reason, foreign=True)
+
+
+def load_tls_config(credentials: str | os.PathLike[str] | None, token: str = "") -> TlsConfig | None:
+    """Load the credentials in a directory; None: the client does not use TLS.
+
+    Raises CredentialsError, and ValueError for a token without credentials, which would be sent without encryption.
+    """
+    if credentials is None:
+        if token:
+            raise ValueError("a token needs credentials: a directory with the ca.crt that proves the nodes")
+        return None
+    if not isinstance(credentials, str | os.PathLike):
+        raise TypeError(f"credentials must be the path of a directory, not {type(credentials).__name__}")
+    from raftnode.client.connections.tls import TlsConfig
+
+    return TlsConfig(credentials, token)

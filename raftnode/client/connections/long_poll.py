@@ -1,0 +1,67 @@
+"""Requests that wait at a node until it has something to answer, and how to stop them."""
+
+from collections.abc import Callable
+from typing import Final
+
+from raftnode.client.deadline import Deadline
+from raftnode.client.errors import ClientClosed
+from raftnode.client.forks import forks
+
+SILENCE_S_MIN: Final = 0.1
+"""The shortest silence that counts, which limits how often a node is asked."""
+
+
+class LongPoll:
+    """A request that waits at its node for as long as the node shows a sign of life every `silence_s` seconds.
+
+    Another thread or a signal handler may `stop()` it: then the call ends with ClientClosed.
+    """
+
+    def __init__(self, silence_s: float) -> None:
+        self.silence_s = max(silence_s, SILENCE_S_MIN)
+        self.until: Deadline | None = None
+        """When the caller stops waiting; None: never."""
+        self.is_stopped = False
+        self.is_cut_off = False
+        """Whether the node where it waits knows no leader."""
+        self._interrupt: Callable[[], object] = _nothing
+        """Ends the wait for the present answer."""
+        self._forks = forks()
+
+    def begin(self, interrupt: Callable[[], object]) -> None:
+        """Set the function that interrupts this wait. Raises ClientClosed if the request was already stopped."""
+        self._interrupt, self._forks = interrupt, forks()
+        if self.is_stopped:
+            raise ClientClosed
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether a node has the request, and has nothing to answer yet."""
+        return self._interrupt is not _nothing
+
+    def end(self) -> None:
+        """Forget the function, because the connection may serve other requests now."""
+        self._interrupt = _nothing
+
+    def stop(self) -> None:
+        """End the request, and every further try of it."""
+        self.is_stopped = True
+        if self._forks == forks():
+            self._interrupt()
+
+    def deadline(self, seconds: float) -> Deadline:
+        """Return a deadline that also passes when the request is stopped."""
+        return _UntilStopped(seconds, self)
+
+
+class _UntilStopped(Deadline):
+    def __init__(self, seconds: float, poll: LongPoll) -> None:
+        super().__init__(seconds)
+        self._poll = poll
+
+    def remaining(self) -> float:
+        return 0.0 if self._poll.is_stopped else super().remaining()
+
+
+def _nothing() -> None:
+    pass

@@ -1,0 +1,280 @@
+"""The client's side of one connection, without any I/O: bytes in, answers out.
+
+    protocol = ClientProtocol(guard, "10.0.0.1:7001")
+    protocol.send(GetStatus(0))          # any number of requests, at any time
+    sock.sendall(protocol.data_to_send())
+    for answer in protocol.receive_data(sock.recv(65536)):
+        ...                              # answer.id is what send() returned
+
+The first bytes to send are the Hello; with credentials, a TLS handshake comes before it. Requests are held back until
+the node's Welcome has arrived and the guard admits its cluster, so no request reaches another cluster. Call
+`data_to_send()` after every `send()` and `receive_data()`. Answers come in any order; each is checked against its
+request. After an exception the connection is unusable and must be closed.
+
+A node that names its version in its Welcome answers every request, even one that it does not know. Earlier nodes name
+no version, and close the connection if they do not know a request. That looks like a crash, which leaves the outcome of
+a change unknown. So the client first asks such a node for its status. It sends requests that version 0.1.0 does not
+know only if the status shows a later version.
+"""
+
+from typing import Any, Final
+
+import msgspec
+from msgspec.structs import replace
+
+from raftnode import __version__
+from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.errors import UNREADABLE_ANSWER, ConnectionFailed, Refused
+from raftnode.wire import legacy
+from raftnode.wire.client import (
+    ANSWERED_BY,
+    NOT_DONE,
+    UNKNOWN,
+    Answer,
+    Consistency,
+    ErrorCode,
+    Failed,
+    GetStatus,
+    Read,
+    Request,
+    StatusResult,
+    decode_answer,
+    unknown_request,
+)
+from raftnode.wire.codes import Refusal
+from raftnode.wire.frame import FrameDecoder, FrameError, beginning_of, encode_frame
+from raftnode.wire.hello import RECEIVING, Welcome
+
+LARGE_BYTES: Final = 8 * 1024
+"""An incomplete answer counts as a transfer from this size on. A status may arrive in pieces too, but is smaller."""
+
+
+class ClientProtocol:
+    """One connection's requests in flight. `address` is only for the text of errors."""
+
+    def __init__(self, guard: ClusterGuard, address: str) -> None:
+        self.address = address
+        self.welcome: Welcome | None = None
+        self.is_transferring = False
+        """Whether the last data was part of a large answer, or the node's report that it is receiving a request."""
+        self._guard = guard
+        self._decoder = FrameDecoder()
+        self._tls = guard.stream(address)
+        self._outgoing = [self._hello()]
+        self._held: list[bytes] = []
+        self._knows_all = False
+        """Whether the node answers every request, even one that it does not know."""
+        self._doubtful: dict[int, bytes] = {}
+        """Requests that a node of 0.1.0 does not know, by id. They are held until the node's version is known."""
+        self._status_id = 0
+        """The id of the status request that shows the node's version; 0: none is in flight."""
+        self._in_flight: dict[int, type[Request[Any]]] = {}
+        self._forgotten: set[int] = set()
+        self._last_id = 0
+
+    def _hello(self) -> bytes:
+        return encode_frame(replace(self._guard.hello(), wants_receiving=True))
+
+    @property
+    def in_flight(self) -> int:
+        """The number of requests without an answer, except forgotten ones."""
+        return len(self._in_flight)
+
+    @property
+    def forgotten(self) -> int:
+        """The number of forgotten requests that the node has not answered yet."""
+        return len(self._forgotten)
+
+    def send(self, request: Request[Any]) -> int:
+        """Queue a request and return its id. A request with id 0 gets the next free id.
+
+        Raises Refused if it is too large for a frame, ValueError if its id is already in flight, and ConnectionFailed
+        if the node turned out to be of another cluster than the endpoints.
+        """
+        if self._guard.mistaken_id and self.welcome is not None:
+            self._guard.check(self.address, self.welcome)
+        number = request.id
+        if not number:
+            if type(request) is not GetStatus and self._guard.claim_refresh():
+                # The request does not wait for this answer, which only goes to the guard.
+                self.forget(self.send(GetStatus(0)))
+            number = self._last_id + 1
+            request = msgspec.structs.replace(request, id=number)
+        if number in self._in_flight or number in self._forgotten:
+            raise ValueError(f"request {number} is in flight already")
+        try:
+            frame = encode_frame(request)
+        except FrameError as error:
+            raise Refused(str(error), ErrorCode.TOO_LARGE) from error
+        if number > self._last_id:
+            self._last_id = number
+        self._in_flight[number] = type(request)
+        if self._knows_all:
+            self._outgoing.append(frame)
+        elif is_later(request):
+            self._doubtful[number] = frame
+            self._settle_doubts()
+        else:
+            (self._held if self.welcome is None else self._outgoing).append(frame)
+        return number
+
+    def _settle_doubts(self) -> None:
+        """Send the doubtful requests, if the node answers them. If that is not known, ask for its status first."""
+        if self._knows_all:
+            self._outgoing += self._doubtful.values()
+            self._doubtful.clear()
+        elif self.welcome is not None and self._doubtful and not self._status_id:
+            self._status_id = self.send(GetStatus(0))
+
+    def _take_status(self, answer: Answer) -> list[Answer]:
+        """Send the doubtful requests, or return their failures."""
+        self._status_id = 0
+        failure = failure_of_later(answer)
+        if failure is None:
+            self._knows_all = True
+            self._settle_doubts()
+            return []
+        doubtful, self._doubtful = self._doubtful, {}
+        self._forgotten.difference_update(doubtful)
+        open_ = [number for number in doubtful if self._in_flight.pop(number, None) is not None]
+        return [msgspec.structs.replace(failure, id=number) for number in open_]
+
+    def restart(self) -> None:
+        """Begin again over another connection. Call this only before the Welcome, when no request has been sent."""
+        assert self.welcome is None, "requests may have arrived"
+        self._decoder = FrameDecoder()
+        self._tls = self._guard.stream(self.address)
+        self._outgoing = [self._hello()]
+
+    def forget(self, number: int) -> None:
+        """Drop the answer to a request when it comes: its caller has given up."""
+        if self._in_flight.pop(number, None) is not None:
+            self._forgotten.add(number)
+
+    @property
+    def has_requests(self) -> bool:
+        """Whether requests can be sent now."""
+        return bool(self._outgoing)
+
+    def data_to_send(self) -> bytes:
+        """Return the bytes to send now, each once."""
+        data = b"".join(self._outgoing)
+        self._outgoing.clear()
+        return data if self._tls is None else self._tls.protect(data)
+
+    def end(self) -> bytes:
+        """Return the last bytes to send before the connection is closed: with TLS, a reason or a goodbye."""
+        return b"" if self._tls is None else self._tls.end()
+
+    def receive_data(self, data: bytes) -> list[Answer]:
+        """Return the answers that are complete now. No data: the node closed the connection.
+
+        Raises ConnectionFailed; its `sent` says whether a request in flight may have arrived.
+        """
+        if not data:
+            raise self.failure("the node closed the connection")
+        if self._tls is not None:
+            data = self._tls.receive(data)
+        answers: list[Answer] = []
+        try:
+            bodies = self._decoder.feed(data)
+            self.is_transferring = self._decoder.pending_bytes >= LARGE_BYTES
+            for body in bodies:
+                if self.welcome is None:
+                    self.welcome = self._guard.admit(self.address, body)
+                    self._outgoing += self._held
+                    self._held.clear()
+                    self._knows_all = self.welcome.version != ""
+                    self._settle_doubts()
+                    continue
+                if body == RECEIVING:
+                    self.is_transferring = True
+                    continue
+                try:
+                    answer = decode_answer(body)
+                except FrameError as error:
+                    answer = self._take_unreadable(body, error)
+                if type(answer) is Failed and answer.version:
+                    answer = with_own_version(answer)
+                elif type(answer) is Failed and self.welcome.level == 1:
+                    answer = of_older_leader(answer, self.welcome.node_name)
+                elif type(answer) is StatusResult:
+                    self._guard.learn(answer.status)
+                request = self._in_flight.pop(answer.id, None)
+                if request is not None and (type(answer) is ANSWERED_BY[request] or type(answer) is Failed):
+                    if answer.id == self._status_id:
+                        answers += self._take_status(answer)
+                    else:
+                        answers.append(answer)
+                else:
+                    self._drop(answer, request)
+        except FrameError as error:
+            raise self.failure(f"does not speak this protocol: {error}") from error
+        return answers
+
+    def _take_unreadable(self, body: bytes, error: FrameError) -> Answer:
+        """Return a failure if the node runs another version, which explains the error. Otherwise raise the error."""
+        welcome, beginning = self.welcome, beginning_of(body)
+        request = None if beginning is None else self._in_flight.get(beginning.id)
+        if welcome is None or welcome.version in ("", __version__) or beginning is None or request is None:
+            raise error
+        return unreadable_answer(request, beginning.id, welcome.node_name, welcome.version, error)
+
+    def _drop(self, answer: Answer, request: type[Request[Any]] | None) -> None:
+        """Drop the answer to a forgotten request. Raises ConnectionFailed for any other answer."""
+        if request is not None:
+            raise self.failure(
+                f"does not speak this protocol: it answers a {request.__name__} with a {type(answer).__name__}"
+            )
+        if answer.id not in self._forgotten:
+            raise self.failure(f"does not speak this protocol: it answers request {answer.id}, which is not open")
+        self._forgotten.remove(answer.id)
+
+    def failure(self, reason: str, *, refused: bool = False, unreached: bool = False) -> ConnectionFailed:
+        """Return the error for a connection that failed for this reason."""
+        sent = self.welcome is not None
+        return ConnectionFailed(self.address, reason, refused=refused, sent=sent, unreached=unreached)
+
+
+def is_for_leader(request: Request[Any]) -> bool:
+    """Return whether only the leader answers this request; any node answers the others."""
+    if isinstance(request, Read):
+        return request.consistency is Consistency.LINEARIZABLE
+    return request.leader_only
+
+
+def is_later(request: Request[Any]) -> bool:
+    """Return whether this request is newer than version 0.1.0."""
+    return request.is_later or request.has_later_parts()
+
+
+def failure_of_later(answer: Answer) -> Failed | None:
+    """Return the failure of newer requests at a node, given its answer to GetStatus; None: it knows them."""
+    if not isinstance(answer, StatusResult):
+        assert isinstance(answer, Failed), "a GetStatus has no other answer"
+        return answer
+    status = answer.status
+    # Only the status of version 0.1.0 says nothing about TLS.
+    if status.tls is not None:
+        return None
+    return with_own_version(unknown_request(0, status.node_name, status.version))
+
+
+def unreadable_answer(request: type[Request[Any]], number: int, node: str, version: str, error: Exception) -> Failed:
+    """Return a failure in place of an answer that this version cannot read."""
+    outcome = NOT_DONE if not request.changes else UNKNOWN
+    message = f"{node} runs raftnode {version}, and its answer cannot be read ({error})"
+    return Failed(number, ErrorCode.BAD_REQUEST, message, outcome, version=version, reason_code=UNREADABLE_ANSWER)
+
+
+def of_older_leader(failed: Failed, node: str) -> Failed:
+    """Return the failure at a node of feature level 1, in the words of a newer leader if it lacks the command."""
+    if failed.message not in legacy.UNKNOWN_COMMAND:
+        return failed
+    message = f"{node} runs an older version without locks: upgrade it"
+    return replace(failed, code=ErrorCode.REFUSED, message=message, reason_code=Refusal.OLD_MEMBER)
+
+
+def with_own_version(failed: Failed) -> Failed:
+    """Return a failure between two versions with this client's version added to its message."""
+    return replace(failed, message=f"{failed.message}; this client is {__version__}")

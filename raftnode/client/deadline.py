@@ -1,0 +1,95 @@
+"""The time limits of calls and of their tries."""
+
+from __future__ import annotations
+
+import time
+from typing import Final
+
+TIMEOUT_S: Final = 5.0
+"""How long a client's call may take, by default."""
+
+RETRY_DELAY_S: Final = 0.05
+"""How long a client waits before it asks again."""
+TRY_S_MIN: Final = 0.5
+"""The least time for one try, unless the deadline comes first: an fsync can delay an answer."""
+
+
+class Deadline:
+    """The moment `at` on the monotonic clock. `seconds` is how far away it was when it was set."""
+
+    __slots__ = ("at", "seconds")
+
+    def __init__(self, seconds: float) -> None:
+        self.seconds = seconds
+        self.at = time.monotonic() + seconds
+
+    def remaining(self) -> float:
+        """Return the seconds that are left; 0 when it has passed."""
+        left = self.at - time.monotonic()
+        return left if left > 0 else 0.0
+
+    @property
+    def elapsed(self) -> float:
+        """The seconds since it was set."""
+        return time.monotonic() - self.at + self.seconds
+
+    def silence(self, missing: str = "answer") -> str:
+        """Return text that says how long nothing arrived. The last try may have begun when no time was left."""
+        return f"no {missing} " + (f"in {self.elapsed:.1f} s" if self.elapsed >= 0.1 else "before the time was up")
+
+    def silence_after_connect(self) -> str:
+        """Return the same for a node that accepted the connection. The system accepts even for a stopped process."""
+        return f"{self.silence()}; it accepts connections, but may hang or be stopped"
+
+    @property
+    def passed(self) -> bool:
+        return self.remaining() <= 0
+
+    def capped(self, seconds: float) -> Deadline:
+        """Return a deadline in `seconds`, or this one if it comes first."""
+        return Deadline(min(seconds, self.remaining()))
+
+    def for_one_try(self, seconds: float) -> Deadline:
+        """Return a deadline in `seconds`, or earlier to leave half of the remaining time for another try."""
+        return Deadline(self._share(seconds))
+
+    def patience(self, seconds: float) -> IdleDeadline:
+        """Return the same as `for_one_try`, but count only the time in which the node is silent."""
+        return IdleDeadline(self._share(seconds), self)
+
+    def _share(self, seconds: float) -> float:
+        left = self.remaining()
+        # Nearly every call has time for two tries.
+        return seconds if left >= 2 * seconds else min(seconds, left, max(left / 2, TRY_S_MIN))
+
+    def extend(self, alive_at: float) -> bool:
+        """Note the node's last sign of life, and return whether time is left. Only an `IdleDeadline` moves."""
+        return False
+
+    def pause(self, seconds: float = RETRY_DELAY_S) -> bool:
+        """Sleep, but not past the deadline. Returns whether time is left."""
+        time.sleep(min(seconds, self.remaining()))
+        return not self.passed
+
+
+class IdleDeadline(Deadline):
+    """The deadline of one try: it passes after `silence_s` without a sign of life, or at `limit`."""
+
+    __slots__ = ("_limit", "_silence_s")
+
+    def __init__(self, silence_s: float, limit: Deadline) -> None:
+        self._silence_s = self.seconds = silence_s
+        self._limit = limit
+        self.at = time.monotonic() + silence_s
+        if limit.at < self.at:
+            self._move(limit.at)
+
+    def extend(self, alive_at: float) -> bool:
+        if self._limit.passed:
+            return False
+        self._move(max(self.at, min(alive_at + self._silence_s, self._limit.at)))
+        return not self.passed
+
+    def _move(self, at: float) -> None:
+        self.seconds += at - self.at
+        self.at = at

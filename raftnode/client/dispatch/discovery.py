@@ -1,0 +1,406 @@
+"""The nodes that a client knows: its endpoints, and the present members.
+
+The endpoints are never forgotten, because the members' own addresses may be unreachable behind a proxy or NAT.
+
+A client never talks to two clusters. The user's cluster id selects the cluster. Without an id, the endpoints select it:
+see `resolve_cluster_id()`. After its first request, a client stays with its cluster. Endpoints of other clusters are
+ignored, but raise an error if it is unclear which cluster is meant.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final, TypeVar
+
+from raftnode.client.connections.dialer import DIAL_S
+from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.fanout import HEAD_START_S, Answers, Round
+from raftnode.client.dispatch.network import ClientNetwork
+from raftnode.client.errors import (
+    ConnectionDenied,
+    ConnectionFailed,
+    NoLeader,
+    NoNodeAnswers,
+    NotDone,
+    UnknownProtocol,
+    WrongCluster,
+    denied_error,
+)
+from raftnode.wire.address import same_address
+from raftnode.wire.client import STATUS_PROBE_S, GetStatus, NodeStatus, Request, StatusResult
+
+T = TypeVar("T")
+StatusAnswers = Answers[StatusResult]
+
+UNREACHED_MEMBER_WAIT_S: Final = 0.05
+"""How long to wait for a member that the leader never reached: it may be of another cluster."""
+
+PROBED_SURVEY_S: Final = 2 * STATUS_PROBE_S
+"""How long a survey with `probe` needs: before it answers, the leader waits for silent members for half of this."""
+
+UNPROBED_SURVEY_S: Final = STATUS_PROBE_S / 2
+"""How much of its time such a survey keeps to ask again without `probe`, but at most a quarter."""
+
+SILENT_S: Final = 2 * PROBED_SURVEY_S
+"""During a long request, a node that does not answer a plain status request for this long counts as silent.
+
+An fsync rarely takes as long. If the node led, the others have elected another leader by then.
+"""
+
+CONNECT_ROUND_TRIPS: Final = 5
+"""How many round trips it takes at most to connect with TLS and get an answer."""
+
+SKIP_S: Final = (5.0, 60.0)
+"""How long `ask_others()` skips a silent address: if a node has answered there before, and if none has."""
+
+NEVER_MS: Final = -1
+"""The `last_contact_ms` of a member that the leader has not heard from."""
+
+
+class _MembersRound(Round[StatusResult]):
+    """Also asks the members that the answers name."""
+
+    def named_in(self, answer: StatusResult) -> list[str]:
+        return [member.address for member in answer.status.members if member.address]
+
+
+class _SurveyRound(_MembersRound):
+    """Follows the answers to the leader, and lets the guard learn the members."""
+
+    def __init__(
+        self,
+        guard: ClusterGuard,
+        addresses: Iterable[str],
+        deadline: Deadline,
+        *,
+        enough: Callable[[StatusAnswers], bool],
+        head_start: float,
+    ) -> None:
+        super().__init__(addresses, deadline, enough=enough, head_start=head_start)
+        self._guard = guard
+
+    def named_in(self, answer: StatusResult) -> list[str]:
+        self._guard.learn(answer.status)
+        return super().named_in(answer)
+
+    def referral(self, answer: StatusResult) -> str:
+        return answer.status.leader_address
+
+    def suffices(self) -> bool:
+        return _suffices(self.answers)
+
+
+class KnownNodes:
+    """Asks all known nodes for their status at the same time, and remembers their last answers.
+
+    After a deadline, it may ask the nodes for another `explain_s` seconds to explain an error.
+    """
+
+    def __init__(self, endpoints: Sequence[str], network: ClientNetwork, explain_s: float) -> None:
+        self.endpoints = list(endpoints)
+        self._network = network
+        self._explain_s = explain_s
+        self.round_trip_s = 0.0
+        """How long the last status request to a single node took."""
+        self._reached: set[str] = set()
+        """The known addresses where a node has answered."""
+        self._skipped: dict[str, Deadline] = {}
+        """The silent addresses, each with the time at which `ask_others()` tries it again."""
+        self._has_answered = False
+        """Whether any node has ever answered."""
+        self._statuses: dict[str, NodeStatus] = {}
+        """The last answers by address, without the nodes that have stopped since."""
+        self._failures: dict[str, ConnectionFailed] = {}
+        self._patience: Deadline | None = None
+        """When to stop waiting for silent endpoints: they may be of another cluster. None: no node has answered."""
+        self._left_out: list[str] = []
+        """The endpoints of other clusters in the last warning."""
+
+    @property
+    def _known(self) -> list[str]:
+        """The endpoints, then the other addresses of members."""
+        return list(dict.fromkeys([*self.endpoints, *self._network.guard.membership.addresses]))
+
+    async def ask_others(
+        self, address: str, request: Request[T], deadline: Deadline, enough: Callable[[Answers[T]], bool], wait_s: float
+    ) -> Answers[T]:
+        """Send a request to the known nodes except the one at `address`, and return the answers that come soon.
+
+        This waits for `wait_s` seconds and the round trips of a new connection. The caller has a node that works, so
+        unreachable addresses must rarely delay it: they are skipped for a while.
+        """
+        skipped = {other: until for other, until in self._skipped.items() if not until.passed}
+        others = [other for other in self._known if other != address and other not in skipped]
+        patience = Deadline(wait_s + CONNECT_ROUND_TRIPS * self.round_trip_s)
+        limit = patience if patience.remaining() < deadline.remaining() else deadline
+        found = await self._network.ask_all(Round(others, limit, enough=enough), request)
+        self._note_reached(found.answers)
+        if patience.passed:
+            reached_s, unreached_s = SKIP_S
+            for other, failure in found.failures.items():
+                if not failure.refused:
+                    skipped[other] = Deadline(reached_s if other in self._reached else unreached_s)
+        self._skipped = skipped
+        return found
+
+    def _note_reached(self, addresses: Iterable[str]) -> None:
+        self._reached = self._reached.union(addresses).intersection(self._known)
+
+    async def survey(
+        self,
+        deadline: Deadline,
+        *,
+        enough: Callable[[StatusAnswers], bool] | None = None,
+        head_start: float = 0.0,
+        probe: bool = False,
+    ) -> StatusAnswers:
+        """Ask known members, and the members that they name, for their status. Missing answers are not an error.
+
+        With `probe`, the leader first checks which members are up. If the deadline is too near to wait for silent
+        members, the leader answers without this check.
+
+        Endpoints of other clusters are ignored. Raises WrongCluster if it is unclear which cluster is meant, or if no
+        node answers and most endpoints are of other clusters. Raises NotAllowed if no node answers, and one refused
+        this client or was refused.
+        """
+        guard = self._network.guard
+        while True:
+            was_decided = guard.is_decided
+            found = await self._ask(deadline, enough, head_start, probe=probe)
+            if found.denial is not None:
+                raise denied_error(found.denial)
+            if self._is_unclear(found):
+                guard.decide(await self._resolve_cluster_id(found, deadline))
+            elif was_decided or not guard.is_decided:
+                break
+        foreign_endpoints = self._foreign_endpoints(found)
+        # After members were replaced, another cluster may have their addresses. The new members may only be down.
+        if not found.answers and 2 * len(foreign_endpoints) > len(self.endpoints) and not guard.membership.added:
+            raise (await self._ask_whose(found, deadline))[1]
+        if foreign_endpoints and foreign_endpoints != self._left_out:
+            self._left_out = foreign_endpoints
+            left_out = ", ".join(foreign_endpoints)
+            guard.on_left_out(f"asking cluster {guard.cluster_id} without {left_out}, where another cluster answers")
+        if probe:
+            await self._ask_foreign_ids(found, deadline)
+        self._remember(found)
+        return found
+
+    def _remember(self, found: StatusAnswers) -> None:
+        """Keep what a survey found. If no node answered, it may only have run out of time."""
+        self._has_answered = self._has_answered or bool(found.answers)
+        stopped = {address for address, failure in found.failures.items() if failure.refused}
+        earlier = {address: status for address, status in self._statuses.items() if address not in stopped}
+        # New dictionaries, because another thread may be reading the old ones.
+        self._statuses = {address: answer.status for address, answer in found.answers.items()} or earlier
+        failures, known = self._failures | found.failures, self._known
+        self._failures = {a: f for a, f in failures.items() if a in known and a not in found.answers}
+        self._note_reached(found.answers)
+
+    async def _ask(
+        self,
+        deadline: Deadline,
+        enough: Callable[[StatusAnswers], bool] | None,
+        head_start: float,
+        *,
+        probe: bool,
+    ) -> StatusAnswers:
+        """Ask every known member until `survey()` has what it needs, or has to find out which cluster is meant."""
+
+        def is_enough(found: StatusAnswers) -> bool:
+            return self._is_unclear(found) or (enough is not None and enough(found))
+
+        left = deadline.remaining()
+        limit = deadline.capped(left - min(UNPROBED_SURVEY_S, left / 4)) if probe else deadline
+        round_ = _SurveyRound(self._network.guard, self._known, limit, enough=is_enough, head_start=head_start)
+        found = await self._network.ask_all(round_, GetStatus(0, probe))
+        if probe and not _suffices(found) and not self._is_unclear(found):
+            await self._ask_again(found, deadline)
+        return found
+
+    def _is_unclear(self, found: StatusAnswers) -> bool:
+        """Return whether endpoints of two clusters answered, and nothing says yet which cluster is meant."""
+        return not self._network.guard.is_decided and any(
+            not isinstance(found.failures[endpoint], ConnectionDenied) for endpoint in self._foreign_endpoints(found)
+        )
+
+    def _foreign_endpoints(self, found: StatusAnswers) -> list[str]:
+        """Return the endpoints of other clusters.
+
+        Raises NotAllowed if only an endpoint's certificate shows this, and the client's own names no cluster.
+        """
+        if self._patience is not None and self._patience.passed and found.answers:
+            # Later, another cluster may take over a single address. That is no reason to stop.
+            return []
+        foreign_endpoints = [address for address in self.endpoints if address in found.foreign]
+        trust = self._network.guard.trust
+        for address in foreign_endpoints:
+            failure = found.failures[address]
+            if isinstance(failure, ConnectionDenied) and not (trust and trust.names_cluster):
+                raise denied_error(failure)
+        return foreign_endpoints
+
+    async def _ask_again(self, found: StatusAnswers, deadline: Deadline) -> None:
+        """Ask the silent nodes without `probe`: one of them may be the leader, waiting for others."""
+        late = [address for address, failure in found.failures.items() if not (failure.refused or failure.is_final)]
+        round_: Round[StatusResult] = Round(late, deadline)
+        again = await self._network.ask_all(round_, GetStatus(0))
+        for address, answer in again.answers.items():
+            found.answers[address] = answer
+            del found.failures[address]
+
+    async def _ask_foreign_ids(self, found: StatusAnswers, deadline: Deadline) -> None:
+        """Add the ids of other clusters to the failures: a command that asks such a cluster needs its id."""
+        if not found.foreign:
+            return
+        round_: Round[StatusResult] = Round(found.foreign, self._time_to_explain(deadline))
+        every = await self._network.ask_all(round_, GetStatus(0), any_cluster=True)
+        for address, answer in every.answers.items():
+            found.failures[address].foreign_id = answer.status.cluster_id
+
+    def _time_to_explain(self, deadline: Deadline) -> Deadline:
+        """Return the deadline for asking nodes which cluster they belong to."""
+        return Deadline(min(DIAL_S, max(deadline.remaining(), self._explain_s)))
+
+    async def _resolve_cluster_id(self, found: StatusAnswers, deadline: Deadline) -> str:
+        """Return the id of the cluster that the endpoints mean. Raises WrongCluster if that is not clear."""
+        every, error = await self._ask_whose(found, deadline)
+        if meant := resolve_cluster_id(self.endpoints, every):
+            return meant
+        raise error
+
+    async def _ask_whose(self, found: StatusAnswers, deadline: Deadline) -> tuple[StatusAnswers, WrongCluster]:
+        """Ask the endpoints and the members that they name which cluster they belong to.
+
+        Returns the answers, and the error to raise if the endpoints are of several clusters or of the wrong one.
+        """
+        whose: dict[tuple[str, str], list[str]] = {}
+
+        def is_clear(every: StatusAnswers) -> bool:
+            return all(map(every.is_settled, self.endpoints)) and resolve_cluster_id(self.endpoints, every) != ""
+
+        round_ = _MembersRound(self.endpoints, self._time_to_explain(deadline), enough=is_clear)
+        every = await self._network.ask_all(round_, GetStatus(0), any_cluster=True)
+        for address in filter(every.answers.__contains__, self.endpoints):
+            status = every.answers[address].status
+            whose.setdefault((status.cluster_name, status.cluster_id), []).append(address)
+        error = WrongCluster(self._network.guard.cluster_id, whose, "; ".join(found.foreign.values()))
+        return every, error
+
+    async def look_for(
+        self, deadline: Deadline, found: Callable[[StatusAnswers], bool], *, quick: bool
+    ) -> StatusAnswers:
+        """Ask nodes until `found` holds and every endpoint is known to belong to the same cluster.
+
+        Waits for silent endpoints only once, for at most a quarter of the time: their machines may be gone.
+
+        `quick`: ask the first endpoint alone, then the leader that it names, if those answers are enough.
+
+        Raises NoNodeAnswers if no node ever answered and waiting would not help: every address refuses connections,
+        speaks another protocol, or is of another cluster.
+        """
+        moment = Deadline(UNREACHED_MEMBER_WAIT_S)
+        head_start = HEAD_START_S if quick else 0.0
+        alone = Deadline(head_start)
+
+        def enough(answers: StatusAnswers) -> bool:
+            if not found(answers):
+                return False
+            if self._patience is None:
+                self._patience = Deadline(min(DIAL_S, deadline.remaining() / 4))
+            return self._patience.passed or self.endpoints_verified(answers, moment, by_leader=not alone.passed)
+
+        answers = await self.survey(deadline.capped(DIAL_S), enough=enough, head_start=head_start)
+        guard = self._network.guard
+        if guard.cluster_id and found(answers):
+            # The next request may change something, so later answers must not change the choice of the cluster.
+            guard.decide(guard.cluster_id)
+        hopeless = [f.refused or f.foreign or isinstance(f, UnknownProtocol) for f in answers.failures.values()]
+        if not self._has_answered and hopeless and all(hopeless):
+            raise NoNodeAnswers(answers.failures)
+        return answers
+
+    def endpoints_verified(
+        self, found: StatusAnswers, moment: Deadline | None = None, *, by_leader: bool = False
+    ) -> bool:
+        """Return whether every endpoint has answered or failed, or is a member in the list of a node that answered.
+
+        The first answer must not decide alone, because endpoints of different clusters are an error. A member that the
+        leader lists but never reached may be of another cluster: wait for it until `moment` (None: forever).
+        `by_leader`: ignore the lists of followers, which do not track contact. Also ignore the list of a node that
+        knows no leader: it may never have been a member of that cluster.
+        """
+        statuses = [a.status for a in found.answers.values() if a.status.leader_address]
+        members = [m for s in statuses for m in s.members if s.role == "leader" or not by_leader]
+        listed = {m.address for m in members}
+        patient = moment is None or not moment.passed
+        unheard = {m.address for m in members if m.last_contact_ms == NEVER_MS} if patient else set()
+        return all(found.is_settled(e) or (e in listed and e not in unheard) for e in self.endpoints)
+
+    async def no_leader(self, deadline: Deadline, last_error: str, reason: str = "") -> NotDone:
+        """Return the error for a request that no leader took by the deadline.
+
+        `last_error` is the last error message of a node. Without `last_error` and `explain_s`, the error
+        gives `reason` instead.
+        """
+        if not self._has_answered:
+            return NoNodeAnswers({a: ConnectionFailed(a, "no answer") for a in self._known} | self._failures)
+        if not self._explain_s:
+            now = last_error or reason if self._statuses else "no node answers any more"
+            return NoLeader(deadline.seconds, now, list(self._statuses.values()), self._failures)
+        found = await self.survey(Deadline(self._explain_s))
+        await self._ask_foreign_ids(found, deadline)
+        if not found.answers:
+            return NoNodeAnswers(found.failures)
+        return NoLeader(deadline.seconds, last_error, [a.status for a in found.answers.values()], found.failures)
+
+
+def confirmed_leader(found: StatusAnswers) -> str:
+    """Return the address of a node that says it leads, in the highest term of all answers; "": none."""
+    top = max((a.status.term for a in found.answers.values()), default=0)
+    leading = (address for address, a in found.answers.items() if a.status.role == "leader" and a.status.term == top)
+    return next(leading, "")
+
+
+def reported_leader(found: StatusAnswers) -> str:
+    """Return the leader's address according to the answer with the highest term; "": unknown."""
+    told = [(a.status.term, a.status.leader_address) for a in found.answers.values() if a.status.leader_address]
+    return max(told, default=(0, ""))[1]
+
+
+def resolve_cluster_id(endpoints: Iterable[str], found: StatusAnswers) -> str:
+    """Return the id of the only cluster that the endpoints can mean; "": unclear.
+
+    Most voters of that cluster have answered, and it lists every endpoint of another cluster as a member's address.
+    Such an endpoint may be a machine that was formatted for the wrong cluster.
+    """
+    clusters: dict[str, list[NodeStatus]] = {}
+    for answer in found.answers.values():
+        clusters.setdefault(answer.status.cluster_id, []).append(answer.status)
+    meant: list[str] = []
+    for cluster_id, statuses in clusters.items():
+        members = max(statuses, key=lambda status: status.configuration_index).members
+        voters = {m.id for m in members if m.kind in ("voter", "outgoing")}
+        foreign_endpoints = [
+            e for e in endpoints if e in found.answers and found.answers[e].status.cluster_id != cluster_id
+        ]
+        if 2 * len(voters & {s.node_id for s in statuses}) > len(voters) and all(
+            any(same_address(endpoint, member.address) for member in members) for endpoint in foreign_endpoints
+        ):
+            meant.append(cluster_id)
+    return meant[0] if len(meant) == 1 else ""
+
+
+def _suffices(found: StatusAnswers) -> bool:
+    return has_leader_and_majority([a.status for a in found.answers.values()])
+
+
+def has_leader_and_majority(statuses: Sequence[NodeStatus]) -> bool:
+    """Return whether the leader and a majority of its voters have answered: then its view of the others is current."""
+    top = max((s.term for s in statuses), default=0)
+    leader = next((s for s in statuses if s.role == "leader" and s.term == top), None)
+    if leader is None:
+        return False
+    voters = {m.id for m in leader.members if m.kind in ("voter", "outgoing")}
+    return 2 * len(voters & {s.node_id for s in statuses}) > len(voters)

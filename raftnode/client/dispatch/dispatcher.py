@@ -1,0 +1,523 @@
+"""Sends requests to a cluster: finds the leader, stays with it, and repeats requests that are safe to repeat.
+
+Every kind of client uses these coroutines. They run over a `ClientNetwork` and need no event loop: over
+`BlockingNetwork` they never suspend (see `blocking.run`), over the asyncio network they do. Threads may share a
+`Dispatcher`, and so may event loops: the network's `scope()` has the state of each loop.
+
+If a node refuses this client, or the client refuses the node, another node can still take the request. If none does,
+the request fails at once with that refusal, even if other nodes are down. It is not repeated until the deadline.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Final, TypeVar
+
+import msgspec
+
+from raftnode.client.backoff import Backoff
+from raftnode.client.connections.dialer import DIAL_S
+from raftnode.client.connections.failure_detector import SlowTransfer
+from raftnode.client.connections.long_poll import LongPoll
+from raftnode.client.connections.membership import gets_entries
+from raftnode.client.connections.protocol import is_for_leader
+from raftnode.client.deadline import Deadline, IdleDeadline
+from raftnode.client.dispatch.discovery import KnownNodes, StatusAnswers, confirmed_leader, reported_leader
+from raftnode.client.dispatch.fanout import Answers
+from raftnode.client.dispatch.network import ClientNetwork
+from raftnode.client.dispatch.session import WriteSession
+from raftnode.client.errors import (
+    ClientClosed,
+    ClientError,
+    ConnectionDenied,
+    ConnectionFailed,
+    NoNodeAnswers,
+    NotDone,
+    OutcomeUnknown,
+    Refused,
+    SessionLost,
+    denied_error,
+    failed_error,
+)
+from raftnode.wire.client import (
+    STATUS_PROBE_S,
+    UNKNOWN,
+    ErrorCode,
+    Failed,
+    GetStatus,
+    NodeStatus,
+    OpenSession,
+    Request,
+    StatusResult,
+    Write,
+    Written,
+)
+from raftnode.wire.hello import REJECT_TLS_NAME
+
+ATTEMPT_S: Final = 2 * STATUS_PROBE_S
+"""How long a node may be silent if the request can be repeated elsewhere. A leader may wait for half of this."""
+
+OTHER_NODE_WAIT_S: Final = 0.2
+"""How long to wait for another node, if one node has given its status already."""
+
+EXPLAIN_S: Final = 0.5
+"""How long after its deadline a command may still ask the nodes for the cause of an error."""
+
+INTERRUPTED_S: Final = 1.0
+"""How long to ask for the result of an interrupted write, if the caller needs it."""
+
+CHECK_NODE_S: Final = 1.0
+"""How long local reads go to a node before it is checked again whether it gets entries."""
+
+T = TypeVar("T")
+
+
+class Applied(msgspec.Struct, frozen=True, gc=False):
+    """The outcome of `Dispatcher.write`: the command's log index, and the state machine's result."""
+
+    index: int
+    result: bytes
+    was_retried: bool
+    """Whether the write was sent again. If so, the session may have answered with the result of an earlier try."""
+
+
+class Dispatcher:
+    """Sends requests to a cluster. It needs some of the addresses, and learns the others from the nodes.
+
+    Every call ends by its deadline, but may then take `explain_s` to find the cause of its error.
+    """
+
+    def __init__(self, endpoints: Sequence[str], network: ClientNetwork, *, explain_s: float = EXPLAIN_S) -> None:
+        self.network = network
+        self._stats = network.guard.stats
+        self._nodes = KnownNodes(endpoints, network, explain_s)
+        self._leader = ""
+        """The address of the last known leader; "": unknown."""
+        self._node = ""
+        """The address of the last node that answered a request for any node."""
+        self._check_node_at = 0.0
+        """When to ask that node for its status, on the monotonic clock."""
+
+    @property
+    def endpoints(self) -> list[str]:
+        """The endpoints for another client of this cluster: the given ones, and the members added since."""
+        return list(dict.fromkeys([*self._nodes.endpoints, *self.network.guard.membership.added]))
+
+    async def survey(self, deadline: Deadline, *, probe: bool = False) -> StatusAnswers:
+        """Ask known members, and the members that they name, for their status. Raises as `KnownNodes.survey` does."""
+        return self._note_leader(await self._nodes.survey(deadline, probe=probe))
+
+    def _note_leader(self, found: StatusAnswers) -> StatusAnswers:
+        """Remember the leader if it answered, and no silent endpoint may belong to another cluster."""
+        leader = confirmed_leader(found)
+        if leader and self._nodes.endpoints_verified(found):
+            self._leader = leader
+        return found
+
+    async def status_of(self, address: str, deadline: Deadline, poll: LongPoll | None = None) -> NodeStatus | None:
+        """Return one node's status, and learn the members from it. None: no answer, so requests look for another."""
+        began = time.monotonic()
+        try:
+            answer = await self._attempt(address, GetStatus(0), deadline, poll)
+        except ConnectionFailed:
+            self._lose_leader(address)
+            self._lose_node(address)
+            return None
+        if isinstance(answer, Failed):
+            return None
+        self._nodes.round_trip_s = time.monotonic() - began
+        return answer.status
+
+    async def ask_others(
+        self,
+        address: str,
+        request: Request[T],
+        deadline: Deadline,
+        enough: Callable[[Answers[T]], bool],
+        wait_s: float = OTHER_NODE_WAIT_S,
+    ) -> Answers[T]:
+        """Send a request to the known nodes except the one at `address`. See `KnownNodes.ask_others`."""
+        return await self._nodes.ask_others(address, request, deadline, enough, wait_s)
+
+    async def call(self, request: Request[T], deadline: Deadline) -> T:
+        """Send a request to a node that can answer it, and return the answer.
+
+        Raises NotDone, OutcomeUnknown, Refused; see `call_leader` and `call_any`.
+        """
+        return await (self.call_leader if is_for_leader(request) else self.call_any)(request, deadline)
+
+    # Requests to the leader.
+
+    async def call_leader(self, request: Request[T], deadline: Deadline, backoff: Backoff | None = None) -> T:
+        """Send a request to the leader, and return its answer. If the leader changes before the deadline, follow it.
+
+        Each retry after a try that may have had an effect takes a delay from `backoff`.
+
+        Raises NoNodeAnswers, NoLeader, OutcomeUnknown, Refused, WrongCluster.
+        """
+        backoff = backoff or Backoff()
+        is_repeatable, is_write = request.is_repeatable(), isinstance(request, Write)
+        maybe_applied = ""  # Why an earlier try of a write may have taken effect.
+        last_error = ""
+        is_first = True
+        moved = False
+        silence_s = ATTEMPT_S
+        try:
+            while True:
+                address = self._leader or await self._find_leader(deadline, last_error, quick=is_first)
+                is_first = False
+                if not is_repeatable:
+                    limit = deadline
+                elif wait_s := request.wait_s():
+                    limit = IdleDeadline(wait_s + silence_s, deadline)
+                else:
+                    limit = deadline.patience(silence_s)
+                try:
+                    answer = await self.network.call(address, request, limit, DIAL_S)
+                except ConnectionDenied as error:
+                    self._check_denial(error, again=moved)
+                    moved = True
+                    continue
+                except ConnectionFailed as error:
+                    self._lose_leader(address)
+                    if error.sent and not is_repeatable:
+                        raise OutcomeUnknown(str(error)) from error
+                    if error.sent and is_write and not (maybe_applied and deadline.passed):
+                        # If the last try had no time left, the error of the try before says more.
+                        maybe_applied = str(error)
+                    if error.sent and is_write and limit.passed:
+                        # The write may still be on its way to the followers, and each repetition adds to their load.
+                        silence_s *= 2
+                    cause = str(error) if isinstance(error, SlowTransfer) else last_error
+                    await self._pause(backoff, deadline, cause, str(error))
+                    continue
+                if not isinstance(answer, Failed):
+                    self._stats.answered(address)
+                    return answer
+                last_error = answer.message
+                if answer.outcome == UNKNOWN and answer.code is not ErrorCode.SESSION_EXPIRED:
+                    if not is_repeatable:
+                        raise failed_error(answer)
+                    maybe_applied = last_error if is_write else ""
+                elif answer.code is ErrorCode.NOT_LEADER:
+                    self._lose_leader(address)
+                    if answer.leader_address:
+                        self._leader = answer.leader_address
+                        if not deadline.passed:
+                            continue
+                elif answer.code is ErrorCode.NO_SPACE and maybe_applied:
+                    # This try was refused, but an earlier one may be in the log of this or another node.
+                    pass
+                elif answer.is_session_full:
+                    raise Refused(last_error, ErrorCode.BAD_REQUEST)
+                elif not answer.code.is_temporary:
+                    raise failed_error(answer)
+                elif answer.code in (ErrorCode.SHUTTING_DOWN, ErrorCode.NO_LEADER):
+                    self._lose_leader(address)
+                await self._pause(backoff, deadline, last_error, f"{address}: {last_error}")
+        except (NotDone, Refused, SessionLost, ClientClosed) as error:
+            if maybe_applied:
+                # The later tries do not show whether that earlier try had an effect.
+                now = f"no result after {deadline.elapsed:.1f} s; one try: "
+                if not isinstance(error, NotDone):
+                    now = f"{error}; before that: "
+                raise OutcomeUnknown(now + maybe_applied) from error
+            raise
+
+    async def _find_leader(self, deadline: Deadline, last_error: str, *, quick: bool) -> str:
+        """Return the leader's address. Raises as `call_leader` does.
+
+        `quick`: see `KnownNodes.look_for`.
+        """
+        found = await self._search(deadline, quick=quick)
+        if found is None:
+            raise await self._nodes.no_leader(deadline, last_error)
+        self._leader = confirmed_leader(found) or reported_leader(found)
+        return self._leader
+
+    async def _search(self, deadline: Deadline, *, quick: bool) -> StatusAnswers | None:
+        """Return the nodes' answers as soon as a node names the leader; None: no node does by the deadline.
+
+        If several callers need the leader at the same time, only one of them asks.
+        """
+
+        def is_clear(found: StatusAnswers) -> bool:
+            told = found.failures.get(reported_leader(found))
+            return confirmed_leader(found) != "" or isinstance(told, ConnectionDenied)
+
+        async def search() -> StatusAnswers | None:
+            is_first, backoff = quick, Backoff()
+            while True:
+                found = await self._nodes.look_for(deadline, is_clear, quick=is_first)
+                if confirmed_leader(found) or reported_leader(found):
+                    return found
+                is_first = False
+                if not await self._sleep(backoff, deadline):
+                    return None
+
+        return await self.network.scope().searches.do(search, deadline)
+
+    async def leader_status(self, deadline: Deadline) -> NodeStatus:
+        """Return the leader's status. Raises as `call_leader` does."""
+        backoff = Backoff()
+        is_first = True
+        moved = False
+        while True:
+            address = self._leader
+            if not address:
+                found = await self._search(deadline, quick=is_first)
+                if found is None:
+                    raise await self._nodes.no_leader(deadline, "")
+                if leader := confirmed_leader(found):
+                    self._leader = leader
+                    return found.answers[leader].status
+                address = reported_leader(found)
+            is_first = False
+            try:
+                answer = await self.network.call(address, GetStatus(0), deadline.patience(ATTEMPT_S), DIAL_S)
+            except ConnectionDenied as error:
+                self._check_denial(error, again=moved)
+                moved = True
+                continue
+            except ConnectionFailed:
+                answer = None
+            if isinstance(answer, StatusResult) and answer.status.role == "leader":
+                self._leader = address
+                return answer.status
+            self._lose_leader(address)
+            await self._pause(backoff, deadline, "", f"{address} does not lead")
+
+    def _check_denial(self, denial: ConnectionDenied, *, again: bool) -> None:
+        """Raise the error for a leader that refuses this client, or that the client refuses.
+
+        If another member may have taken over the address, forget the leader instead, unless this happens `again`.
+        """
+        if again or denial.code != REJECT_TLS_NAME:
+            raise denied_error(denial) from denial
+        self._lose_leader(denial.address)
+
+    def _lose_leader(self, address: str) -> None:
+        if self._leader == address:
+            self._leader = ""
+
+    # Requests that any node can answer.
+
+    def start_at(self, address: str) -> None:
+        """Try this address first for requests that any node can answer."""
+        self._node, self._check_node_at = address, time.monotonic() + CHECK_NODE_S
+
+    @property
+    def node(self) -> str:
+        """The address of the last node that answered such a request, or of the first to try; "": unknown."""
+        return self._node
+
+    async def call_any(self, request: Request[T], deadline: Deadline, poll: LongPoll | None = None) -> T:
+        """Send a request that any node can answer to a node that is up, and return the answer.
+
+        For a long poll, the deadline only limits the search for a node, and starts again when a connection is lost.
+
+        Raises as `call_leader` does.
+        """
+        if poll is None and self._node and time.monotonic() >= self._check_node_at:
+            await self._check_node(deadline)
+        tried: dict[str, int] = {}
+        backoff = Backoff()
+        while True:
+            preferred = self._node
+            address = preferred or await self._find_any(deadline, poll, tried)
+            if poll is not None and not self._node:
+                # The answer may take long, and other long polls need not search until then.
+                self.start_at(address)
+            tried[address] = tried.get(address, 0) + 1
+            try:
+                answer = await self._attempt(address, request, deadline, poll)
+            except ConnectionFailed as error:
+                self._lose_node(address)
+                if isinstance(error, ConnectionDenied) and not preferred:
+                    raise denied_error(error) from error
+                if error.sent and poll is not None and poll.until is None:
+                    deadline = poll.deadline(deadline.seconds)
+                if error.sent or not preferred:
+                    cause = str(error) if isinstance(error, SlowTransfer) else ""
+                    await self._pause(backoff, deadline, cause, str(error))
+                continue
+            # Another call may have chosen a better node while this one waited.
+            if not self._node:
+                self.start_at(address)
+            if not isinstance(answer, Failed):
+                return answer
+            if not answer.code.is_temporary:
+                raise failed_error(answer)
+            self._lose_node(address)
+            await self._pause(backoff, deadline, answer.message, f"{address}: {answer.message}")
+
+    async def _check_node(self, deadline: Deadline) -> None:
+        """Prefer another node if this one gets no entries: its keys and its list of members become stale."""
+        address, self._check_node_at = self._node, time.monotonic() + CHECK_NODE_S
+        status = await self.status_of(address, deadline)
+        if status is None or gets_entries(status):
+            return
+
+        def fit(found: StatusAnswers) -> list[str]:
+            return [other for other, answer in found.answers.items() if gets_entries(answer.status)]
+
+        limit = deadline.capped(deadline.remaining() / 4)
+        if better := fit(await self.ask_others(address, GetStatus(0), limit, lambda found: bool(fit(found)))):
+            self.start_at(better[0])
+
+    def _lose_node(self, address: str) -> None:
+        if self._node == address:
+            self._node = ""
+
+    async def call_node(self, address: str, request: Request[T], deadline: Deadline) -> T:
+        """Send a request to the node at this address, and return the answer. Raises as `call_leader` does."""
+        backoff = Backoff()
+        while True:
+            try:
+                answer = await self._attempt(address, request, deadline)
+            except ConnectionFailed as error:
+                if isinstance(error, ConnectionDenied):
+                    raise denied_error(error) from error
+                is_hopeless = not error.sent and (error.refused or error.foreign)
+                if is_hopeless or not await self._sleep(backoff, deadline):
+                    raise NoNodeAnswers({address: error}) from error
+                continue
+            if not isinstance(answer, Failed):
+                return answer
+            if not answer.code.is_temporary:
+                raise failed_error(answer)
+            await self._pause(backoff, deadline, answer.message, f"{address}: {answer.message}")
+
+    async def _attempt(
+        self, address: str, request: Request[T], deadline: Deadline, poll: LongPoll | None = None
+    ) -> T | Failed:
+        wait_s = request.wait_s()
+        if wait_s is None:
+            limit = deadline
+        elif wait_s == 0.0:
+            limit = deadline.patience(ATTEMPT_S)
+        elif poll is None:
+            limit = IdleDeadline(wait_s + ATTEMPT_S, deadline)
+        else:
+            limit = IdleDeadline(wait_s + ATTEMPT_S, poll.until or Deadline(math.inf))
+        return await self.network.call(address, request, limit, DIAL_S, poll)
+
+    async def _find_any(self, deadline: Deadline, poll: LongPoll | None, tried: Mapping[str, int]) -> str:
+        """Return the address of a node that answers. For a long poll, prefer a node that knows a leader.
+
+        A node may give its status at once, and be slow with everything else. So prefer a node that was not `tried`, or
+        the one with the fewest tries.
+        """
+
+        def fit(found: StatusAnswers) -> list[str]:
+            return [a for a, answer in found.answers.items() if poll is None or answer.status.leader_address]
+
+        def enough(found: StatusAnswers) -> bool:
+            able = fit(found)
+            return any(address not in tried for address in able) or (bool(able) and moment.passed)
+
+        is_first, backoff = True, Backoff()
+        while True:
+            moment = Deadline(OTHER_NODE_WAIT_S)
+            look = partial(self._nodes.look_for, deadline, enough, quick=is_first)
+            found = await (look() if poll is None else self.network.scope().poll_searches.do(look, deadline))
+            if poll is not None and self._node and (found is None or not found.answers):
+                # The time ended in the queue, but a long poll before this one has found a node.
+                return self._node
+            if found is None:
+                raise await self._nodes.no_leader(deadline, "", "no node answers")
+            self._note_leader(found)
+            is_first = False
+            able = fit(found)
+            if poll is not None:
+                poll.is_cut_off = not able
+            if able or found.answers:
+                return min(able or found.answers, key=lambda address: tried.get(address, 0))
+            await self._pause(backoff, deadline, "", "no node answers")
+
+    async def _sleep(self, backoff: Backoff, deadline: Deadline) -> bool:
+        """Sleep for the next delay, but not past the deadline. Returns whether time is left."""
+        if left := deadline.remaining():
+            await self.network.sleep(min(backoff.next_delay(), left))
+        return not deadline.passed
+
+    async def _pause(self, backoff: Backoff, deadline: Deadline, last_error: str, reason: str) -> None:
+        """Back off before the next try. If no time is left, raise a NotDone error.
+
+        `last_error` is the last error message of a node, and `reason` says why another try is necessary.
+        """
+        if not await self._sleep(backoff, deadline):
+            raise await self._nodes.no_leader(deadline, last_error, reason)
+        self._stats.repeats(reason)
+
+    # Writes.
+
+    @property
+    def session(self) -> int:
+        """The number of the session for writes; 0 before the first write."""
+        session = self.network.scope().session
+        return 0 if session is None else session.number
+
+    async def write(
+        self, command: bytes, deadline: Deadline, *, if_interrupted: Callable[[bytes], None] | None = None
+    ) -> Applied:
+        """Apply `command` to the state machine exactly once. Raises as `call_leader` does.
+
+        If a cancellation or a signal handler's exception interrupts the write, it may still be applied. To undo it, a
+        caller can get the result with `if_interrupted`. That delays the exception by up to INTERRUPTED_S.
+        """
+        backoff = Backoff()
+        try:
+            written = await self._write_once(command, deadline, backoff, if_interrupted)
+        except SessionLost:
+            # Every try of this write was answered with a refusal, so it may be sent again in a new session.
+            written = await self._write_once(command, deadline, backoff, if_interrupted)
+        return Applied(written.index, written.result, backoff.retries > 0)
+
+    async def _write_once(
+        self, command: bytes, deadline: Deadline, backoff: Backoff, if_interrupted: Callable[[bytes], None] | None
+    ) -> Written:
+        scope = self.network.scope()
+        session = scope.session or await self._open_session(None, deadline)
+        while (write := session.begin(command)) is None:
+            session = await self._open_session(session, deadline)
+        try:
+            return await self.call_leader(write, deadline, backoff)
+        except SessionLost:
+            if scope.session is session:
+                scope.session = None
+            raise
+        except Refused as error:
+            if error.code is not ErrorCode.BAD_REQUEST or write.sequence == write.acknowledged + 1:
+                raise
+            # Large results of other open writes may have filled the session. In its own session, a write is refused
+            # only if something is wrong with it.
+            opened = await self.call_leader(OpenSession(0), deadline)
+            return await self.call_leader(Write(0, opened.session, 1, 0, command), deadline, backoff)
+        except BaseException as error:
+            if if_interrupted is not None and not isinstance(error, ClientError | GeneratorExit):
+                # The session answers a repetition with the first result. Without an answer, it stays unknown.
+                with suppress(ClientError):
+                    if_interrupted((await self.call_leader(write, Deadline(INTERRUPTED_S))).result)
+            raise
+        finally:
+            session.end(write)
+
+    async def _open_session(self, old: WriteSession | None, deadline: Deadline) -> WriteSession:
+        """Return a session to use after `old`, opened by this or another caller."""
+        scope = self.network.scope()
+
+        async def open_() -> WriteSession:
+            if scope.session is None or scope.session is old:
+                opened = await self.call_leader(OpenSession(0), deadline)
+                scope.session = WriteSession(opened.session)
+            return scope.session
+
+        session = await scope.openings.do(open_, deadline)
+        if session is None:
+            raise await self._nodes.no_leader(deadline, "")
+        return session

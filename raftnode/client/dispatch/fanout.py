@@ -1,0 +1,351 @@
+"""Sends one request to many nodes at once, with one deadline: several silent nodes cost only one timeout.
+
+`Round` decides which nodes to ask and when to stop waiting; it does no I/O. `ask_all` drives it over sockets.
+"""
+
+from __future__ import annotations
+
+import errno
+import select
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, Final, Generic, TypeVar, cast
+
+from raftnode.client.connections.connection import Connection, ConnectionPool
+from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.deadline import Deadline
+from raftnode.client.errors import ConnectionDenied, ConnectionFailed
+from raftnode.wire.client import ErrorCode, Failed, Request
+
+if TYPE_CHECKING:
+    from raftnode.client.connections.tls import TlsConfig
+
+STRAGGLER_WAIT_S: Final = 1.0
+"""How long to wait for silent nodes after the request, if enough others have answered.
+
+A node sends nothing during an fsync, and the first byte of a distant node takes two round trips. After its first byte,
+a node may use the whole deadline.
+"""
+
+HEAD_START_S: Final = 0.05
+"""How long to wait for the first address alone, if its answer may be enough."""
+
+REFUSED_S: Final = 0.3
+"""How long to wait for another node to admit this client, after one node has refused it or was refused.
+
+The credentials are probably wrong for all nodes. The caller must learn that soon, even if the others are down.
+"""
+
+ENOUGH_POLL_S: Final = 0.05
+"""How often to check `enough` while nothing arrives."""
+
+T = TypeVar("T")
+
+
+class Answers(Generic[T]):
+    """The results: for every address an answer, a `Failed`, or the reason why neither came."""
+
+    def __init__(self, failures: Iterable[ConnectionFailed] = ()) -> None:
+        self.answers: dict[str, T] = {}
+        self.failed: dict[str, Failed] = {}
+        self.failures = {failure.address: failure for failure in failures}
+        self.heard: set[int] = set()
+        """The ids of nodes that did not answer, but that another node has heard from since they were asked."""
+
+    @property
+    def reasons(self) -> dict[str, str]:
+        """The reason for each address that did not answer."""
+        return {address: failure.reason for address, failure in self.failures.items()}
+
+    @property
+    def not_listening(self) -> set[str]:
+        """The addresses where nothing listens."""
+        return {address for address, failure in self.failures.items() if failure.refused}
+
+    @property
+    def unreached(self) -> set[str]:
+        """The addresses whose machine does not answer."""
+        return {address for address, failure in self.failures.items() if failure.unreached}
+
+    @property
+    def foreign(self) -> dict[str, str]:
+        """The addresses where another cluster answers, each with the reason it gave."""
+        return {address: failure.reason for address, failure in self.failures.items() if failure.foreign}
+
+    @property
+    def foreign_ids(self) -> dict[str, str]:
+        """The id of the other cluster at each of these addresses, if it is known."""
+        return {address: failure.foreign_id for address, failure in self.failures.items() if failure.foreign_id}
+
+    @property
+    def denied(self) -> set[str]:
+        """The addresses of nodes that run, but refuse this client or are refused by it."""
+        return {
+            a for a, failure in self.failures.items() if isinstance(failure, ConnectionDenied)
+        } - self.foreign.keys()
+
+    @property
+    def denial(self) -> ConnectionDenied | None:
+        """The first refusal between a node and this client; None if any node answered, because then some nodes work."""
+        if self.answers or self.failed:
+            return None
+        return next((f for f in self.failures.values() if isinstance(f, ConnectionDenied)), None)
+
+    @property
+    def not_allowed(self) -> Failed | None:
+        """The first answer that denies the request to this caller; None: every node that answered allows it."""
+        return next((failed for failed in self.failed.values() if failed.code is ErrorCode.DENIED), None)
+
+    def is_settled(self, address: str) -> bool:
+        """Return whether the address has answered or failed."""
+        return address in self.answers or address in self.failed or address in self.failures
+
+
+class Round(Generic[T]):
+    """One request to many addresses: decides which to ask now, and how long to wait. The caller sends the requests.
+
+    `enough` ends the round at once, and may depend on the time. A subclass can give the answers more influence, with
+    `named_in()`, `referral()` and `suffices()`.
+
+    For the first `head_start` seconds, one address is asked at a time: the first, then its answer's `referral()`, and
+    so on. If one fails or refers to none, all others are asked at once.
+    """
+
+    def __init__(
+        self,
+        addresses: Iterable[str],
+        deadline: Deadline,
+        *,
+        enough: Callable[[Answers[T]], bool] | None = None,
+        head_start: float = 0.0,
+    ) -> None:
+        self.deadline = deadline
+        self.answers: Answers[T] = Answers()
+        self.active: dict[str, None] = {}
+        """The addresses that were asked and have not answered."""
+        self.welcomed: set[str] = set()
+        """The addresses whose nodes have sent a Welcome. The caller adds them."""
+        self._waiting = dict.fromkeys(addresses)
+        self._known = set(self._waiting)
+        self._enough = enough
+        self._grace = deadline
+        """When to stop waiting for silent nodes if the answers suffice."""
+        self._is_sufficient = False
+        self._refused: Deadline | None = None
+        """When to stop waiting for another node to admit this client after a refusal; None: there was none."""
+        self._alone = Deadline(head_start) if head_start and len(self._waiting) > 1 else None
+        self._next = next(iter(self._waiting), "")
+        """The address to ask alone next."""
+
+    def named_in(self, answer: T) -> Iterable[str]:
+        """Return further addresses to ask, which an answer names. Called once for each answer."""
+        return ()
+
+    def referral(self, answer: T) -> str:
+        """Return the address to ask next during the head start, or "" to ask all."""
+        return ""
+
+    def suffices(self) -> bool:
+        """Return whether the round may end STRAGGLER_WAIT_S after the last request, unless an answer has begun."""
+        return False
+
+    def due(self) -> list[str]:
+        """Return the addresses to ask now; each is returned once."""
+        if self._alone is not None and not self._alone.passed and (self.active or self._next in self._waiting):
+            due = [] if self.active else [self._next]
+        else:
+            self._alone = None
+            due = list(self._waiting)
+        if due:
+            self._grace = self.deadline.capped(STRAGGLER_WAIT_S)
+        for address in due:
+            del self._waiting[address]
+            self.active[address] = None
+        return due
+
+    def on_answer(self, address: str, answer: T | Failed) -> None:
+        """Take a node's answer."""
+        del self.active[address]
+        if isinstance(answer, Failed):
+            self.answers.failed[address] = answer
+            return
+        self.answers.answers[address] = answer
+        self._next = self.referral(answer)
+        for named in self.named_in(answer):
+            if named not in self._known:
+                self._known.add(named)
+                self._waiting[named] = None
+
+    def on_failure(self, failure: ConnectionFailed) -> None:
+        """Note why a node will not answer."""
+        del self.active[failure.address]
+        self.answers.failures[failure.address] = failure
+        if self._refused is None and isinstance(failure, ConnectionDenied):
+            self._refused = self.deadline.capped(REFUSED_S)
+
+    @property
+    def is_over(self) -> bool:
+        """Whether there is nothing more to wait for."""
+        if not self.active and not self._waiting:
+            return True
+        if self.deadline.passed or (self._enough is not None and self._enough(self.answers)):
+            return True
+        if self._refused is not None and self._refused.passed and self.answers.denial and not self._is_awaited:
+            return True
+        self._is_sufficient = self._is_sufficient or self.suffices()
+        return self._in_grace and self._grace.passed
+
+    @property
+    def _in_grace(self) -> bool:
+        return self._is_sufficient and not self._is_awaited
+
+    @property
+    def _is_awaited(self) -> bool:
+        """Whether a node has sent its Welcome but no answer yet."""
+        return any(address in self.welcomed for address in self.active)
+
+    @property
+    def wait_s(self) -> float:
+        """How many seconds to wait for an answer before `is_over` and `due()` are checked again."""
+        until = self._grace if self._in_grace else self.deadline
+        return min(
+            until.remaining(), ENOUGH_POLL_S if self._alone is None else min(ENOUGH_POLL_S, self._alone.remaining())
+        )
+
+    def end(self) -> Answers[T]:
+        """Give up on the nodes that have not answered, and return the results."""
+        for address in self.active:
+            self.answers.failures[address] = ConnectionFailed(address, self.deadline.silence(), sent=True)
+        self.active.clear()
+        if self.deadline.passed:
+            for address in self._waiting:
+                self.answers.failures[address] = ConnectionFailed(address, "the time was over")
+        return self.answers
+
+
+def ask_all(
+    addresses: Iterable[str],
+    request: Request[T],
+    deadline: Deadline,
+    *,
+    enough: Callable[[Answers[T]], bool] | None = None,
+    trust: TlsConfig | None = None,
+) -> Answers[T]:
+    """Send `request` to nodes of any cluster at the same time, and return the results by the deadline.
+
+    With `trust`, use TLS with these credentials.
+    """
+    guard = ClusterGuard(any_cluster=True, trust=trust)
+    return run_round(Round(addresses, deadline, enough=enough), request, guard=guard)
+
+
+def run_round(
+    round_: Round[T],
+    request: Request[T] | Callable[[str], Request[T]],
+    *,
+    guard: ClusterGuard | None = None,
+    pool: ConnectionPool | None = None,
+    pipe: int | None = None,
+) -> Answers[T]:
+    """Ask the nodes of a round, and return the results.
+
+    The request may be a function of the address. Connections are taken from `pool`, and go back there if they are
+    reusable. Without a `guard`, nodes of any cluster are asked. Raises BrokenPipeError once the reader of `pipe` has
+    closed it.
+    """
+    driver = _Driver(round_, guard or ClusterGuard(any_cluster=True), pool, pipe)
+    try:
+        driver.run(request)
+    finally:
+        driver.close()
+    return round_.end()
+
+
+class _Driver(Generic[T]):
+    """The connections of one round."""
+
+    def __init__(self, round_: Round[T], guard: ClusterGuard, pool: ConnectionPool | None, pipe: int | None) -> None:
+        self._round = round_
+        self._guard = guard
+        self._pool = pool
+        self._pipe = pipe
+        self._open: dict[str, Connection] = {}
+        self._poll = select.poll()
+        self._watched: dict[int, Connection] = {}
+        if pipe is not None:
+            self._poll.register(pipe, 0)
+
+    def run(self, request: Request[T] | Callable[[str], Request[T]]) -> None:
+        """Ask until the round is over."""
+        round_ = self._round
+        while not round_.is_over and not (self._pool is not None and self._pool.is_closed):
+            due = round_.due()
+            for address in due:
+                self._ask(address, request(address) if callable(request) else request)
+            if due:
+                # A failure to dial may have ended the round.
+                continue
+            ready = self._poll.poll(round_.wait_s * 1000)
+            for descriptor, _ in ready:
+                if descriptor == self._pipe:
+                    raise BrokenPipeError(errno.EPIPE, "the reader of the output has closed it")
+                connection = self._watched.get(descriptor)
+                if connection is not None:
+                    self._advance(connection)
+            for connection in [c for c in self._watched.values() if c.wait_s == 0]:
+                self._advance(connection)
+        for connection in self._open.values():
+            round_.on_failure(connection.silence(round_.deadline))
+
+    def _ask(self, address: str, request: Request[T]) -> None:
+        connection = None if self._pool is None else self._pool.take(address)
+        try:
+            if connection is None:
+                connection = Connection(address, self._guard)
+                self._open[address] = connection
+                connection.send(request)
+                connection.start()
+            else:
+                self._open[address] = connection
+                connection.send(request)
+                connection.flush()
+        except ConnectionFailed as error:
+            self._fail(error)
+        else:
+            self._watch(connection)
+
+    def _advance(self, connection: Connection) -> None:
+        self._forget(connection)
+        try:
+            answers = connection.advance()
+        except ConnectionFailed as error:
+            self._fail(error)
+            return
+        if connection.is_welcomed:
+            self._round.welcomed.add(connection.address)
+        if not answers:
+            self._watch(connection)
+            return
+        del self._open[connection.address]
+        if self._pool is not None:
+            self._pool.keep(connection)
+        else:
+            connection.close()
+        self._round.on_answer(connection.address, cast("T | Failed", answers[0]))
+
+    def _fail(self, error: ConnectionFailed) -> None:
+        self._open.pop(error.address).close()
+        self._round.on_failure(error)
+
+    def _watch(self, connection: Connection) -> None:
+        self._watched[connection.fileno()] = connection
+        self._poll.register(connection, select.POLLIN | (select.POLLOUT if connection.wants_to_write else 0))
+
+    def _forget(self, connection: Connection) -> None:
+        """Stop watching a connection before its socket may change."""
+        del self._watched[connection.fileno()]
+        self._poll.unregister(connection)
+
+    def close(self) -> None:
+        """Close the connections to nodes that have not answered."""
+        for connection in self._open.values():
+            connection.close()

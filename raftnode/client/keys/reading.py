@@ -1,0 +1,180 @@
+"""Reads keys part by part, and their changes, over any network. Turns the store's answers into results and errors."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterator
+from typing import Final, NamedTuple, TypeVar
+
+from raftnode.client.connections.long_poll import LongPoll
+from raftnode.client.deadline import RETRY_DELAY_S, Deadline
+from raftnode.client.dispatch.dispatcher import Dispatcher
+from raftnode.client.errors import ClientClosed, Conflict, NotDone, OutcomeUnknown, Refused
+from raftnode.core.errors import SerializationError
+from raftnode.wire import kv
+from raftnode.wire.client import ErrorCode, Read, Watch
+
+PAGE_KEYS: Final = 1000
+"""How many keys are read at once, at one revision."""
+
+LONG_POLL_S: Final = 10.0
+"""How long a request for changes waits at its node."""
+
+SILENCE_S: Final = 3.0
+"""How long that node may be silent before the request moves to another node."""
+
+ANSWER_SLACK_S: Final = 0.05
+"""How long the node's answer may take after the end of its wait for a change."""
+
+
+class Gap(NamedTuple):
+    """The nodes no longer have the changes after revision `after` and up to `through`: read the keys again."""
+
+    after: int
+    through: int
+
+
+class ListPage(NamedTuple):
+    """Keys of one revision, and what follows them."""
+
+    found: kv.ListResult | None
+    """None: nothing was read yet."""
+    untaken: Iterator[kv.KeyValue]
+    """Gives each key to one caller."""
+    left: int | None
+    """How many more keys are wanted; None: all."""
+    first_revision: int | None
+    """The revision of the first part."""
+
+    @property
+    def is_last(self) -> bool:
+        found = self.found
+        return found is not None and (not found.more or not found.items or self.left == 0)
+
+
+class Paginator:
+    """The keys that begin with a prefix, in byte order. Each part is of one revision, the next of a later one."""
+
+    def __init__(self, read: Callable[[kv.List], Awaitable[kv.ListResult]], query: kv.List, limit: int | None) -> None:
+        self.part = ListPage(None, iter(()), limit, None)
+        """The part that was read last. It is replaced in one step: an exception from a signal handler must not come
+        between the keys and what follows them."""
+        self._read = read
+        self._query = query
+
+    async def next(self) -> list[kv.KeyValue]:
+        """Return the next part; an empty list if there is none."""
+        part, query = self.part, self._query
+        if part.is_last:
+            return []
+        if part.found is not None:
+            query = kv.List(query.prefix, part.found.items[-1].key + b"\0", keys_only=query.keys_only)
+        left = part.left
+        count = PAGE_KEYS if left is None else min(PAGE_KEYS, left)
+        if count:
+            found = await self._read(kv.List(query.prefix, query.start, count, query.keys_only))
+        else:
+            # Read one key, only for the revision.
+            one = await self._read(kv.List(query.prefix, query.start, 1, keys_only=True))
+            found = kv.ListResult([], False, one.revision)
+        if left is not None:
+            left -= len(found.items)
+        first = found.revision if part.first_revision is None else part.first_revision
+        # A signal handler may have read this part while the call was interrupted.
+        if self.part is part:
+            self.part = ListPage(found, iter(found.items), left, first)
+        return found.items
+
+    async def follow(self, part: ListPage) -> bool:
+        """Read the part after `part`, unless another caller has done so, and return True."""
+        if self.part is part:
+            await self.next()
+        return True
+
+
+class ChangeReader:
+    """Reads the changes of keys that begin with a prefix."""
+
+    def __init__(self, dispatcher: Dispatcher, prefix: bytes, timeout: float, silence: float) -> None:
+        self.prefix = prefix
+        self.failure: NotDone | None = None
+        """Why the last call had no answer by its deadline; None: it had one."""
+        self._dispatcher = dispatcher
+        self._timeout = timeout
+        self._poll = LongPoll(silence)
+        self._silent_s = 0.0
+        """How long calls have waited since the last answer."""
+
+    @property
+    def is_stopped(self) -> bool:
+        """Whether `stop()` was called."""
+        return self._poll.is_stopped
+
+    def stop(self) -> None:
+        """End the waiting call and all later calls with ClientClosed. Any thread or signal handler may call this."""
+        self._poll.stop()
+
+    async def now(self, deadline: Deadline | None = None) -> int:
+        """Return the store's present revision."""
+        query = kv.List(self.prefix, limit=1, keys_only=True)
+        limit = self._poll.deadline(self._timeout if deadline is None else deadline.remaining())
+        try:
+            answer = await self._dispatcher.call(Read(0, kv.encode(query)), limit)
+        except NotDone as error:
+            raise (ClientClosed() if self.is_stopped else error) from None
+        return expect(answer.result, kv.ListResult).revision
+
+    async def next(self, after: int | None, deadline: Deadline | None = None) -> kv.ChangesResult | None:
+        """Return the next changes after revision `after`, or a result without changes after some seconds.
+
+        If `after` is None, the result has only the current revision. Returns None if there is no answer by the
+        deadline, and raises NotDone if no node answers for `timeout` seconds.
+        """
+        return await self._wait(after, deadline, self._poll, LONG_POLL_S)
+
+    async def _wait(
+        self, after: int | None, deadline: Deadline | None, poll: LongPoll, wait_s: float
+    ) -> kv.ChangesResult | None:
+        """Do what `next()` does, with a `poll` that waits at its node for at most `wait_s` seconds."""
+        limit = Deadline(self._timeout if deadline is None else deadline.remaining() + ANSWER_SLACK_S)
+        try:
+            if after is None:
+                revision = await self.now(limit)
+                return kv.ChangesResult([], revision)
+            wait_s = wait_s if deadline is None else min(wait_s, deadline.remaining())
+            request = Watch(0, kv.encode(kv.Changes(self.prefix, after)), round(wait_s * 1000))
+            limit = poll.deadline(limit.remaining())
+            poll.until = None if deadline is None else limit
+            answer = await self._dispatcher.call_any(request, limit, poll)
+        except NotDone as error:
+            if poll.is_stopped:
+                raise ClientClosed from None
+            self.failure = error
+            self._silent_s += limit.elapsed
+            if deadline is None or self._silent_s >= self._timeout:
+                raise
+            # It may have failed early, because all nodes refuse.
+            await self._dispatcher.network.sleep(min(RETRY_DELAY_S, deadline.remaining()))
+            return None
+        self.failure = None
+        self._silent_s = 0.0
+        return expect(answer.result, kv.ChangesResult)
+
+
+R = TypeVar("R")
+
+
+def expect(data: bytes, expected: type[R]) -> R:
+    """Return the store's result. Raises Conflict or Refused, or OutcomeUnknown if the result is invalid."""
+    try:
+        result = kv.decode_result(data)
+    except SerializationError as error:
+        raise OutcomeUnknown(str(error), ErrorCode.INTERNAL) from error
+    if isinstance(result, expected):
+        return result
+    if isinstance(result, kv.ConflictResult):
+        raise Conflict(result.reason, result.current)
+    if isinstance(result, kv.BadCommand):
+        raise Refused(result.reason, ErrorCode.BAD_REQUEST)
+    raise OutcomeUnknown(
+        f"the store answers with a {type(result).__name__} instead of a {expected.__name__}", ErrorCode.INTERNAL
+    )

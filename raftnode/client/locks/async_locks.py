@@ -1,0 +1,100 @@
+"""The results of `lock()` and `keep()` of the asyncio client."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+from types import TracebackType
+from typing import Self
+
+from raftnode.client.arguments import Duration
+from raftnode.client.errors import LockLost
+from raftnode.client.locks.async_renewer import AsyncRenewer
+from raftnode.client.locks.ephemeral import EphemeralKey, KeptKey
+from raftnode.client.locks.lock import HeldLock, end_block
+from raftnode.client.locks.renewer import HeldKey
+
+
+class AsyncLock(HeldLock):
+    """A lock, which this client holds within an `async with` block, or from `acquire()` to `release()`.
+
+        async with client.lock("svc/scheduler") as lock:
+            await scheduler.run()
+
+    If no node renews the lock, the block is cancelled, and ends with LockLost. It has up to 5 seconds to clean up
+    before another client can have the lock; less if `ttl` is short. If somebody deletes the key, the block is cancelled
+    too, but the next holder does not wait for it. Code that blocks the event loop stops the renewals as well.
+    """
+
+    _body: asyncio.Task[object] | None = None
+    """The task that runs the block; None outside of a block."""
+
+    async def acquire(self, blocking: bool = True, timeout: Duration | None = None) -> bool:
+        """Acquire the lock, and return False if it is still taken after `timeout`, by default the lock's `wait`.
+
+        If `blocking` is False, do not wait. Raises as `async with` does if the cluster does not answer.
+
+        Without a block, a loss cancels no task. Use `on_lost`, `check()` or `locked=` to notice it, and call
+        `release()` in any case.
+        """
+        return await self._try_acquire(AsyncRenewer.of(self._store), blocking, timeout)
+
+    async def release(self) -> None:
+        """Release the lock. Raises LockLost if it was lost before, and RuntimeError if it was not acquired.
+
+        The release continues if the caller is cancelled.
+        """
+        await self._release_or_raise()
+
+    async def __aenter__(self) -> Self:
+        body = asyncio.current_task()
+        assert body is not None, "a coroutine runs in a task"
+        held = await self._acquire(AsyncRenewer.of(self._store), self._wait)
+        self._body, self._cancelling = body, body.cancelling()
+        self._cause: LockLost | None = None
+        self._renewer.guard(held, partial(self._stop, held))
+        return self
+
+    def _stop(self, held: HeldKey) -> None:
+        if self._body is not None:
+            self._cause = self._lost(held, ", and the block was cancelled")
+            self._body.cancel()
+        super()._stop(held)
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        body, self._body = self._body, None
+        if body is None:
+            return
+        cause = self._cause
+        is_only_cause = cause is not None and body.uncancel() <= self._cancelling
+        lost = None if self._held is None else await self._release(" before the block ended")
+        if cause is not None and is_only_cause and kind is asyncio.CancelledError:
+            raise cause from error
+        end_block(cause or lost, error)
+
+
+class AsyncKept(KeptKey):
+    """A key that exists while an `async with` block runs, such as the address of a service.
+
+        async with client.keep("api/h1", "10.0.0.1:80", ttl=10):
+            await server.serve_forever()
+
+    It is created again after an outage. If this process dies, the key ends after its time to live.
+    """
+
+    async def __aenter__(self) -> Self:
+        await self._begin(AsyncRenewer.of(self._store))
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        if (keeping := self._let_go()) is not None:
+            await keeping.renewer.finish(partial(_end, keeping))
+
+
+async def _end(keeping: EphemeralKey) -> None:
+    if isinstance(task := keeping.restoring, asyncio.Task) and not task.done():
+        task.cancel()
+        await asyncio.wait({task})
+    await keeping.end()

@@ -1,0 +1,225 @@
+"""Keeps a copy of the keys that begin with a prefix: reads them, then follows their changes, over any network."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Awaitable, Callable
+from threading import RLock
+from typing import Final
+
+from raftnode.client.arguments import Duration, Text, check_callback, check_seconds
+from raftnode.client.backoff import Backoff
+from raftnode.client.deadline import Deadline
+from raftnode.client.errors import ClientClosed, ClientError, NotAllowed, NotDone
+from raftnode.client.stats import log
+from raftnode.client.store import Store
+from raftnode.client.sync import WakeEvent
+from raftnode.wire import kv
+
+RELOAD_BACKOFF_S: Final = (0.05, 2.0)
+"""How long to wait before all keys are read again: the first time, and at most."""
+
+REVISION_POLL_S: Final = 1.0
+"""How often to look for a revision that is not written yet."""
+
+OnChange = Callable[[kv.Change], object]
+
+
+class WatchCache:
+    """The keys as they were at `revision`.
+
+    Keys can change while the parts are read. So after each part, the changes since the last one are applied:
+
+        part 1 at revision 7   part 2 at revision 12
+        a b c d e              f g h              then the changes after revision 7 of the keys a to h
+
+    However many keys there are, the node only has to remember the changes that happen while one part is read.
+    """
+
+    def __init__(
+        self,
+        store: Store,
+        prefix: Text,
+        *,
+        timeout: Duration | None,
+        silence: Duration,
+        event: type[WakeEvent],
+        on_change: OnChange | None,
+    ) -> None:
+        """The copy is empty until `load()`. `timeout` is for each part that it reads.
+
+        `follow()` calls `on_change` for each change after the first read, and awaits its result if it can.
+        """
+        if timeout is not None:
+            check_seconds("timeout", timeout)
+        if on_change is not None:
+            check_callback("on_change", on_change, may_await=not store.blocks)
+        self.items: dict[bytes, bytes] = {}
+        self.revision = -1
+        """-1: nothing was read yet."""
+        self.lock = RLock()
+        """Held while `items` and `revision` change."""
+        self._store = store
+        self._timeout = timeout
+        self._changes = store.changes(prefix, silence)
+        self._event = event
+        self._waiting: list[WakeEvent] = []
+        self._failure: ClientError | None = None
+        self.on_change = on_change
+        self._unreported: deque[kv.Change] = deque()
+        """The changes that were applied, by any caller, and not given to `on_change` yet."""
+
+    @property
+    def failure(self) -> ClientError | None:
+        """Why the copy does not follow the changes now; None: it does."""
+        if self._changes.is_stopped:
+            return self.denial or ClientClosed("this mirror was closed")
+        if self._failure is None or (isinstance(self._failure, NotDone) and self._changes.is_waiting):
+            return self._changes.lag
+        return self._failure
+
+    @property
+    def denial(self) -> ClientError | None:
+        """Why the copy must not be read: the client was closed, or may no longer read these keys."""
+        return self._failure if isinstance(self._failure, ClientClosed | NotAllowed) else None
+
+    async def load(self) -> bool:
+        """Read all keys, and return True. Until that is done, the copy stays as it was."""
+        backoff = Backoff(*RELOAD_BACKOFF_S)
+        while (found := await self._read_all()) is None:
+            # Keys change faster than they can be read: reading again at once would make it worse.
+            await self._store.dispatcher.network.sleep(backoff.next_delay())
+        items, revision = found
+        with self.lock:
+            # A signal handler may have loaded it while this call was interrupted.
+            if revision > self.revision:
+                if self.on_change is not None and self.revision >= 0:
+                    self._unreported.extend(_differences(self.items, items, revision))
+                self.items, self.revision = items, revision
+            self._failure = None
+        return True
+
+    async def _read_all(self) -> tuple[dict[bytes, bytes], int] | None:
+        """Return all keys at one revision, and the revision; None: the node forgot changes before they were read."""
+        items: dict[bytes, bytes] = {}
+        parts = self._store.parts(self._changes.prefix, start=b"", limit=None, keys_only=False, timeout=self._timeout)
+        through = -1
+        while True:
+            part = await parts.next()
+            items.update((item.key, item.value) for item in part)
+            last = parts.part.found
+            assert last is not None, "a part was read"
+            if through < 0:
+                through = last.revision
+            while through < last.revision:
+                result = await self._read_changes(through, None)
+                if result.lost_before > through:
+                    return None
+                for change in result.changes:
+                    if not last.more or change.key <= part[-1].key:
+                        _apply(items, change)
+                through = max(through, result.through)
+            if not last.more:
+                return items, through
+
+    async def _read_changes(self, after: int, timeout: float | None) -> kv.ChangesResult:
+        return await self._store.read(kv.Changes(self._changes.prefix, after), kv.ChangesResult, timeout)
+
+    async def follow(self) -> None:
+        """Apply all changes until `stop()`, or until the client is closed.
+
+        After an error, the copy stays as it is, `failure` has the error, and another try follows.
+        """
+        backoff = Backoff(*RELOAD_BACKOFF_S)
+        while not self._changes.is_stopped and not isinstance(self._failure, ClientClosed):
+            try:
+                result = await self._changes.next(self.revision)
+                assert result is not None, "it waits for as long as it takes"
+                if not self._take(result):
+                    await self.load()
+                self._failure = None
+                backoff.reset()
+            except ClientError as error:
+                if self._changes.is_stopped:
+                    # The error only says that the copy was stopped. It can still be read.
+                    break
+                self._failure = error
+                await self._store.dispatcher.network.sleep(backoff.next_delay())
+            except BaseException:
+                self._failure = self._failure or ClientError("an internal error ended the copy")
+                raise
+            finally:
+                while self._waiting:
+                    self._waiting.pop().release()
+            await self._report()
+
+    async def _report(self) -> None:
+        """Call `on_change` for the changes that were applied. Log its exceptions, so that the copy continues."""
+        while self.on_change is not None and self._unreported and not self.is_stopped:
+            change = self._unreported.popleft()
+            try:
+                if isinstance(result := self.on_change(change), Awaitable):
+                    await result
+            except Exception:
+                log.exception("on_change of a mirror failed for the key %r", change.key)
+
+    def _take(self, result: kv.ChangesResult) -> bool:
+        """Apply changes that continue this copy. Return False if the node no longer knows some of them."""
+        with self.lock:
+            if result.lost_before > self.revision:
+                return False
+            for change in result.changes:
+                # Another caller may have applied the first of them.
+                if change.revision > self.revision:
+                    _apply(self.items, change)
+                    if self.on_change is not None:
+                        self._unreported.append(change)
+            self.revision = max(self.revision, result.through)
+        return True
+
+    async def reach(self, revision: int | None, deadline: Deadline) -> bool:
+        """Wait until the copy has all changes up to a revision, or up to now. Return whether it has by the deadline."""
+        if revision is None:
+            try:
+                revision = await self._changes.now(deadline)
+            except NotDone:
+                return False
+        while self.revision < revision and not deadline.passed and self.denial is None:
+            event = self._event()
+            self._waiting.append(event)
+            before = self.revision
+            try:
+                # If only other keys change, `follow()` learns the new revision only now and then.
+                self._take(await self._read_changes(before, deadline.remaining()))
+            except NotDone:
+                return self.revision >= revision
+            if self.revision == before:
+                # The store has not reached the revision yet.
+                await event.wait(deadline.capped(REVISION_POLL_S))
+        return self.revision >= revision
+
+    @property
+    def is_stopped(self) -> bool:
+        """Whether `stop()` was called."""
+        return self._changes.is_stopped
+
+    def could_have(self, key: bytes) -> bool:
+        """Return whether a key begins with the prefix of this copy."""
+        return key.startswith(self._changes.prefix)
+
+    def stop(self) -> None:
+        """End `follow()`, from any thread."""
+        self._changes.stop()
+
+
+def _differences(old: dict[bytes, bytes], new: dict[bytes, bytes], revision: int) -> list[kv.Change]:
+    """Return the changes that turn `old` into `new`, in the order of their keys."""
+    keys = sorted(key for key in old.keys() | new.keys() if old.get(key) != new.get(key))
+    return [kv.Change(revision, key, new.get(key)) for key in keys]
+
+
+def _apply(items: dict[bytes, bytes], change: kv.Change) -> None:
+    if change.value is None:
+        items.pop(change.key, None)
+    else:
+        items[change.key] = change.value

@@ -1,0 +1,264 @@
+"""The iterators that `list()` and `watch()` return. A watch can wait for a limited time, and can be stopped."""
+
+from __future__ import annotations
+
+import math
+from abc import abstractmethod
+from collections import deque
+from collections.abc import AsyncGenerator, Generator, Iterator
+from functools import partial
+from itertools import zip_longest
+from typing import Any, NamedTuple, Self, TypeVar
+
+from raftnode.client.arguments import Duration, check_seconds
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.blocking import ThreadEvent, run
+from raftnode.client.errors import ClientClosed, NotDone
+from raftnode.client.forks import forks
+from raftnode.client.keys.reading import Gap, ListPage, Paginator
+from raftnode.client.sync import SingleFlight
+from raftnode.client.watches.reader import WatchReader
+from raftnode.wire.kv import Change, KeyValue
+
+T = TypeVar("T")
+
+
+class Steps(Generator[T, None, None]):
+    """An iterator that can be used like a generator."""
+
+    @abstractmethod
+    def __next__(self) -> T: ...
+
+    @abstractmethod
+    def close(self) -> None: ...
+
+    def send(self, value: None) -> T:
+        """Return the next item."""
+        return next(self)
+
+    def throw(self, *error: Any) -> T:
+        """End the iteration, and raise the error."""
+        self.close()
+        return super().throw(*error)
+
+
+class AsyncSteps(AsyncGenerator[T, None]):
+    """An asynchronous iterator that can be used like a generator."""
+
+    @abstractmethod
+    async def __anext__(self) -> T: ...
+
+    @abstractmethod
+    async def aclose(self) -> None: ...
+
+    async def asend(self, value: None) -> T:
+        """Return the next item."""
+        return await anext(self)
+
+    async def athrow(self, *error: Any) -> T:
+        """End the iteration, and raise the error."""
+        await self.aclose()
+        return await super().athrow(*error)
+
+
+class Listing(Steps[KeyValue]):
+    """Keys in byte order, read in parts of a thousand, each at a later revision.
+
+    Threads that share a listing each get a part of the keys.
+
+    A watch that continues after `revision` misses no change of what was listed:
+
+        jobs = client.list("jobs/")
+        todo = {item.key: item.value for item in jobs}
+        for change in client.watch("jobs/", after=jobs.revision): ...
+    """
+
+    def __init__(self, parts: Paginator) -> None:
+        self._parts = parts
+        self._reading: SingleFlight[bool] = SingleFlight(ThreadEvent)
+        self._forks = forks()
+        self._is_closed = False
+
+    @property
+    def revision(self) -> int:
+        """The store's revision when the first part was read. If necessary, this reads the first part."""
+        while (revision := self._parts.part.first_revision) is None:
+            self._read(self._parts.part)
+        return revision
+
+    def __next__(self) -> KeyValue:
+        while not self._is_closed:
+            part = self._parts.part
+            # A loop, not next(): between next() and the return, an exception from a signal handler would lose a key.
+            for item in part.untaken:
+                return item
+            if part.is_last:
+                break
+            self._read(part)
+        raise StopIteration
+
+    def _read(self, part: ListPage) -> None:
+        """Read the part after `part`. If threads share the listing, one of them reads for all."""
+        if self._forks != forks():
+            # The thread that did this work exists only in the parent process.
+            self._reading, self._forks = SingleFlight(ThreadEvent), forks()
+        run(self._reading.do(partial(self._parts.follow, part), Deadline(math.inf)))
+
+    def close(self) -> None:
+        """End the iteration."""
+        self._is_closed = True
+
+
+class _Batch(NamedTuple):
+    """Changes and gaps that were received but not returned yet, and the revision that they lead to."""
+
+    events: deque[tuple[Change | Gap, int]]
+    """Each with the revision up to which nothing is missing once it was returned."""
+    revision: int | None
+
+
+class ChangeQueue:
+    """The changes and gaps of a watch, one by one, over any network."""
+
+    def __init__(self, changes: WatchReader, after: int | None, until: Deadline | None) -> None:
+        """The changes begin after revision `after`; None: at the first step. The watch ends at `until`."""
+        self.changes = changes
+        self._until = until
+        self._given = after
+        # Replaced in one step: an exception from a signal handler must not come between the changes and the revision.
+        self._page = _Batch(deque(), after)
+
+    @property
+    def revision(self) -> int | None:
+        """All changes up to this revision were returned; None: the watch has not begun."""
+        return self._given if self._page.events else self._page.revision
+
+    @property
+    def failure(self) -> NotDone | None:
+        """Why the watch may lack changes; None: it follows the store."""
+        return self.changes.lag or self.changes.failure
+
+    async def begin(self) -> None:
+        """Begin now, if the watch has not begun."""
+        if self._page.revision is None:
+            self._page = _Batch(deque(), await self.changes.now())
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether the watch is over. Raises NotDone if no node answered before it ended."""
+        if self.changes.is_stopped:
+            return True
+        if self._until is None or not self._until.passed:
+            return False
+        if self.changes.failure is not None:
+            raise self.changes.failure
+        return True
+
+    def take(self) -> Change | Gap | None:
+        """Return the next change or gap that has already arrived, if there is one."""
+        events = self._page.events
+        if not events or self.changes.is_stopped:
+            return None
+        try:
+            event, self._given = events.popleft()
+        except IndexError:
+            # Another thread took the last one.
+            return None
+        return event
+
+    async def find(self, timeout: float | None = None) -> bool:
+        """Wait until there is something to take, for `timeout` seconds at most, or until the watch has ended."""
+        deadline = self._until if timeout is None else Deadline(timeout)
+        if self._until is not None and deadline is not None:
+            deadline = deadline.capped(self._until.remaining())
+        while not self._page.events and not self.changes.is_stopped:
+            after = self._page.revision
+            try:
+                result = await self.changes.next(after, deadline)
+            except ClientClosed:
+                if self.changes.is_stopped:
+                    break
+                raise
+            if result is not None:
+                events: deque[tuple[Change | Gap, int]] = deque(_with_revisions(result.changes))
+                if after is not None and result.lost_before > after:
+                    events.appendleft((Gap(after, result.lost_before), result.lost_before))
+                self._given = after
+                self._page = _Batch(events, result.through if after is None else max(after, result.through))
+            if deadline is not None and deadline.passed:
+                break
+        return True
+
+
+def _with_revisions(changes: list[Change]) -> Iterator[tuple[Change, int]]:
+    """Give each change with the revision up to which nothing is missing after it: one revision may have several."""
+    for change, following in zip_longest(changes, changes[1:]):
+        is_last = following is None or following.revision != change.revision
+        yield change, change.revision if is_last else change.revision - 1
+
+
+class Watcher(Steps[Change | Gap]):
+    """Returns changes as they happen, oldest first, and a `Gap` for changes that the nodes no longer have.
+
+        with client.watch("jobs/") as changes:
+            for change in changes: ...
+
+    If its node fails, falls silent or falls behind, it continues at another node and misses nothing. Threads that share
+    a watch each get a part of the changes.
+    """
+
+    def __init__(self, events: ChangeQueue) -> None:
+        self._events = events
+        self._finding: SingleFlight[bool] = SingleFlight(ThreadEvent)
+        self._forks = forks()
+
+    @property
+    def revision(self) -> int | None:
+        """All changes up to this revision were returned: `watch(after=...)` continues there. None: not begun yet."""
+        return self._events.revision
+
+    @property
+    def failure(self) -> NotDone | None:
+        """Why the watch may lack changes, as of its last step; None: it follows the store."""
+        return self._events.failure
+
+    def __enter__(self) -> Self:
+        """Begin now instead of at the first step of the iteration."""
+        run(self._events.begin())
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.stop()
+
+    def __next__(self) -> Change | Gap:
+        while (event := self._events.take()) is None:
+            if self._events.has_ended:
+                raise StopIteration
+            self._find(None)
+        return event
+
+    def next(self, timeout: Duration | None = None) -> Change | Gap | None:
+        """Return the next change or gap, or None if there is none within `timeout` seconds. The watch goes on.
+
+        `timeout` must be longer than a round trip to a node.
+        """
+        if (event := self._events.take()) is None:
+            self._find(None if timeout is None else check_seconds("timeout", timeout))
+            event = self._events.take()
+        return event
+
+    def _find(self, timeout: float | None) -> None:
+        """Wait until there is something to take. If threads share the watch, one of them waits for all."""
+        if self._forks != forks():
+            # The thread that did this work exists only in the parent process.
+            self._finding, self._forks = SingleFlight(ThreadEvent), forks()
+        deadline = Deadline(math.inf if timeout is None else timeout)
+        run(self._finding.do(lambda: self._events.find(timeout), deadline))
+
+    def stop(self) -> None:
+        """End the watch and its iteration, from any thread or from a signal handler."""
+        self._events.changes.stop()
+
+    def close(self) -> None:
+        """End the watch and its iteration."""
+        self.stop()

@@ -1,0 +1,141 @@
+"""Notices that the node of a client's watches has fallen behind, and moves the watches to a better node.
+
+A node that gets no entries may look healthy, so only a comparison with other nodes shows its lag. Each check notes the
+highest commit index of all nodes as a goal. The node is behind if it has not applied that entry LAG_S later. The rule
+counts time, not entries, so it holds for any cause, and a node that keeps up with a busy cluster passes it.
+
+There is no thread or task for the checks. One watch at a time waits at its node for only LAG_CHECK_S, and the
+first watch that finds a check due does it for all. If that watch is no longer read, another takes over when
+its long poll ends.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Final
+
+from raftnode.client.connections.long_poll import LongPoll
+from raftnode.client.connections.membership import gets_entries
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.discovery import StatusAnswers, has_leader_and_majority
+from raftnode.client.dispatch.dispatcher import Dispatcher
+from raftnode.client.errors import NotDone
+from raftnode.client.keys.reading import LONG_POLL_S
+from raftnode.wire.client import GetStatus, NodeStatus
+
+LAG_CHECK_S: Final = 1.0
+"""How often the node is compared with the others."""
+
+LAG_S: Final = 2.0
+"""How long after another node it may apply an entry, and how long it may be without a leader."""
+
+NO_LEADER: Final = "no node that answers knows a leader"
+
+
+class LagMonitor:
+    """Checks the node at which the watches of one dispatcher wait. `warn` is called if they become stale."""
+
+    def __init__(self, dispatcher: Dispatcher, warn: Callable[[str], object] | None = None) -> None:
+        self.failure: NotDone | None = None
+        """Why the node has been stale for LAG_S, if there is no better node."""
+        self.is_cut_off = False
+        """Whether no node that answered the last check knows a leader."""
+        self._dispatcher = dispatcher
+        self._warn = warn
+        self._polls: set[LongPoll] = set()
+        self._check_at: float | None = None
+        """When the next check is due; None: no watch has begun."""
+        self._address = ""
+        """The node at which the watches waited after the last check."""
+        self._short_poll_ends_at = 0.0
+        self._goal = 0
+        """The index that the node must apply next."""
+        self._current_at: float | None = None
+        """When the node was last known to be current; None: it was never checked."""
+
+    @property
+    def behind_s(self) -> float:
+        """How long the node has lacked entries although there is a leader; 0: it has not, or there is a better node."""
+        if self.failure is None or self.is_cut_off or self._current_at is None:
+            return 0.0
+        return time.monotonic() - self._current_at
+
+    @contextmanager
+    def waiting(self, poll: LongPoll) -> Iterator[float]:
+        """Give the seconds that a long poll may wait. It is stopped if its node turns out to be stale."""
+        now = time.monotonic()
+        is_short = now >= self._short_poll_ends_at
+        if is_short:
+            self._short_poll_ends_at = now + LAG_CHECK_S
+        try:
+            self._polls.add(poll)
+            yield LAG_CHECK_S if is_short else LONG_POLL_S
+        finally:
+            self._polls.discard(poll)
+            if is_short:
+                self._short_poll_ends_at = 0.0
+
+    async def check(self, deadline: Deadline, poll: LongPoll) -> None:
+        """Compare the node with the others, if that is due. `poll` can stop the check. Raises ClientClosed."""
+        now, address = time.monotonic(), self._dispatcher.node
+        if address and address != self._address:
+            if self._address:
+                # Another call has left that node, but polls may still wait there.
+                self._stop_polls()
+            self._address = address
+        if self._check_at is None:
+            self._check_at = now + LAG_CHECK_S
+        if now < self._check_at or not address:
+            return
+        self._check_at = now + LAG_CHECK_S
+        own = await self._dispatcher.status_of(address, deadline, poll)
+        if own is None:
+            return
+
+        def enough(found: StatusAnswers) -> bool:
+            return has_leader_and_majority([own, *(answer.status for answer in found.answers.values())])
+
+        found = await self._dispatcher.ask_others(address, GetStatus(0), deadline, enough)
+        self._judge(address, own, {other: answer.status for other, answer in found.answers.items()}, now)
+
+    def _judge(self, address: str, own: NodeStatus, others: dict[str, NodeStatus], asked_at: float) -> None:
+        """Act on the statuses of one check."""
+
+        def rank(status: NodeStatus) -> tuple[bool, bool]:
+            return status.applied_index >= self._goal, gets_entries(status)
+
+        statuses = [own, *others.values()]
+        newest = max(status.commit_index for status in statuses)
+        self.is_cut_off = not any(status.leader_address for status in statuses)
+        if self._current_at is None or all(rank(own)):
+            self._goal, self._current_at, self.failure = newest, asked_at, None
+            return
+        if asked_at - self._current_at < LAG_S:
+            return
+        best = max(others, key=lambda other: (rank(others[other]), others[other].applied_index), default="")
+        if best and rank(others[best]) > rank(own):
+            self._current_at, self.failure = asked_at, None
+            self._dispatcher.network.guard.stats.repeats(f"{address} {_trouble(own)}; watching at {best} now")
+            self._dispatcher.start_at(best)
+            self._address = best
+            self._stop_polls()
+            return
+        reason = NO_LEADER if self.is_cut_off else f"{address} {_trouble(own)}, and no better node answers"
+        is_new = self.failure is None
+        self._goal, self.failure = newest, NotDone(reason)
+        if is_new:
+            self._stop_polls()
+            if self._warn is not None:
+                self._warn(f"watches and mirrors may be stale: {reason}")
+
+    def _stop_polls(self) -> None:
+        for poll in self._polls.copy():
+            poll.stop()
+
+
+def _trouble(status: NodeStatus) -> str:
+    if not status.leader_address:
+        return "knows no leader"
+    return "has a full disk" if status.storage_state == "full" else "has fallen behind"

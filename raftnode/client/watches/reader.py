@@ -1,0 +1,115 @@
+"""Reads the changes for a watch or a mirror, which must neither become stale silently nor report a needless gap."""
+
+from __future__ import annotations
+
+import math
+from typing import Final
+
+from raftnode.client.connections.long_poll import LongPoll
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.dispatcher import Dispatcher
+from raftnode.client.dispatch.fanout import Answers
+from raftnode.client.errors import ClientClosed, NotDone
+from raftnode.client.keys.reading import ANSWER_SLACK_S, ChangeReader, expect
+from raftnode.client.watches.lag import NO_LEADER, LagMonitor
+from raftnode.wire import kv
+from raftnode.wire.client import Consistency, Read, ReadResult
+
+GAP_S: Final = 1.0
+"""How long to wait for the other nodes before a gap is reported. Their answers may be large."""
+
+REBOOT_PAUSE_S: Final = 0.25
+"""How often to ask for changes that the running nodes have lost, while the other nodes may still start."""
+
+
+class WatchReader(ChangeReader):
+    """A `ChangeReader` that leaves a node that falls behind. All readers of a client share one `monitor`."""
+
+    def __init__(
+        self, dispatcher: Dispatcher, monitor: LagMonitor, prefix: bytes, timeout: float, silence: float
+    ) -> None:
+        super().__init__(dispatcher, prefix, timeout, silence)
+        self._monitor = monitor
+        self._node_poll = LongPoll(silence)
+        """The poll at the present node. The monitor stops it to move the watch."""
+        self._has_begun = False
+
+    @property
+    def lag(self) -> NotDone | None:
+        """Why changes may be missing although a node answers; None: that node is current."""
+        is_cut_off = self._monitor.is_cut_off or self._node_poll.is_cut_off
+        return self._monitor.failure or (NotDone(NO_LEADER) if is_cut_off else None)
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether a node has the request for changes."""
+        return self._node_poll.is_waiting
+
+    def stop(self) -> None:
+        """End the waiting call and all later calls with ClientClosed. Any thread or signal handler may call this."""
+        super().stop()
+        self._node_poll.stop()
+
+    async def next(self, after: int | None, deadline: Deadline | None = None) -> kv.ChangesResult | None:
+        """See `ChangeReader`. Also raises NotDone if the best node has been behind for `timeout` seconds."""
+        if after is None:
+            return await super().next(after, deadline)
+        result = await self._next_at_best_node(after, deadline)
+        if result is None:
+            return None
+        if result.lost_before > after:
+            result = await self.close_gap(after, result, deadline)
+        if result.lost_before > after and self._has_begun and not await self._has_leader(deadline):
+            # After a reboot, a node that still has the changes may start later.
+            await self._dispatcher.network.sleep(min(REBOOT_PAUSE_S, self._limit(deadline).remaining()))
+            result = kv.ChangesResult([], after)
+        self._has_begun = True
+        if not result.changes and not result.lost_before and (behind_s := self._monitor.behind_s):
+            self.failure = self._monitor.failure
+            if self.failure is not None and behind_s >= self._timeout:
+                raise self.failure.copy()
+        return result
+
+    async def _next_at_best_node(self, after: int, deadline: Deadline | None) -> kv.ChangesResult | None:
+        while True:
+            if self._node_poll.is_stopped:
+                self._node_poll = LongPoll(self._node_poll.silence_s)
+            if self.is_stopped:
+                raise ClientClosed
+            poll = self._node_poll
+            try:
+                await self._monitor.check(self._limit(deadline), poll)
+                poll.is_cut_off = False
+                with self._monitor.waiting(poll) as wait_s:
+                    # A node that stays behind must be reported after the timeout.
+                    most_s = self._timeout if self._monitor.behind_s else math.inf
+                    return await self._wait(after, deadline, poll, min(wait_s, most_s))
+            except ClientClosed:
+                if not poll.is_stopped:
+                    raise
+
+    async def close_gap(self, after: int, gap: kv.ChangesResult, deadline: Deadline | None = None) -> kv.ChangesResult:
+        """Return the changes after `after` from the node that has lost the fewest. `gap` is one node's answer.
+
+        A node loses its changes when it restarts or installs a snapshot, so other nodes may still have them.
+        """
+
+        def results(found: Answers[ReadResult]) -> list[kv.ChangesResult]:
+            every = (expect(answer.result, kv.ChangesResult) for answer in found.answers.values())
+            return [result for result in every if result.through > after]
+
+        def enough(found: Answers[ReadResult]) -> bool:
+            return any(not result.lost_before for result in results(found))
+
+        request = Read(0, kv.encode(kv.Changes(self.prefix, after)), Consistency.LOCAL)
+        found = await self._dispatcher.ask_others("", request, self._limit(deadline), enough, GAP_S)
+        return min([gap, *results(found)], key=lambda result: result.lost_before)
+
+    async def _has_leader(self, deadline: Deadline | None) -> bool:
+        address = self._dispatcher.node
+        status = await self._dispatcher.status_of(address, self._limit(deadline)) if address else None
+        return status is not None and status.leader_address != ""
+
+    def _limit(self, deadline: Deadline | None) -> Deadline:
+        """Return the deadline for questions to other nodes. It also passes when the reader is stopped."""
+        return self._poll.deadline(math.inf if deadline is None else deadline.remaining() + ANSWER_SLACK_S)

@@ -1,0 +1,125 @@
+"""The failure detector of a connection, on a simulated clock."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from raftnode.client import ConnectionFailed
+from raftnode.client.connections.failure_detector import PROBES, FailureDetector, SlowTransfer
+from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.connections.long_poll import LongPoll
+from raftnode.client.connections.protocol import ClientProtocol
+from raftnode.client.deadline import Deadline
+from raftnode.wire.client import Read, ReadResult, StatusResult
+from raftnode.wire.frame import encode_frame
+from raftnode.wire.hello import PROTOCOL_VERSION, Receiving, Welcome
+from tests.support.fake_node import make_status
+
+
+class Conversation:
+    """An open connection whose requests allow 2 s of silence."""
+
+    def __init__(self) -> None:
+        self.now = 0.0
+        self.protocol = ClientProtocol(ClusterGuard("c1"), "n1:7001")
+        self.protocol.receive_data(encode_frame(Welcome(PROTOCOL_VERSION, "c1", 1, "", "n1", "0.3.0")))
+        self.detector = FailureDetector(self.protocol)
+        self.deadlines: dict[int, Deadline] = {}
+
+    def ask(self, timeout: float = 60.0) -> int:
+        number = self.protocol.send(Read(0, b""))
+        self.detector.on_request()
+        self.deadlines[number] = Deadline(timeout).patience(2.0)
+        return number
+
+    def receive(self, data: bytes, *, after: float) -> None:
+        self.now += after
+        self.detector.on_received(self.protocol.receive_data(data))
+
+    def waits(self, number: int, *, after: float = 0.0) -> bool:
+        self.now += after
+        deadline = self.deadlines[number]
+        return not deadline.passed or self.detector.extend(number, deadline)
+
+
+@pytest.fixture
+def talk(monkeypatch: pytest.MonkeyPatch) -> Conversation:
+    talk = Conversation()
+    for module in ("detector", "transport"):
+        monkeypatch.setattr(f"raftnode.client.{module}.time", SimpleNamespace(monotonic=lambda: talk.now))
+    return talk
+
+
+def pieces_of_a_large_answer(number: int) -> list[bytes]:
+    frame = encode_frame(ReadResult(number, 1, bytes(100_000)))
+    return [frame[start : start + 10_000] for start in range(0, 100_000, 10_000)]
+
+
+@pytest.mark.parametrize("sign", ["answer", "report", "sending"])
+def test_a_request_waits_while_a_transfer_moves_and_ends_after_its_silence(talk: Conversation, sign: str) -> None:
+    number, later = talk.ask(), talk.ask()
+    talk.receive(encode_frame(ReadResult(later, 1, b"")), after=0.0)
+    for piece in pieces_of_a_large_answer(number):
+        assert talk.waits(number, after=1.5)
+        if sign == "sending":
+            talk.detector.on_progress()
+        else:
+            talk.receive(piece if sign == "answer" else encode_frame(Receiving()), after=0.0)
+    assert talk.waits(number, after=1.9)
+    assert not talk.waits(number, after=0.2)
+
+
+def test_the_callers_timeout_ends_a_transfer(talk: Conversation) -> None:
+    number = talk.ask(timeout=5.0)
+    for piece in pieces_of_a_large_answer(number)[:4]:
+        talk.receive(piece, after=1.2)
+        assert talk.waits(number)
+    assert not talk.waits(number, after=0.3)
+    assert isinstance(talk.detector.failure(talk.deadlines[number]), SlowTransfer)
+
+
+def test_only_answers_to_earlier_requests_extend_a_wait(talk: Conversation) -> None:
+    ignored, *answered, last = (talk.ask() for _ in range(5))
+    for number in answered:
+        talk.receive(encode_frame(ReadResult(number, 1, b"")), after=1.5)
+        assert talk.waits(last)
+    assert not talk.waits(ignored)
+
+
+def test_a_connection_is_dead_if_it_is_silent_through_several_short_timeouts(talk: Conversation) -> None:
+    talk.now += 100.0
+    verdicts = []
+    for _ in range(3):
+        number = talk.ask()
+        talk.now += 0.4
+        talk.protocol.forget(number)
+        verdicts.append(talk.detector.is_dead(0.0))
+    assert verdicts == [False, False, True]
+
+
+def test_a_long_poll_stays_while_its_answer_holds_up_the_probe(talk: Conversation) -> None:
+    number = talk.ask()
+    talk.detector.add_poll(LongPoll(3.0))
+    for piece in pieces_of_a_large_answer(number):
+        talk.receive(piece, after=1.0)
+        talk.detector.probe()
+    for _ in range(PROBES - 1):
+        talk.now += 1.0
+        talk.detector.probe()
+    talk.now += 1.0
+    with pytest.raises(ConnectionFailed, match="no sign of life"):
+        talk.detector.probe()
+
+
+def test_a_status_that_arrives_in_pieces_does_not_keep_a_poll_at_a_node_without_a_leader(talk: Conversation) -> None:
+    """Only the first piece of the first status counts as a sign of life."""
+    number = talk.ask()
+    talk.detector.add_poll(LongPoll(3.0))
+    talk.now += 1.0
+    for probe in range(1, PROBES + 2):
+        talk.detector.probe()
+        status = encode_frame(StatusResult(number + probe, make_status(1, [])))
+        talk.receive(status[:10], after=0.5)
+        talk.receive(status[10:], after=0.5)
+    with pytest.raises(ConnectionFailed, match="known no leader"):
+        talk.detector.probe()
