@@ -16,7 +16,7 @@ from raftnode.config.streams import write_all
 from raftnode.config.values import rfc3339
 from raftnode.core.errors import InvariantError, StorageError
 from raftnode.machine.errors import MachineFailed
-from raftnode.replica.audit import Repeats
+from raftnode.replica.reporting.audit import RateLimiter
 from raftnode.storage.filesystem import NoSpaceError, OpenFilesError
 from raftnode.storage.presence import DataDirLost
 from raftnode.wire.client import EventRecord
@@ -176,7 +176,7 @@ class RepeatedLog:
 
     def __init__(self, log: LogWriter, clock: Callable[[], float]) -> None:
         self._log = log
-        self._repeats: Repeats[tuple[str, str, tuple[str, str]]] = Repeats(clock)
+        self._repeats: RateLimiter[tuple[str, str, tuple[str, str]]] = RateLimiter(clock)
 
     def line(self, level: str, event: str, remote: str, kind: tuple[str, str], **fields: object) -> None:
         """Write a line, unless it is held back. `remote` is the address that caused it; empty: none did.

@@ -64,7 +64,7 @@ class HostedReplica(Protocol):
     def peer_unreachable(self, peer: int, reason: str, code: str = "") -> None: ...
     def dial_refused(self, refusal: Rejected) -> None: ...
     def turn(self) -> float: ...
-    def keep_followers(self) -> None: ...
+    def send_due_heartbeats(self) -> None: ...
     def count(self, name: str) -> None: ...
     def begin_shutdown(self) -> None: ...
     @property
@@ -272,7 +272,7 @@ class Runtime:
             self._arm_timer(min(delay, CHECK_SECONDS))
 
     def _keep_followers(self) -> None:
-        self._replica.keep_followers()
+        self._replica.send_due_heartbeats()
 
     def _end_turn(self) -> None:
         self.flush()
@@ -445,7 +445,7 @@ class Runtime:
         for request in requests:
             if has_place or self._may_ask(connection, request):
                 replica.receive_client(connection, request)
-        replica.keep_followers()
+        replica.send_due_heartbeats()
         if not self._turn_soon:
             self._schedule_turn()
 

@@ -11,7 +11,7 @@ from raftnode.daemon.listener import listen_addresses
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.loop import Runtime
 from raftnode.daemon.tls_files import TlsFiles
-from raftnode.replica.members import Directory
+from raftnode.replica.membership.address_book import AddressBook
 from raftnode.wire.address import same_address
 
 RETRY_SECONDS: Final = 2.0
@@ -30,7 +30,7 @@ class NewAddress:
     """
 
     def __init__(
-        self, runtime: Runtime, directory: Directory, tls_files: TlsFiles, listen: str, log: LogWriter
+        self, runtime: Runtime, directory: AddressBook, tls_files: TlsFiles, listen: str, log: LogWriter
     ) -> None:
         self._runtime, self._directory, self._tls_files, self._log = runtime, directory, tls_files, log
         self._listening = [listen]

@@ -17,9 +17,9 @@ CONNECTIONS_AT_ONCE: Final = 64
 class Output:
     """The connections that have frames to write."""
 
-    def __init__(self, keep_followers: Callable[[], None]) -> None:
-        """`keep_followers` sends the heartbeats that become due during a long `flush()`."""
-        self._keep_followers = keep_followers
+    def __init__(self, send_due_heartbeats: Callable[[], None]) -> None:
+        """`send_due_heartbeats` sends the heartbeats that become due during a long `flush()`."""
+        self._keep_followers = send_due_heartbeats
         self._waiting: list[FramedConnection] = []
         self.add: Callable[[FramedConnection], None] = self._waiting.append
 

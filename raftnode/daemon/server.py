@@ -36,9 +36,9 @@ from raftnode.daemon.start_check import open_security, own_address
 from raftnode.daemon.startup import check_machine, keep_past, log_start, open_events, open_storage
 from raftnode.daemon.tls_files import TlsFiles
 from raftnode.daemon.tls_watch import TlsWatch
-from raftnode.replica.events import EventValue
 from raftnode.replica.process import Process
 from raftnode.replica.replica import Replica
+from raftnode.replica.reporting.events import EventValue
 from raftnode.storage.data_dir import DataDir, DataDirError
 from raftnode.storage.format import data_dir_problem
 from raftnode.storage.moves import read_moves

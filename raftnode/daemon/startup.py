@@ -11,7 +11,7 @@ from raftnode.core.errors import StorageError
 from raftnode.daemon.freeing import FreeingFilesystem
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.start_check import no_data
-from raftnode.replica.events import EVENTS_PER_BOOT, EventLog
+from raftnode.replica.reporting.events import EVENTS_PER_BOOT, EventLog
 from raftnode.storage.data_dir import DataDir, DataDirError
 from raftnode.storage.event_files import EventFiles
 from raftnode.storage.filesystem import RealFilesystem

@@ -14,8 +14,8 @@ from raftnode.config.values import rfc3339
 from raftnode.core.errors import StorageError
 from raftnode.daemon.security import OFF, REQUIRED, Security
 from raftnode.daemon.tls_files import CERTIFICATE, TlsFiles, UnusableFiles, is_inherited
-from raftnode.replica.audit import Repeats
-from raftnode.replica.events import EventValue
+from raftnode.replica.reporting.audit import RateLimiter
+from raftnode.replica.reporting.events import EventValue
 from raftnode.wire.tls import CA_FILE, Certificate, Credentials, TlsError
 
 LOOK_SECONDS: Final = 5.0
@@ -57,7 +57,7 @@ class TlsWatch:
         self._warned: dict[Certificate, int] = {}
         self._useless: set[str] = set()
         """The revocations without effect that were reported."""
-        self._told: Repeats[tuple[str, str]] = Repeats(clock, REPEAT_SECONDS)
+        self._told: RateLimiter[tuple[str, str]] = RateLimiter(clock, REPEAT_SECONDS)
         self._looks = 0
 
     @property

@@ -225,7 +225,7 @@ class NodeThread:
     def attach(self, runtime: Runtime, replica: Replica, on_settings: Callable[[NodeSettings], None]) -> SettingsSource:
         assert isinstance(runtime, LocalRuntime)
         self._runtime, self._replica = runtime, replica
-        self._adapter.keep_alive = replica.keep_followers
+        self._adapter.keep_alive = replica.send_due_heartbeats
         self._opened.callback(runtime.close_port)
         runtime.after_turn = self._after_turn
         # The other half of the descriptors is the program's.

@@ -2,7 +2,7 @@
 
 Everything that arrives is queued. One turn (`replica.py`) handles it in the order that durability requires:
 
-    messages of peers           peers.py, snapshots.py
+    messages of peers           peers.py, scheduler.py
     requests of clients         requests/router.py, after access.py has checked their rights
     the core                    raftnode/core
     messages without promises   are sent now
@@ -13,19 +13,19 @@ Everything that arrives is queued. One turn (`replica.py`) handles it in the ord
 
 A leader applies and answers before the fsync, if the committed entries are on its disk already.
 
-A request that cannot be answered at once waits as a ticket (requests/tickets.py), unless it is a write or a read.
+A request that cannot be answered at once waits as a ticket (requests/pending.py), unless it is a write or a read.
 
-The parts share one `Home` (`part.py`). They reach the outside world only through `Transport` (`part.py`), `Process`
-(`process.py`) and the storage. These parts are not in the list above:
+The parts share one `ReplicaContext` (`component.py`). They reach the outside world only through `Transport`
+(`component.py`), `Process` (`process.py`) and the storage. These parts are not in the list above:
 
-    who may connect             admission.py, removals.py, reach.py
-    members and addresses       members.py, membership.py, member_plan.py
-    who can store an entry      evidence.py: the leader's failure detector
-    who leads next              succession.py: leadership transfer; shutdown.py
+    who may connect             admission.py, removals.py, connectivity.py
+    members and addresses       address_book.py, applied_config.py, conf_change.py
+    who can store an entry      failure_detector.py: the leader's failure detector
+    who leads next              leadership_transfer.py: leadership transfer; shutdown.py
     damaged files               scrubbing.py finds them, healing.py replaces them
     flow control of writes      requests/writes.py, inflight.py
     watches and locks           requests/polls.py, lock_queues.py
-    long turns                  pauses.py
+    long turns                  stalls.py
     keys that expire            requests/expiry.py, cluster_clock.py
     members of older versions   levels.py
     reports to operators        status.py, events.py, audit.py, outages.py

@@ -14,8 +14,8 @@ from raftnode.config.advice import Advice, raftctl, render
 from raftnode.core.types import EntryKind
 from raftnode.machine.protocol import CommandRefused, KeyedMachine
 from raftnode.machine.sessions.machine import NO_SESSION, SessionMachine
-from raftnode.replica.audit import ADMIN_REQUESTS, Audit
-from raftnode.replica.part import Home, Part
+from raftnode.replica.component import Component, ReplicaContext
+from raftnode.replica.reporting.audit import ADMIN_REQUESTS, Audit
 from raftnode.replica.requests.replies import Replies, refusal
 from raftnode.wire import client as wire
 from raftnode.wire.client import AnyRequest, ErrorCode, EventRecord, Failed
@@ -50,10 +50,10 @@ _MEANINGS: Final = {
 """What the recommended roles allow."""
 
 
-class Access(Part):
+class Access(Component):
     """Checks the requests of callers that have a name. A refused request is answered and has no effect."""
 
-    def __init__(self, home: Home, *, machine: SessionMachine, replies: Replies, audit: Audit) -> None:
+    def __init__(self, home: ReplicaContext, *, machine: SessionMachine, replies: Replies, audit: Audit) -> None:
         super().__init__(home)
         self._machine = machine
         self._keyed = machine.inner if isinstance(machine.inner, KeyedMachine) else None

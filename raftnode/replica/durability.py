@@ -9,13 +9,13 @@ does not wait.
 
 What could lose an acknowledged write, and what prevents it:
 
-- A follower acknowledges an entry and loses power. Responses wait until after the fsync, and `may_leave()` checks each
+- A follower acknowledges an entry and loses power. Responses wait until after the fsync, and `is_durable()` checks each
   against the log's stable index.
 - A leader sends entries before its own fsync (thesis 10.2.1), and loses power. The core counts the leader toward a
   quorum only up to its stable index, so a committed entry is on a majority of disks.
 - A node forgets its term or its vote in a crash, and votes or leads twice in one term. No message of a term is sent
   before `hard_state_durable`.
-- A later leader replaces entries in the same turn in which they were accepted. `may_leave()` drops the
+- A later leader replaces entries in the same turn in which they were accepted. `is_durable()` drops the
   acknowledgement for the earlier term.
 - The disk is full. The node goes on, but promises nothing new: it can lead, follow and serve reads, but it takes no
   writes and acknowledges only entries that are on disk.
@@ -30,8 +30,8 @@ from msgspec.structs import replace
 from raftnode.core.causes import RoleCause, RoleReason
 from raftnode.core.messages import AppendEntriesResponse
 from raftnode.core.types import HardState
-from raftnode.replica.part import Home, Part
-from raftnode.replica.pauses import Pauses
+from raftnode.replica.component import Component, ReplicaContext
+from raftnode.replica.stalls import StallDetector
 from raftnode.storage.filesystem import NoSpaceError
 from raftnode.storage.wal import LogFullError, Wal
 from raftnode.wire.details import Durations
@@ -50,11 +50,16 @@ WATERMARK_SECONDS: Final = 1.0
 """How old the log's watermark may be while the log or the commit index moves."""
 
 
-class Durability(Part):
+class Durability(Component):
     """Writes one node's log."""
 
     def __init__(
-        self, home: Home, *, storage: Wal, pauses: Pauses, keep_level: Callable[[int], None] = lambda level: None
+        self,
+        home: ReplicaContext,
+        *,
+        storage: Wal,
+        pauses: StallDetector,
+        keep_level: Callable[[int], None] = lambda level: None,
     ) -> None:
         """`keep_level` is `DataDir.raise_level()`."""
         super().__init__(home)
@@ -188,7 +193,7 @@ class Durability(Part):
             self._note_room("" if self._storage.has_room() else "no space is left on its disk")
         return self._reason
 
-    def admit_full(self, response: PeerResponse) -> PeerResponse:
+    def cap_ack_to_stable(self, response: PeerResponse) -> PeerResponse:
         """Return `response`. If the disk is full, it acknowledges only entries on disk, and gives the reason.
 
         Without it, a node with a full disk would be silent, and its leader could not tell it from a dead node.
@@ -198,7 +203,7 @@ class Durability(Part):
         has = min(response.last_log_index, self._storage.stable_index) if response.success else response.last_log_index
         return replace(response, last_log_index=has, cannot_store=reason)
 
-    def may_leave(self, response: PeerResponse) -> bool:
+    def is_durable(self, response: PeerResponse) -> bool:
         """Return whether everything that `response` promises is on the disk. A node with a full disk promises no vote.
 
         A later request in the same turn may have replaced the entries. Only a leader of a later term does this, so no

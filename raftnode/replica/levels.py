@@ -26,9 +26,9 @@ from raftnode.core.messages import AppendEntriesRequest
 from raftnode.core.types import FEATURE_LEVEL, EntryKind, LogEntry, NodeId
 from raftnode.machine.protocol import LevelNeeded
 from raftnode.machine.sessions.machine import SessionMachine
-from raftnode.replica.admission import Admission
+from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.durability import Durability
-from raftnode.replica.part import Home, Part
+from raftnode.replica.membership.admission import Admission
 from raftnode.wire.calls import EXACT_LEVEL
 from raftnode.wire.codes import Refusal
 from raftnode.wire.entries import LevelEntry, decode_level
@@ -42,12 +42,12 @@ _LEVEL: Final = EntryKind.LEVEL
 _kind_of: Final = attrgetter("kind")
 
 
-class Levels(Part):
+class Levels(Component):
     """Raises the feature level, and knows which levels the members know."""
 
     def __init__(
         self,
-        home: Home,
+        home: ReplicaContext,
         *,
         machine: SessionMachine,
         admission: Admission,

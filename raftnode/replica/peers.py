@@ -14,12 +14,12 @@ from raftnode.core.messages import (
     TimeoutNowRequest,
 )
 from raftnode.core.types import NodeId
-from raftnode.replica.audit import Refusals
+from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.durability import Durability
+from raftnode.replica.leadership.connectivity import Connectivity
 from raftnode.replica.levels import Levels
-from raftnode.replica.part import Home, Part
-from raftnode.replica.reach import Reach
-from raftnode.replica.snapshots import Snapshots
+from raftnode.replica.reporting.audit import Refusals
+from raftnode.replica.snapshots.scheduler import Snapshots
 from raftnode.wire.peer import PeerMessage, PeerResponse
 
 REFUSED: Final = "peer_messages_refused"
@@ -27,7 +27,7 @@ REFUSED: Final = "peer_messages_refused"
 _OF_LEADERS: Final = frozenset({AppendEntriesRequest, InstallSnapshotRequest, TimeoutNowRequest})
 
 
-class Peers(Part):
+class Peers(Component):
     """Handles what peers send. `heard` has the time of each peer's last message, in any term and role.
 
     While this node follows a peer, only that peer's messages as a leader count. If it has stepped down and asks for
@@ -36,11 +36,11 @@ class Peers(Part):
 
     def __init__(
         self,
-        home: Home,
+        home: ReplicaContext,
         *,
         durability: Durability,
         snapshots: Snapshots,
-        reach: Reach,
+        reach: Connectivity,
         levels: Levels,
         refusals: Refusals,
         heard: MutableMapping[NodeId, float],

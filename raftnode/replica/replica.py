@@ -18,28 +18,28 @@ from raftnode.core.ready import Ready
 from raftnode.core.storage import data_bytes
 from raftnode.core.types import EntryKind, LogEntry, NodeId, NodeRole
 from raftnode.machine.sessions.machine import SessionMachine
-from raftnode.replica.admission import Admission
-from raftnode.replica.audit import Refusals
+from raftnode.replica.component import ReplicaContext, Transport
 from raftnode.replica.durability import Durability
-from raftnode.replica.events import EventLog
-from raftnode.replica.evidence import Evidence
-from raftnode.replica.healing import Healer
+from raftnode.replica.leadership.connectivity import Connectivity
+from raftnode.replica.leadership.failure_detector import FailureDetector
+from raftnode.replica.leadership.leadership_transfer import AutoTransfer, TransfereePicker, Transfers
 from raftnode.replica.levels import Levels
-from raftnode.replica.members import Directory
-from raftnode.replica.membership import AppliedMembers, Relocation
-from raftnode.replica.outages import QuorumWatch, Vacancy, WriteWatch
-from raftnode.replica.part import Home, Transport
-from raftnode.replica.pauses import Heartbeats, Pauses
+from raftnode.replica.membership.address_book import AddressBook
+from raftnode.replica.membership.admission import Admission
+from raftnode.replica.membership.applied_config import AddressUpdater, AppliedMembers
+from raftnode.replica.membership.removals import Removals
 from raftnode.replica.peers import Peers
 from raftnode.replica.process import Process
-from raftnode.replica.reach import Reach
-from raftnode.replica.removals import Removals
+from raftnode.replica.reporting.audit import Refusals
+from raftnode.replica.reporting.events import EventLog
+from raftnode.replica.reporting.outages import FailoverTimer, QuorumWatch, WriteWatch
+from raftnode.replica.reporting.status import StatusReport
 from raftnode.replica.requests.router import Router
-from raftnode.replica.scrubbing import Scrubber
 from raftnode.replica.shutdown import Shutdown
-from raftnode.replica.snapshots import Snapshots
-from raftnode.replica.status import StatusReport
-from raftnode.replica.succession import Handover, Successors, Transfers
+from raftnode.replica.snapshots.healing import Healer
+from raftnode.replica.snapshots.scheduler import Snapshots
+from raftnode.replica.snapshots.scrubbing import Scrubber
+from raftnode.replica.stalls import Heartbeats, StallDetector
 from raftnode.replica.timers import Timers
 from raftnode.replica.transitions import Transitions
 from raftnode.storage.data_dir import DataDir, NodeIdentity
@@ -130,18 +130,20 @@ class Replica:
         self.admission = Admission(identity, data_dir.known_instances(), data_dir.remember_instance)
         self.node = RaftNode(core_config(identity, settings), storage, clock=clock, rng=rng)
         self._timers = Timers()
-        self.directory = Directory(identity, self.node, moves, partial(save_moves_if_room, data_dir))
-        home = Home(self.node, settings, clock, self.directory, events, self._timers, transport, self.counters)
-        self._pauses = Pauses(home, stood_still=process.paused_seconds)
+        self.directory = AddressBook(identity, self.node, moves, partial(save_moves_if_room, data_dir))
+        home = ReplicaContext(
+            self.node, settings, clock, self.directory, events, self._timers, transport, self.counters
+        )
+        self._pauses = StallDetector(home, stood_still=process.paused_seconds)
         self._heartbeats = Heartbeats(home)
-        self.keep_followers = self._heartbeats.repeat
+        self.send_due_heartbeats = self._heartbeats.repeat
         """Sends heartbeats if they are due. Call it during any other work that delays the next turn."""
         self._build_storage_parts(home, data_dir)
         self._build_peer_parts(home)
         self._build_client_parts(home, process, started_wall=wall_clock())
         self._build_role_parts(home)
 
-    def _build_storage_parts(self, home: Home, data_dir: DataDir) -> None:
+    def _build_storage_parts(self, home: ReplicaContext, data_dir: DataDir) -> None:
         """Build the parts that write the log and the snapshots, and that find and repair damage."""
         wal, store, machine = self._storage, self.snapshot_store, self.machine
         self.durability = Durability(home, storage=wal, pauses=self._pauses, keep_level=data_dir.raise_level)
@@ -154,17 +156,17 @@ class Replica:
         self._scrubber = Scrubber(home, wal=wal, store=store, snapshots=self.snapshots)
         self.healer = Healer(home, wal=wal, store=store, snapshots=self.snapshots, scrubber=self._scrubber)
 
-    def _build_peer_parts(self, home: Home) -> None:
+    def _build_peer_parts(self, home: ReplicaContext) -> None:
         """Build the parts that handle the messages of other members, and that track their health."""
-        self._reach = reach = Reach(home)
-        self._evidence = evidence = Evidence(
+        self._reach = reach = Connectivity(home)
+        self._failure_detector = failure_detector = FailureDetector(
             home, durability=self.durability, sent_to=self.snapshots.sent_to, connected=reach.connected
         )
         self._transfers = Transfers(home)
-        self.successors = Successors(home, evidence=evidence, reach=reach)
+        self.transferees = TransfereePicker(home, failure_detector=failure_detector, reach=reach)
         self._refusals = Refusals(home)
-        self._write_watch = WriteWatch(home, evidence=evidence, pauses=self._pauses)
-        self._vacancy = Vacancy(home, heard=self._heard, on_ready=self._write_watch.leader_ready)
+        self._write_watch = WriteWatch(home, failure_detector=failure_detector, pauses=self._pauses)
+        self._failover_timer = FailoverTimer(home, heard=self._heard, on_ready=self._write_watch.leader_ready)
         self._peers = Peers(
             home,
             durability=self.durability,
@@ -175,7 +177,7 @@ class Replica:
             heard=self._heard,
         )
 
-    def _build_client_parts(self, home: Home, process: Process, started_wall: float) -> None:
+    def _build_client_parts(self, home: ReplicaContext, process: Process, started_wall: float) -> None:
         """Build the parts that answer clients."""
         self.status = StatusReport(
             home,
@@ -199,33 +201,38 @@ class Replica:
             snapshots=self.snapshots,
             snapshot_store=self.snapshot_store,
             healer=self.healer,
-            evidence=self._evidence,
-            successors=self.successors,
+            failure_detector=self._failure_detector,
+            transferees=self.transferees,
             transfers=self._transfers,
         )
 
-    def _build_role_parts(self, home: Home) -> None:
+    def _build_role_parts(self, home: ReplicaContext) -> None:
         """Build the parts that react to a new role or leader, and that give up the leadership."""
-        durability, evidence, reach = self.durability, self._evidence, self._reach
-        requests, successors, transfers = self.requests, self.successors, self._transfers
-        handover = Handover(
-            home, durability=durability, reach=reach, evidence=evidence, successors=successors, transfers=transfers
+        durability, failure_detector, reach = self.durability, self._failure_detector, self._reach
+        requests, transferees, transfers = self.requests, self.transferees, self._transfers
+        handover = AutoTransfer(
+            home,
+            durability=durability,
+            reach=reach,
+            failure_detector=failure_detector,
+            transferees=transferees,
+            transfers=transfers,
         )
         durability.on_full = handover.disk_full
         transfers.before_begin = requests.expiry.flush_clock
-        self._quorum_watch = QuorumWatch(home, evidence=evidence, pauses=self._pauses)
+        self._quorum_watch = QuorumWatch(home, failure_detector=failure_detector, pauses=self._pauses)
         self._transitions = Transitions(
             home,
             requests=requests,
             snapshots=self.snapshots,
-            evidence=evidence,
+            failure_detector=failure_detector,
             reach=reach,
             handover=handover,
-            relocation=Relocation(home),
+            relocation=AddressUpdater(home),
             transfers=transfers,
             durability=durability,
             quorum_watch=self._quorum_watch,
-            vacancy=self._vacancy,
+            failover_timer=self._failover_timer,
             write_watch=self._write_watch,
             pauses=self._pauses,
         )
@@ -234,7 +241,7 @@ class Replica:
             requests=requests,
             snapshots=self.snapshots,
             healer=self.healer,
-            successors=successors,
+            transferees=transferees,
             transfers=transfers,
         )
 
@@ -325,7 +332,7 @@ class Replica:
             has_leader=self.node.leader_id is not None,
             has_snapshot=self._has_snapshot(),
         )
-        self._evidence.note_admission(hello.node_id, answer)
+        self._failure_detector.note_admission(hello.node_id, answer)
         if not self._removals.is_expected(hello.node_id, answer):
             self._refusals.note_admission(hello.node_id, answer, host)
         return answer
@@ -333,7 +340,7 @@ class Replica:
     def check_welcome(self, peer: NodeId, welcome: Welcome) -> Rejected | None:
         """Return why the node at `peer`'s address is not `peer`; None: it is."""
         refusal = self.admission.check_welcome(peer, welcome)
-        self._evidence.note_admission(peer, refusal)
+        self._failure_detector.note_admission(peer, refusal)
         self._refusals.note_admission(peer, refusal, self.directory.address_of(peer))
         if refusal is None:
             self.levels.welcomed(peer, welcome)
@@ -369,7 +376,7 @@ class Replica:
         Send the heartbeat on the connection that `peer` dialed, where it does not wait behind these requests.
         """
         self.snapshots.note_receiving(peer)
-        self._evidence.note_receiving(peer)
+        self._failure_detector.note_receiving(peer)
         return self._heartbeats.overtaking(peer)
 
     def peer_disconnected(self, peer: NodeId, *, is_alive: bool = False) -> None:
@@ -398,7 +405,7 @@ class Replica:
 
     def turn(self) -> float:
         """Do one batch of work. Return the seconds until the next turn at the latest; 0: there is more to do."""
-        may_judge = self._pauses.turn_begins()
+        timeouts_enabled = self._pauses.turn_begins()
         self._heartbeats.repeat()
         messages, self._peer_inbox = self._peer_inbox, []
         if messages:
@@ -408,46 +415,46 @@ class Replica:
             self.snapshots.busy = True
         if rest := self.requests.handle(inbox):
             self._client_inbox[:0] = rest
-        if may_judge and self._pauses.turn_at >= self._tick_at:
+        if timeouts_enabled and self._pauses.turn_at >= self._tick_at:
             self.node.tick(as_of=self._pauses.turn_at)
-        more = self._work_off_readies()
+        more = self._drain_ready()
         self._transitions.notice()
         self.requests.end_turn()
         now = self.clock()
         self._timers.expire(now)
-        if may_judge and not self._pauses.turn_is_long:
-            self._evidence.watch(now)
+        if timeouts_enabled and not self._pauses.turn_is_long:
+            self._failure_detector.watch(now)
         if self.snapshots.has_work:
             more = self.snapshots.advance_taking() or more
         self._tick_at = self.node.next_deadline()
         if more or self.requests.has_work or self._peer_inbox or self._client_inbox:
             return self._pauses.turn_ends(0.0)
         core_due = self._tick_at
-        if not may_judge:
+        if not timeouts_enabled:
             core_due = min(self._pauses.judges_at, self._heartbeats.due, self.node.next_send_deadline())
         due = min(core_due, self._timers.next_deadline())
         return self._pauses.turn_ends(max(0.0, due - self.clock()))
 
-    def _work_off_readies(self) -> bool:
+    def _drain_ready(self) -> bool:
         """Act on what the core wants. Return whether it wants more."""
         for _ in range(READIES_PER_TURN):
             ready = self.node.take_ready()
             if ready.is_empty() and not self._responses and not self.durability.wants_sync:
                 return False
-            if not self._act(ready):
+            if not self._handle_ready(ready):
                 return False
             if len(ready.committed_entries) > APPLIED_AT_ONCE and self._pauses.turn_seconds > APPLYING_SECONDS:
                 # While a node applies a long log, it still has to answer a Hello in time.
                 break
         return True
 
-    def _act(self, ready: Ready) -> bool:
+    def _handle_ready(self, ready: Ready) -> bool:
         """Send, write, send: `durability.py` explains this order. Return whether the core may now have more to do."""
         send, durability = self._transport.send_request, self.durability
         requests: list[tuple[NodeId, PeerRequest]] = [*ready.vote_requests, *ready.pre_vote_requests]
         if ready.hard_state is not None:
             durability.save_hard_state(ready.hard_state)
-        appends = self._evidence.attach_faults(ready.messages)
+        appends = self._failure_detector.attach_faults(ready.messages)
         appends = self.levels.cut_at_unknown_level(appends)
 
         # A leader's entries promise nothing about its own disk, so they are sent before its fsync (thesis 10.2.1). So
@@ -477,9 +484,9 @@ class Replica:
                 send(peer, request)
         responses, self._responses = self._responses, []
         for peer, response in responses:
-            response = durability.admit_full(response)
+            response = durability.cap_ack_to_stable(response)
             # Entries that did not fit on the disk are not acknowledged. The sender repeats them.
-            if durability.may_leave(response):
+            if durability.is_durable(response):
                 self._transport.send_response(peer, response)
         if has_answers and not answers_first:
             self._answer(ready)
@@ -523,7 +530,7 @@ class Replica:
             self._heartbeats.repeat()
         snapshots.has_work = True
         self.node.advance_applied(last)
-        self._vacancy.entry_applied()
+        self._failover_timer.entry_applied()
         self.durability.note_progress()
 
     def _apply_part(self, entries: list[LogEntry]) -> None:

@@ -3,28 +3,28 @@
 from typing import Final
 
 from raftnode.core.types import NodeRole
-from raftnode.replica.healing import Healer
-from raftnode.replica.part import Home, Part
+from raftnode.replica.component import Component, ReplicaContext
+from raftnode.replica.leadership.leadership_transfer import BY_SHUTDOWN, TransfereePicker, Transfers
 from raftnode.replica.requests.router import Router
-from raftnode.replica.snapshots import Snapshots
-from raftnode.replica.succession import BY_SHUTDOWN, Successors, Transfers
+from raftnode.replica.snapshots.healing import Healer
+from raftnode.replica.snapshots.scheduler import Snapshots
 from raftnode.replica.timers import NEVER
 
 HEALING_SECONDS: Final = 20.0
 """How long a stop waits for damaged files to be healed. The systemd unit allows 30 s."""
 
 
-class Shutdown(Part):
+class Shutdown(Component):
     """Stops a node within the longest election timeout, unless it has to heal damaged files in order to start again."""
 
     def __init__(
         self,
-        home: Home,
+        home: ReplicaContext,
         *,
         requests: Router,
         snapshots: Snapshots,
         healer: Healer,
-        successors: Successors,
+        transferees: TransfereePicker,
         transfers: Transfers,
     ) -> None:
         super().__init__(home)
@@ -32,7 +32,7 @@ class Shutdown(Part):
         self._snapshots = snapshots
         self._healer = healer
         self._heals_until = float("-inf")
-        self._successors = successors
+        self._transferees = transferees
         self._transfers = transfers
         self._patience = home.settings.election_timeout_max
         self._alarm = home.timers.alarm(self._give_up)
@@ -58,7 +58,7 @@ class Shutdown(Part):
         self._hand_over()
 
     def _hand_over(self) -> None:
-        target = self._successors.best()
+        target = self._transferees.best()
         if target is not None:
             self._transfers.begin(target, BY_SHUTDOWN)
 
@@ -87,7 +87,7 @@ class Shutdown(Part):
             return False
         if self._clock() < self._heals_until and self._healer.damaged_files:
             return False
-        handing_over = self._node.role is NodeRole.LEADER and self._successors.best() is not None
+        handing_over = self._node.role is NodeRole.LEADER and self._transferees.best() is not None
         holds_messages = self._node.next_send_deadline() < NEVER
         return not (handing_over or holds_messages or self._transfers.under_way) or self._clock() >= self._deadline
 

@@ -1,6 +1,6 @@
 """One heap with all deadlines of a replica.
 
-Everything that waits has an `Alarm`, set to its earliest deadline. So a turn checks only one number to know whether
+Everything that waits has a `Timer`, set to its earliest deadline. So a turn checks only one number to know whether
 anything is due, however many requests, snapshots and retries wait.
 """
 
@@ -14,14 +14,14 @@ LENGTH_MIN: Final = 64
 """Replaced deadlines are removed when the heap exceeds this length plus twice its length after the last removal."""
 
 
-class Alarm:
-    """Calls `ring(now)` at its deadline, or earlier: `ring` must accept that nothing is due yet."""
+class Timer:
+    """Calls `callback(now)` at its deadline, or earlier: `callback` must accept that nothing is due yet."""
 
     __slots__ = ("_at", "_ring", "_timers")
 
-    def __init__(self, timers: "Timers", ring: Callable[[float], None]) -> None:
+    def __init__(self, timers: "Timers", callback: Callable[[float], None]) -> None:
         self._timers = timers
-        self._ring = ring
+        self._ring = callback
         self._at = NEVER
 
     def set(self, deadline: float) -> None:
@@ -35,11 +35,11 @@ class Alarm:
         return self._at == deadline
 
     def cancel(self) -> None:
-        """Never ring again, and release the objects that `ring` refers to."""
+        """Never ring again, and release the objects that `callback` refers to."""
         self._at = NEVER
         self._ring = _cancelled
 
-    def ring(self, now: float) -> None:
+    def callback(self, now: float) -> None:
         """Switch the alarm off, and call its function."""
         self._at = NEVER
         self._ring(now)
@@ -53,7 +53,7 @@ class Timers:
     """The alarms of one replica."""
 
     def __init__(self) -> None:
-        self._heap: list[tuple[float, int, Alarm]] = []
+        self._heap: list[tuple[float, int, Timer]] = []
         self._count = 0
         self._length_max = LENGTH_MIN
 
@@ -61,11 +61,11 @@ class Timers:
         """Return the length of the heap, which may include replaced deadlines."""
         return len(self._heap)
 
-    def alarm(self, ring: Callable[[float], None]) -> Alarm:
+    def alarm(self, callback: Callable[[float], None]) -> Timer:
         """Return a new alarm, which is off."""
-        return Alarm(self, ring)
+        return Timer(self, callback)
 
-    def push(self, deadline: float, alarm: Alarm) -> None:
+    def push(self, deadline: float, alarm: Timer) -> None:
         """Add a deadline. Alarms call this."""
         self._count += 1
         heap = self._heap
@@ -87,10 +87,10 @@ class Timers:
         heap = self._heap
         if not heap or heap[0][0] > now:
             return
-        due: list[tuple[float, Alarm]] = []
+        due: list[tuple[float, Timer]] = []
         while heap and heap[0][0] <= now:
             deadline, _, alarm = heapq.heappop(heap)
             due.append((deadline, alarm))
         for deadline, alarm in due:
             if alarm.is_set_to(deadline):
-                alarm.ring(now)
+                alarm.callback(now)

@@ -5,55 +5,55 @@ from typing import Final
 from raftnode.core.causes import RoleCause
 from raftnode.core.membership import Configuration
 from raftnode.core.types import NodeId, NodeRole
+from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.durability import Durability
-from raftnode.replica.events import EventValue
-from raftnode.replica.evidence import Evidence
-from raftnode.replica.members import DRAINED_PRIORITY, member_context
-from raftnode.replica.membership import Relocation
-from raftnode.replica.outages import QuorumWatch, Vacancy, WriteWatch
-from raftnode.replica.part import Home, Part
-from raftnode.replica.pauses import Pauses
-from raftnode.replica.reach import Reach
+from raftnode.replica.leadership.connectivity import Connectivity
+from raftnode.replica.leadership.failure_detector import FailureDetector
+from raftnode.replica.leadership.leadership_transfer import AutoTransfer, Transfers
+from raftnode.replica.membership.address_book import DRAINED_PRIORITY, member_context
+from raftnode.replica.membership.applied_config import AddressUpdater
+from raftnode.replica.reporting.events import EventValue
+from raftnode.replica.reporting.outages import FailoverTimer, QuorumWatch, WriteWatch
 from raftnode.replica.requests.router import Router
-from raftnode.replica.snapshots import Snapshots
-from raftnode.replica.succession import Handover, Transfers
+from raftnode.replica.snapshots.scheduler import Snapshots
+from raftnode.replica.stalls import StallDetector
 
 _CAMPAIGNS: Final = (NodeRole.PRE_CANDIDATE, NodeRole.CANDIDATE, NodeRole.LEADER)
 
 
-class Transitions(Part):
+class Transitions(Component):
     """Compares the core's state with that of the last turn, and adapts the parts that depend on it."""
 
     def __init__(
         self,
-        home: Home,
+        home: ReplicaContext,
         *,
         requests: Router,
         snapshots: Snapshots,
-        evidence: Evidence,
-        reach: Reach,
-        handover: Handover,
-        relocation: Relocation,
+        failure_detector: FailureDetector,
+        reach: Connectivity,
+        handover: AutoTransfer,
+        relocation: AddressUpdater,
         transfers: Transfers,
         durability: Durability,
         quorum_watch: QuorumWatch,
-        vacancy: Vacancy,
+        failover_timer: FailoverTimer,
         write_watch: WriteWatch,
-        pauses: Pauses,
+        pauses: StallDetector,
     ) -> None:
         """`settings.priority` is this node's priority in elections while it is not drained."""
         super().__init__(home)
         self._priority = home.settings.priority
         self._requests = requests
         self._snapshots = snapshots
-        self._evidence = evidence
+        self._failure_detector = failure_detector
         self._reach = reach
         self._handover = handover
         self._relocation = relocation
         self._transfers = transfers
         self._durability = durability
         self._quorum_watch = quorum_watch
-        self._vacancy = vacancy
+        self._failover_timer = failover_timer
         self._write_watch = write_watch
         self._pauses = pauses
         self._seen: tuple[NodeRole, int, NodeId | None] = (NodeRole.FOLLOWER, 0, None)
@@ -71,17 +71,17 @@ class Transitions(Part):
         if self._configuration is not node.configuration:
             self.members_changed()
         if (role, term) != (old_role, old_term):
-            self._evidence.forget()
+            self._failure_detector.forget()
         if role is not old_role:
             self._role_changed(old_role, role)
         if leader != old_leader:
             name_of = self._directory.name_of
             data: dict[str, EventValue] = {"from": name_of(old_leader), "to": name_of(leader)}
-            if (silent := self._vacancy.silence_of(old_leader)) is not None:
+            if (silent := self._failover_timer.silence_of(old_leader)) is not None:
                 data["silent_seconds"] = round(silent, 3)
             self._events.emit("leader.changed", term, **data)
             self._quorum_watch.leader_changed(old_leader)
-            self._vacancy.leader_changed(old_leader)
+            self._failover_timer.leader_changed(old_leader)
         self._seen = (role, term, leader)
 
     def _role_changed(self, was: NodeRole, now: NodeRole) -> None:

@@ -18,9 +18,9 @@ from raftnode.core.membership import make_configuration
 from raftnode.core.types import NodeId
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
-from raftnode.replica.events import EventLog
 from raftnode.replica.process import Process
 from raftnode.replica.replica import Replica
+from raftnode.replica.reporting.events import EventLog
 from raftnode.storage.data_dir import DataDir, format_data_dir
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.storage.wal import Wal

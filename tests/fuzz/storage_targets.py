@@ -14,7 +14,7 @@ from raftnode.core.errors import SerializationError, StorageError
 from raftnode.core.membership import decode_configuration
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
-from raftnode.replica.events import EventLog
+from raftnode.replica.reporting.events import EventLog
 from raftnode.storage.data_dir import DataDirError, format_data_dir
 from raftnode.storage.event_files import EventFiles
 from raftnode.storage.moves import FILE_NAME, Move, read_moves

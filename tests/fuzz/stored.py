@@ -9,9 +9,9 @@ from raftnode.core.membership import make_configuration
 from raftnode.core.types import EntryKind, HardState, LogEntry
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine, encode_open_session, encode_write
-from raftnode.replica.events import EventLog
 from raftnode.replica.process import Process
 from raftnode.replica.replica import Replica
+from raftnode.replica.reporting.events import EventLog
 from raftnode.storage import watermark
 from raftnode.storage.data_dir import DataDir, DataDirError, format_data_dir
 from raftnode.storage.inspect import DataDirReader

@@ -84,7 +84,7 @@ class FakeReplica:
     def dial_refused(self, refusal: Rejected) -> None:
         self.refusals.append(refusal)
 
-    def keep_followers(self) -> None:
+    def send_due_heartbeats(self) -> None:
         pass
 
     def turn(self) -> float:

@@ -14,24 +14,25 @@ from raftnode.core.membership import Configuration
 from raftnode.core.node import RaftNode
 from raftnode.core.status import PeerStatus, RaftStatus
 from raftnode.core.types import NodeId
-from raftnode.replica import access, admission, member_plan, transitions
+from raftnode.replica import access, transitions
 from raftnode.replica.access import Access
-from raftnode.replica.admission import Admission
 from raftnode.replica.durability import Durability
-from raftnode.replica.events import EventLog
-from raftnode.replica.evidence import UP, Evidence, Standing, Standings
+from raftnode.replica.leadership.connectivity import Connectivity
+from raftnode.replica.leadership.failure_detector import UP, FailureDetector, MemberHealth, Standings
+from raftnode.replica.leadership.leadership_transfer import AutoTransfer, TransfereePicker
 from raftnode.replica.levels import Levels
-from raftnode.replica.reach import Reach
+from raftnode.replica.membership import admission, conf_change
+from raftnode.replica.membership.admission import Admission
+from raftnode.replica.reporting.events import EventLog
 from raftnode.replica.requests import expiry
 from raftnode.replica.requests.expiry import Expiry
-from raftnode.replica.requests.held import Held, HeldRequests
 from raftnode.replica.requests.members import MemberRequests
+from raftnode.replica.requests.queued import PendingAdminRequest, PendingAdminRequests
 from raftnode.replica.requests.reads import LinearizableRequest, Reads
 from raftnode.replica.requests.replies import Replies
 from raftnode.replica.requests.router import Router
 from raftnode.replica.requests.snapshots import SnapshotFiles
-from raftnode.replica.requests.writes import EntryWaiters
-from raftnode.replica.succession import Handover, Successors
+from raftnode.replica.requests.writes import PendingProposals
 from raftnode.storage.wal import Wal
 from raftnode.wire.client import NOT_DONE, UNKNOWN, Answer, ChangeMembers, EventRecord, Failed, KeepAlive, Write
 from raftnode.wire.hello import Hello, Rejected, Welcome
@@ -221,39 +222,39 @@ def a_session_may_be_taken_while_it_is_opened(patch: Patch) -> None:
 
 
 @noticed_by(
-    "member_plan::test_a_removal_is_allowed_where_those_up_still_make_a_quorum",
-    "member_plan::test_a_voter_that_nobody_heard_from_may_not_cost_the_quorum",
+    "conf_change::test_a_removal_is_allowed_where_those_up_still_make_a_quorum",
+    "conf_change::test_a_voter_that_nobody_heard_from_may_not_cost_the_quorum",
     "replica_members::test_a_removal_that_would_lose_the_quorum_is_refused",
 )
 def every_voter_counts_as_up(patch: Patch) -> None:
     def tolerance(configuration: Configuration, up: set[NodeId]) -> Tolerance:
         return Tolerance(len(configuration.voters), len(configuration.voters))
 
-    patch.setattr(member_plan, "_tolerance", tolerance)
+    patch.setattr(conf_change, "_tolerance", tolerance)
 
 
 @noticed_by(
-    "member_plan::test_a_promotion_needs_a_learner_that_caught_up",
+    "conf_change::test_a_promotion_needs_a_learner_that_caught_up",
     "replica_members::test_a_learner_that_has_not_caught_up_is_not_promoted",
 )
 def a_learner_is_promoted_before_it_caught_up(patch: Patch) -> None:
-    patch.setattr(member_plan, "_require_caught_up", lambda *arguments: None)
+    patch.setattr(conf_change, "_require_caught_up", lambda *arguments: None)
 
 
 @noticed_by("replica_members::test_a_held_promotion_of_a_client_that_is_gone_is_not_made")
 def a_held_change_outlives_its_client(patch: Patch) -> None:
-    patch.setattr(HeldRequests, "forget", lambda self, client: None)
+    patch.setattr(PendingAdminRequests, "forget", lambda self, client: None)
 
 
 @noticed_by("replica_members::test_a_held_promotion_is_refused_at_its_deadline")
 def a_held_change_ignores_its_deadline(patch: Patch) -> None:
-    real = HeldRequests.take
+    real = PendingAdminRequests.take
 
     def take(
-        self: HeldRequests,
+        self: PendingAdminRequests,
         client: Hashable,
         request: ChangeMembers,
-        decider: Callable[[Held[ChangeMembers]], None],
+        decider: Callable[[PendingAdminRequest[ChangeMembers]], None],
         wait_s: float,
     ) -> None:
         real(self, client, request, decider, wait_s + 3600 if wait_s else wait_s)
@@ -262,14 +263,14 @@ def a_held_change_ignores_its_deadline(patch: Patch) -> None:
 
 
 @noticed_by(
-    "replica_evidence::test_a_voter_that_died_a_moment_ago_does_not_count",
-    "replica_evidence::test_a_transfer_to_a_voter_that_does_not_answer_is_refused_and_writes_go_on",
+    "replica_failure_detector::test_a_voter_that_died_a_moment_ago_does_not_count",
+    "replica_failure_detector::test_a_transfer_to_a_voter_that_does_not_answer_is_refused_and_writes_go_on",
 )
 def who_was_heard_from_before_the_request_counts(patch: Patch) -> None:
-    def standings(self: Evidence, question: object, awaited: object) -> Standings:
+    def standings(self: FailureDetector, question: object, awaited: object) -> Standings:
         return self.recent_standings()
 
-    replace(patch, Evidence.standings, standings)
+    replace(patch, FailureDetector.standings, standings)
 
 
 @noticed_by(
@@ -278,9 +279,9 @@ def who_was_heard_from_before_the_request_counts(patch: Patch) -> None:
     "replica_health::test_a_voter_that_answers_and_acknowledges_nothing_is_stuck",
 )
 def who_answers_is_up(patch: Patch) -> None:
-    real = Evidence._standing
+    real = FailureDetector._standing
 
-    def standing(self: Evidence, status: RaftStatus, peer: PeerStatus, answers: bool) -> Standing:
+    def standing(self: FailureDetector, status: RaftStatus, peer: PeerStatus, answers: bool) -> MemberHealth:
         return UP if answers else real(self, status, peer, answers)
 
     replace(patch, real, standing)
@@ -324,7 +325,7 @@ def what_did_not_happen_is_called_unknown(patch: Patch) -> None:
 
 @noticed_by("replica_writes::test_a_leader_that_steps_down_lets_no_writer_wait_for_long")
 def the_writers_of_a_deposed_leader_wait_to_the_end(patch: Patch) -> None:
-    replace(patch, EntryWaiters.cap_deadlines, lambda self, deadline: None)
+    replace(patch, PendingProposals.cap_deadlines, lambda self, deadline: None)
 
 
 @noticed_by("replica_members::test_a_dry_run_changes_nothing_and_says_what_would_be")
@@ -335,10 +336,10 @@ def a_dry_run_is_a_real_one(patch: Patch) -> None:
 
 @noticed_by("replica_members::test_the_successor_is_the_voter_that_is_the_furthest_along_and_up")
 def any_voter_is_named_as_the_successor(patch: Patch) -> None:
-    def first(self: Successors) -> NodeId | None:
+    def first(self: TransfereePicker) -> NodeId | None:
         return min(self._node.peers)
 
-    replace(patch, Successors.best, first)
+    replace(patch, TransfereePicker.best, first)
 
 
 @noticed_by("requests_shutdown::test_a_leader_hands_over_before_it_ends")
@@ -348,30 +349,30 @@ def a_stopping_leader_hands_over_to_nobody(patch: Patch) -> None:
 
 @noticed_by("replica_full::test_a_leader_hands_over_as_soon_as_its_disk_is_full")
 def a_leader_waits_for_room_before_it_hands_over(patch: Patch) -> None:
-    replace(patch, Handover.disk_full, lambda self: None)
+    replace(patch, AutoTransfer.disk_full, lambda self: None)
 
 
-@noticed_by("reach::test_a_leader_to_which_nobody_can_connect_hands_over")
+@noticed_by("connectivity::test_a_leader_to_which_nobody_can_connect_hands_over")
 def a_leader_ignores_that_nobody_can_connect_to_it(patch: Patch) -> None:
-    replace(patch, Handover.leadership_won, lambda self: None)
+    replace(patch, AutoTransfer.leadership_won, lambda self: None)
 
 
-@noticed_by("reach::test_a_restart_or_a_broken_connection_does_not_count")
+@noticed_by("connectivity::test_a_restart_or_a_broken_connection_does_not_count")
 def every_failure_to_connect_counts_at_once(patch: Patch) -> None:
-    def failed(self: Reach, peer: NodeId, reason: str, code: str = "") -> None:
+    def failed(self: Connectivity, peer: NodeId, reason: str, code: str = "") -> None:
         self.cannot_dial[peer], self.dial_codes[peer] = reason, code
 
-    replace(patch, Reach.failed, failed)
+    replace(patch, Connectivity.failed, failed)
 
 
-@noticed_by("reach::test_a_leader_goes_on_leading_where_nobody_is_better")
+@noticed_by("connectivity::test_a_leader_goes_on_leading_where_nobody_is_better")
 def a_node_that_cannot_connect_to_a_majority_may_lead(patch: Patch) -> None:
-    replace(patch, Reach.isolation_reason, lambda self, member: "")
+    replace(patch, Connectivity.isolation_reason, lambda self, member: "")
 
 
-@noticed_by("reach::test_a_leader_whose_attempts_fail_waits_longer_each_time")
+@noticed_by("connectivity::test_a_leader_whose_attempts_fail_waits_longer_each_time")
 def a_leader_tries_to_hand_over_again_at_once(patch: Patch) -> None:
-    replace(patch, Handover._pause_after, lambda self, now: None)
+    replace(patch, AutoTransfer._pause_after, lambda self, now: None)
 
 
 # Events, and snapshot files for clients.
@@ -400,7 +401,7 @@ def a_snapshot_that_was_read_is_kept_for_ever(patch: Patch) -> None:
 
 @noticed_by("replica_maintenance::test_a_drained_leader_hands_over_and_none_leads_after_a_restart_of_all")
 def a_drained_leader_goes_on_leading(patch: Patch) -> None:
-    patch.setattr(Handover, "_drained", False)
+    patch.setattr(AutoTransfer, "_drained", False)
 
 
 @noticed_by(
@@ -410,11 +411,11 @@ def a_drained_voter_never_leads(patch: Patch) -> None:
     patch.setattr(transitions, "DRAINED_PRIORITY", 0)
 
 
-@noticed_by("member_plan::test_all_drained_voters_can_be_stopped_at_the_same_time")
+@noticed_by("conf_change::test_all_drained_voters_can_be_stopped_at_the_same_time")
 def any_voter_may_be_drained(patch: Patch) -> None:
-    patch.setattr(member_plan, "drain_reason", lambda before, after, up: "")
+    patch.setattr(conf_change, "drain_reason", lambda before, after, up: "")
 
 
-@noticed_by("member_plan::test_an_address_is_changed_if_a_wrong_one_could_be_corrected")
+@noticed_by("conf_change::test_an_address_is_changed_if_a_wrong_one_could_be_corrected")
 def an_address_may_cost_the_quorum(patch: Patch) -> None:
-    patch.setattr(member_plan, "address_reason", lambda before, after, up, leader: "")
+    patch.setattr(conf_change, "address_reason", lambda before, after, up, leader: "")

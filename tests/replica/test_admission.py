@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from raftnode.core.membership import Configuration
-from raftnode.replica.admission import Admission
+from raftnode.replica.membership.admission import Admission
 from raftnode.storage.data_dir import NodeIdentity, public_instance
 from raftnode.storage.filesystem import NoSpaceError
 from raftnode.wire import client as wire

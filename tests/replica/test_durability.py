@@ -11,7 +11,7 @@ from raftnode.core.messages import (
 )
 from raftnode.core.types import HardState, LogEntry
 from raftnode.replica.durability import Durability
-from raftnode.replica.pauses import Pauses
+from raftnode.replica.stalls import StallDetector
 from raftnode.storage.wal import Wal
 from raftnode.wire.peer import PeerResponse
 from tests.replica.requests.parts import home_of
@@ -27,7 +27,7 @@ def half_written() -> tuple[Wal, Durability]:
     wal.append([LogEntry(2, 4, b"")])
     node = RaftNode(RaftConfig(node_id=1), wal)
     home = home_of(node)
-    return wal, Durability(home, storage=wal, pauses=Pauses(home, stood_still=lambda since: 0.0))
+    return wal, Durability(home, storage=wal, pauses=StallDetector(home, stood_still=lambda since: 0.0))
 
 
 @pytest.mark.parametrize(
@@ -45,9 +45,9 @@ def half_written() -> tuple[Wal, Durability]:
 def test_a_response_leaves_when_what_it_promises_is_durable(response: PeerResponse, at_once: bool) -> None:
     """An acknowledgement waits for its last entry, a refusal for nothing, a vote and a snapshot for all."""
     _, durability = half_written()
-    assert durability.may_leave(response) is at_once
+    assert durability.is_durable(response) is at_once
     assert durability.sync()
-    assert durability.may_leave(response)
+    assert durability.is_durable(response)
 
 
 def test_nothing_leaves_before_the_term_and_the_vote_are_durable() -> None:
@@ -55,10 +55,10 @@ def test_nothing_leaves_before_the_term_and_the_vote_are_durable() -> None:
     wal, durability = half_written()
     durability.save_hard_state(HardState(3, 1))
     assert not durability.hard_state_durable
-    assert not durability.may_leave(AppendEntriesResponse(3, False, 3))
+    assert not durability.is_durable(AppendEntriesResponse(3, False, 3))
     assert durability.sync()
     assert durability.hard_state_durable
-    assert durability.may_leave(RequestVoteResponse(3, True))
+    assert durability.is_durable(RequestVoteResponse(3, True))
     durability.save_hard_state(wal.load_hard_state())
     assert durability.hard_state_durable
 
@@ -70,9 +70,9 @@ def test_entries_that_a_later_term_replaced_are_not_acknowledged() -> None:
     wal.append([LogEntry(3, 4, b"")])
     durability.save_hard_state(HardState(3, None))
     assert durability.sync()
-    assert not durability.may_leave(AppendEntriesResponse(2, True, 4))
-    assert not durability.may_leave(AppendEntriesResponse(2, True, 0))
-    assert durability.may_leave(AppendEntriesResponse(3, True, 4))
+    assert not durability.is_durable(AppendEntriesResponse(2, True, 4))
+    assert not durability.is_durable(AppendEntriesResponse(2, True, 0))
+    assert durability.is_durable(AppendEntriesResponse(3, True, 4))
 
 
 @pytest.mark.parametrize(
@@ -92,7 +92,7 @@ def test_a_process_that_stood_still_in_an_fsync_does_not_blame_the_disk(
     wal = Wal.open("/wal", SimulatedFilesystem(1))
     node = RaftNode(RaftConfig(node_id=1), wal)
     home = home_of(node, lambda: now)
-    durability = Durability(home, storage=wal, pauses=Pauses(home, stood_still=lambda since: stood_still))
+    durability = Durability(home, storage=wal, pauses=StallDetector(home, stood_still=lambda since: stood_still))
     sync = wal.sync
 
     def slow_sync() -> None:

@@ -8,8 +8,8 @@ import pytest
 
 from raftnode.config.event_types import EVENT_LEVELS
 from raftnode.daemon.log import LogWriter
-from raftnode.replica.audit import Repeats
-from raftnode.replica.events import EVENTS_PER_BOOT, EventLog
+from raftnode.replica.reporting.audit import RateLimiter
+from raftnode.replica.reporting.events import EVENTS_PER_BOOT, EventLog
 from raftnode.storage.event_files import EventFiles
 from raftnode.wire.client import EventRecord
 from tests.support.filesystem import SimulatedFilesystem
@@ -206,7 +206,7 @@ def test_a_log_that_nobody_reads_does_not_stop_the_node() -> None:
 def test_a_repeated_trouble_passes_once_in_an_interval_with_the_number_held_back() -> None:
     """A flood of one kind leaves one line a minute, and says how many there were."""
     now = 0.0
-    repeats: Repeats[object] = Repeats(lambda: now, interval=60.0, keys_max=2)
+    repeats: RateLimiter[object] = RateLimiter(lambda: now, interval=60.0, keys_max=2)
     assert [repeats.allow(key) for key in ("a", "a", "b", "a")] == [0, None, 0, None]
     now = 60.0
     assert repeats.allow("a") == 2
@@ -215,7 +215,7 @@ def test_a_repeated_trouble_passes_once_in_an_interval_with_the_number_held_back
 def test_a_flood_under_many_names_is_one_trouble() -> None:
     """Hosts are cheap: once too many are told apart, the others share one line a minute."""
     now = 0.0
-    repeats: Repeats[object] = Repeats(lambda: now, interval=60.0, keys_max=2)
+    repeats: RateLimiter[object] = RateLimiter(lambda: now, interval=60.0, keys_max=2)
     assert [repeats.allow(key) for key in range(6)] == [0, 0, 0, None, None, None]
     now = 61.0
     assert [repeats.allow(key) for key in range(10, 13)] == [0, 0, 3]

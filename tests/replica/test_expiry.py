@@ -6,7 +6,7 @@ import pytest
 
 from raftnode.core.errors import NotLeader, ProposalRejected
 from raftnode.core.node import RaftNode
-from raftnode.replica.requests.expiry import Ends
+from raftnode.replica.requests.expiry import ExpiryHeap
 from raftnode.replica.requests.replies import Replies
 from raftnode.wire import client as wire
 from raftnode.wire.client import ErrorCode, KeepAlive, KeptAlive
@@ -227,7 +227,7 @@ def test_many_keys_end_in_few_entries() -> None:
 @pytest.mark.parametrize("later", [True, False])
 def test_the_end_of_a_key_can_be_moved(later: bool) -> None:
     """To a later time or to an earlier one; it comes once."""
-    ends = Ends()
+    ends = ExpiryHeap()
     ends.set(b"a", 10.0)
     ends.set(b"b", 11.0)
     ends.set(b"a", 20.0 if later else 5.0)

@@ -9,7 +9,8 @@ import pytest
 
 from raftnode.core.errors import StorageError
 from raftnode.core.types import LogEntry
-from raftnode.replica import scrubbing, shutdown
+from raftnode.replica import shutdown
+from raftnode.replica.snapshots import scrubbing
 from raftnode.storage.snapshots import SnapshotWriter
 from raftnode.storage.wal import Wal, WalDamaged
 from raftnode.wire import client as wire

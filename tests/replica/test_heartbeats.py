@@ -4,7 +4,7 @@ import pytest
 
 from raftnode.core.messages import AppendEntriesRequest
 from raftnode.core.types import LogEntry, NodeRole
-from raftnode.replica.pauses import Heartbeats
+from raftnode.replica.stalls import Heartbeats
 from tests.replica.requests.parts import Parts, home_of
 
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from raftnode.config.settings import NodeSettings
-from raftnode.replica import snapshot_transfer as transfers
+from raftnode.replica.snapshots import snapshot_transfer as transfers
 from raftnode.wire import client as wire
 from raftnode.wire.client import ErrorCode
 from tests.replica.damage import damage, files, fill

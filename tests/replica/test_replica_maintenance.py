@@ -1,6 +1,6 @@
 """Drained voters: another leads where one can, and the cluster never waits for ever where none can."""
 
-from raftnode.replica.members import DRAINED_PRIORITY
+from raftnode.replica.membership.address_book import DRAINED_PRIORITY
 from raftnode.wire import client as wire
 from raftnode.wire.client import MemberAction, MemberOperation
 from tests.support.replicas import SETTINGS, Client, Cluster, change, put

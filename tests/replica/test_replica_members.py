@@ -548,7 +548,7 @@ def test_the_successor_is_the_voter_that_is_the_furthest_along_and_up() -> None:
     leader = grown(cluster, client)
     cluster.settle()
     near, far = cluster.followers(leader)[:2]
-    best_successor = cluster.replica(leader).successors.best
+    best_successor = cluster.replica(leader).transferees.best
     cluster.network.drop = lambda packet: (
         packet.target == near and isinstance(packet.message, AppendEntriesRequest) and bool(packet.message.entries)
     )

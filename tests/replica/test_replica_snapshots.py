@@ -11,8 +11,8 @@ from raftnode.config.settings import NodeSettings
 from raftnode.core.errors import StorageError
 from raftnode.core.messages import InstallSnapshotRequest, InstallSnapshotResponse
 from raftnode.core.types import NodeRole
-from raftnode.replica import snapshot_transfer as transfers
-from raftnode.replica import snapshots
+from raftnode.replica.snapshots import scheduler
+from raftnode.replica.snapshots import snapshot_transfer as transfers
 from raftnode.storage.filesystem import NoSpaceError
 from raftnode.storage.snapshot_file import StoredSnapshot
 from raftnode.storage.snapshots import SnapshotWriter
@@ -124,7 +124,7 @@ def test_snapshots_are_taken_by_entries_and_keep_the_trailing_ones() -> None:
 def test_all_nodes_take_the_same_snapshots(monkeypatch: pytest.MonkeyPatch) -> None:
     """At the same entries, and equal to the byte up to the trailer, whatever each applied while it wrote them."""
     monkeypatch.setattr(transfers, "STEP_SECONDS", -1.0)
-    monkeypatch.setattr(snapshots, "BYTES_PER_ENTRY", 1 << 20)
+    monkeypatch.setattr(scheduler, "BYTES_PER_ENTRY", 1 << 20)
     # With trailing entries, a follower that lags gets no snapshot from the leader in place of its own.
     cluster = Cluster(settings=replace(COMPACT, snapshot_entries=40, snapshot_trailing=200), seed=7)
     client = cluster.client()
@@ -188,7 +188,7 @@ def test_a_failed_snapshot_is_repeated_even_if_the_one_before_was_costly(monkeyp
     cluster = Cluster(1, settings=NodeSettings(snapshot_entries=10, snapshot_bytes=0, snapshot_trailing=3))
     leader = cluster.leader()
     client = cluster.client()
-    monkeypatch.setattr(snapshots, "COSTLY_SHARE", 0.001)
+    monkeypatch.setattr(scheduler, "COSTLY_SHARE", 0.001)
     client.ask(leader, put(client, b"large", bytes(7_000)))
     fill(cluster, client, leader, 15)
     finish_slowly(monkeypatch, cluster)
@@ -197,7 +197,7 @@ def test_a_failed_snapshot_is_repeated_even_if_the_one_before_was_costly(monkeyp
         full.setattr(SnapshotWriter, "write", Mock(side_effect=NoSpaceError("the disk is full")))
         fill(cluster, client, leader, 25)
     assert "snapshot.failed" in cluster.nodes[leader].event_types()
-    cluster.run_for(snapshots.RETRY_SECONDS + 1)
+    cluster.run_for(scheduler.RETRY_SECONDS + 1)
     assert cluster.replica(leader).status().snapshot_index > 40
 
 
@@ -330,7 +330,7 @@ def test_a_snapshot_keeps_pace_with_writes_in_steps_of_limited_length(
     monkeypatch.setattr(transfers, "STEP_SECONDS", 1)
     monkeypatch.setattr(SnapshotWriter, "write", write)
     monkeypatch.setattr(transfers.SnapshotTaking, "step", step)
-    monkeypatch.setattr(snapshots, "BUSY_SHARE", 1e-9)
+    monkeypatch.setattr(scheduler, "BUSY_SHARE", 1e-9)
     now = cluster.nodes[1].clock
     monkeypatch.setattr(cluster.replica(1).snapshots, "_clock", lambda: now() + chunks / 1000)
     at, writes = client.send(1, wire.TriggerSnapshot(client.next_id())), 0
@@ -339,14 +339,14 @@ def test_a_snapshot_keeps_pace_with_writes_in_steps_of_limited_length(
         writes += 1
     assert isinstance(client.answer(at), wire.SnapshotTaken)
     assert max(steps) <= transfers.CATCH_UP_STEPS
-    assert ((writes - 2) * value_bytes <= 40 * 60_000 / snapshots.PACE) == keeps_pace
+    assert ((writes - 2) * value_bytes <= 40 * 60_000 / scheduler.PACE) == keeps_pace
 
 
 def test_a_snapshot_is_finished_if_the_writes_end_while_it_rests(monkeypatch: pytest.MonkeyPatch) -> None:
     """A step that catches up with a write prolongs the rest. The alarm of the shorter rest then rings too early."""
     cluster, leader, client = node_with_40_keys(60_000)
     steps = take_small_steps(cluster, monkeypatch, seconds_each=1e-6)
-    monkeypatch.setattr(snapshots, "BUSY_SHARE", 1e-6)
+    monkeypatch.setattr(scheduler, "BUSY_SHARE", 1e-6)
     at = client.send(1, wire.TriggerSnapshot(client.next_id()))
     cluster.run_for(0.5)
     assert len(steps) == 1
@@ -527,7 +527,7 @@ def test_a_mixture_of_two_snapshots_of_one_name_is_found_and_the_transfer_begins
 
     Leaders of 0.1.0 do not read a snapshot before they send it.
     """
-    monkeypatch.setattr(snapshots, "read_on", lambda unread, clock: True)
+    monkeypatch.setattr(scheduler, "verify_step", lambda unread, clock: True)
     half = HalfATransfer()
     told = half.newest_of(half.other)
     store = half.cluster.replica(half.other).snapshot_store

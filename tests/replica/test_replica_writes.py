@@ -7,7 +7,7 @@ from raftnode.core.messages import AppendEntriesRequest, AppendEntriesResponse
 from raftnode.core.types import NodeRole
 from raftnode.machine.sessions.machine import RESULTS_MAX
 from raftnode.replica.requests import writes
-from raftnode.replica.requests.held import PARKED_BYTES_MAX
+from raftnode.replica.requests.queued import PARKED_BYTES_MAX
 from raftnode.wire import client as wire
 from raftnode.wire.client import NOT_DONE, UNKNOWN, ErrorCode
 from raftnode.wire.kv import VALUE_BYTES_MAX, CompareAndSet, Put, encode

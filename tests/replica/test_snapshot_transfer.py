@@ -7,7 +7,7 @@ from raftnode.core.membership import make_configuration
 from raftnode.core.messages import InstallSnapshotRequest, InstallSnapshotResponse
 from raftnode.core.node import RaftNode
 from raftnode.core.storage import MemStorage
-from raftnode.replica.snapshot_transfer import SnapshotReceiving, SnapshotSending
+from raftnode.replica.snapshots.snapshot_transfer import SnapshotReceiving, SnapshotSending
 from raftnode.storage.snapshot_file import StoredSnapshot
 from raftnode.storage.snapshots import SnapshotRejected, SnapshotStore
 from tests.support.filesystem import SimulatedFilesystem

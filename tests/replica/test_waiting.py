@@ -1,13 +1,13 @@
 """The writes that wait: in order, matched, and without leftovers."""
 
 from raftnode.replica.requests.inflight import Inflight
-from raftnode.replica.requests.writes import EntryWaiters, Waiter
+from raftnode.replica.requests.writes import PendingProposal, PendingProposals
 
 
-def waiters(*indexes: int) -> EntryWaiters:
-    found = EntryWaiters()
+def waiters(*indexes: int) -> PendingProposals:
+    found = PendingProposals()
     for index in indexes:
-        found.add(Waiter("client", index, index, 1, float(index)))
+        found.add(PendingProposal("client", index, index, 1, float(index)))
     return found
 
 

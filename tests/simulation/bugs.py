@@ -37,21 +37,21 @@ from raftnode.machine.kv.snapshot import KvSnapshot
 from raftnode.machine.sessions.machine import Applied, Result, SessionMachine
 from raftnode.machine.sessions.snapshot import SessionSnapshot, session_records
 from raftnode.replica.durability import Durability
-from raftnode.replica.events import EventLog
-from raftnode.replica.evidence import Standings
+from raftnode.replica.leadership.failure_detector import Standings
 from raftnode.replica.replica import Replica
+from raftnode.replica.reporting.events import EventLog
+from raftnode.replica.reporting.status import StatusReport
 from raftnode.replica.requests import snapshots as snapshot_requests
-from raftnode.replica.requests.held import HeldRequests
 from raftnode.replica.requests.members import MemberRequests
 from raftnode.replica.requests.polls import Polls
+from raftnode.replica.requests.queued import PendingAdminRequests
 from raftnode.replica.requests.reads import Reads
 from raftnode.replica.requests.replies import Replies
 from raftnode.replica.requests.router import Router
 from raftnode.replica.requests.snapshots import SnapshotFiles, SnapshotRequests
 from raftnode.replica.requests.statuses import Statuses
-from raftnode.replica.requests.writes import EntryWaiters, Waiter, Writes
-from raftnode.replica.snapshot_transfer import SnapshotReceiving, SnapshotSending
-from raftnode.replica.status import StatusReport
+from raftnode.replica.requests.writes import PendingProposal, PendingProposals, Writes
+from raftnode.replica.snapshots.snapshot_transfer import SnapshotReceiving, SnapshotSending
 from raftnode.storage.segment import SegmentScan
 from raftnode.storage.snapshot_file import StoredSnapshot
 from raftnode.storage.snapshots import SnapshotReceiver, SnapshotStore
@@ -117,7 +117,7 @@ def let_only(patch: Patch, *kinds: str) -> None:
 
 @noticed_by(r"sends AppendEntriesResponse.* before its fsync")
 def a_reply_before_the_fsync(patch: Patch) -> None:
-    real = Replica._act
+    real = Replica._handle_ready
 
     def act(self: Replica, ready: Ready) -> None:
         if ready.hard_state is None and self.durability.hard_state_durable:
@@ -129,12 +129,12 @@ def a_reply_before_the_fsync(patch: Patch) -> None:
                     self._responses.append((peer, response))
         real(self, ready)
 
-    patch.setattr(Replica, "_act", act)
+    patch.setattr(Replica, "_handle_ready", act)
 
 
 @noticed_by(r"sends .* before its (fsync|term is durable)", 7)
 def promises_of_a_full_disk(patch: Patch) -> None:
-    patch.setattr(Durability, "may_leave", lambda self, message: True)
+    patch.setattr(Durability, "is_durable", lambda self, message: True)
 
 
 @noticed_by(r"sends AppendEntriesRequest.* before its term is durable", 8)
@@ -273,14 +273,16 @@ def a_batch_without_the_commit_index(patch: Patch) -> None:
 
 @noticed_by(r"accepts the voters .* have answered since")
 def a_change_by_what_was_heard_before_it_was_asked_for(patch: Patch) -> None:
-    patch.setattr(HeldRequests, "standings", lambda self, held, awaited: self._evidence.recent_standings())
+    patch.setattr(
+        PendingAdminRequests, "standings", lambda self, held, awaited: self._failure_detector.recent_standings()
+    )
 
 
 @noticed_by(r"calls node \d+ up, which has not answered since", first_seed=1)
 def a_status_by_what_was_heard_before_it_was_asked_for(patch: Patch) -> None:
     def get(self: Statuses, client: Hashable, request: wire.GetStatus) -> None:
         leads = self._node.role is NodeRole.LEADER
-        status = self._status(self._evidence.recent_standings() if leads else None)
+        status = self._status(self._failure_detector.recent_standings() if leads else None)
         self._replies.answer(client, wire.StatusResult(request.id, status))
 
     patch.setattr(Statuses, "get", get)
@@ -490,7 +492,7 @@ def a_waiter_matched_by_its_index_only(patch: Patch) -> None:
         real(self, entry, outcome)
 
     patch.setattr(Writes, "applied", applied)
-    patch.setattr(EntryWaiters, "cap_deadlines", lambda self, deadline: None)
+    patch.setattr(PendingProposals, "cap_deadlines", lambda self, deadline: None)
     let_only(patch, "leader cut off", "heal")
 
 
@@ -556,12 +558,12 @@ def a_write_called_undone_that_happened(patch: Patch) -> None:
 
 @noticed_by(FORGOTTEN)
 def a_write_that_is_never_answered(patch: Patch) -> None:
-    real = EntryWaiters.add
+    real = PendingProposals.add
 
-    def add(self: EntryWaiters, *waiters: Waiter) -> None:
+    def add(self: PendingProposals, *waiters: PendingProposal) -> None:
         real(self, *(waiter for waiter in waiters if waiter.index % 20))
 
-    patch.setattr(EntryWaiters, "add", add)
+    patch.setattr(PendingProposals, "add", add)
 
 
 @noticed_by(FORGOTTEN, first_seed=1)

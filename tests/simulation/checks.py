@@ -57,7 +57,7 @@ class Checks(Observer):
     def __init__(self, cluster: Cluster, first: Configuration) -> None:
         self.cluster = cluster
         self.reference = Reference()
-        self.evidence = Evidence(cluster)
+        self.failure_detector = Evidence(cluster)
         self.survival = Survival()
         self.committed: dict[int, LogEntry] = {}
         """Every entry that any node took for committed."""
@@ -83,7 +83,7 @@ class Checks(Observer):
         if last is not None:
             last.last = None
         self.runs[node.id] = _Run(node.running.node, last)
-        self.evidence.note_disk(node, full=False)
+        self.failure_detector.note_disk(node, full=False)
         self.survival.started(node)
 
     def restored(self, node: Node) -> None:
@@ -142,10 +142,10 @@ class Checks(Observer):
         if core.configuration is not run.members:
             before, run.members = run.members, core.configuration
             if before is not None:
-                self.evidence.check_change(node, before)
+                self.failure_detector.check_change(node, before)
         if replica.durability.full is not run.full:
             run.full = replica.durability.full
-            self.evidence.note_disk(node, run.full)
+            self.failure_detector.note_disk(node, run.full)
         if replica.snapshots.newest is not run.snapshot and replica.snapshots.newest is not None:
             run.snapshot = replica.snapshots.newest
             self.check_head(replica.snapshots.newest, f"node {node.id}'s snapshot")
@@ -172,7 +172,7 @@ class Checks(Observer):
 
     def heard(self, node: Node, frame: Frame) -> None:
         """Note who has answered whom."""
-        self.evidence.heard(node, frame)
+        self.failure_detector.heard(node, frame)
 
     def ends(self, node: Node) -> None:
         """Also who leads for a moment only, and dies, has to have what was committed: its entries may have left."""

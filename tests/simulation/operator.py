@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from raftnode.core.membership import Configuration
-from raftnode.replica.members import drained_voters, member_context
+from raftnode.replica.membership.address_book import drained_voters, member_context
 from raftnode.replica.replica import Replica
 from raftnode.wire import client as wire
 from raftnode.wire.client import Answer, MemberAction, MemberOperation
@@ -68,7 +68,7 @@ class Operator:
         name = CLUSTER_NAME if accepts_loss else ""
         request = wire.ChangeMembers(self.client.next_id(), list(operations), accept_quorum_loss=name)
         self._changes[request.id] = list(operations)
-        self.world.checks.evidence.change_asked(request.id, accepts_loss=accepts_loss)
+        self.world.checks.failure_detector.change_asked(request.id, accepts_loss=accepts_loss)
         return self._ask(request)
 
     def snapshot(self) -> bool:

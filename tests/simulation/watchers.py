@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from raftnode.core.types import EntryKind
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
-from raftnode.replica.events import EVENTS_PER_BOOT
+from raftnode.replica.reporting.events import EVENTS_PER_BOOT
 from raftnode.storage.snapshot_file import SnapshotDamaged
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.wire import client as wire
@@ -273,7 +273,7 @@ class Auditor(Onlooker):
         committed = self.world.checks.committed
         at_commit = committed.get(status.commit_index)
         assert at_commit is None or at_commit.term <= status.term, status
-        self.world.checks.evidence.check_status(status, self._asked_at)
+        self.world.checks.failure_detector.check_status(status, self._asked_at)
         states = [member.state for member in status.members if member.state is not None]
         self.world.happened["status: member up"] += states.count(MemberState.UP)
         self.world.happened["status: member not up"] += len(states) - states.count(MemberState.UP)

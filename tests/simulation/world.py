@@ -17,8 +17,8 @@ from raftnode.config.settings import NodeSettings
 from raftnode.core.errors import StorageError
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
-from raftnode.replica import snapshot_transfer as transfers
-from raftnode.replica.members import DRAINED_PRIORITY
+from raftnode.replica.membership.address_book import DRAINED_PRIORITY
+from raftnode.replica.snapshots import snapshot_transfer as transfers
 from raftnode.storage.data_dir import DataDirError
 from raftnode.storage.filesystem import NoSpaceError
 from raftnode.storage.snapshot_file import SnapshotDamaged
@@ -244,7 +244,7 @@ class World:
         for node in self.cluster.nodes.values():
             self.happened.update(node.fs.effects)
         self.happened["term with a leader"] += len(self.cluster.leaders)
-        self.happened["quorum loss accepted"] += self.checks.evidence.losses_accepted
+        self.happened["quorum loss accepted"] += self.checks.failure_detector.losses_accepted
         return self.happened
 
     def _schedule_fault(self) -> None:

@@ -14,7 +14,7 @@ from raftnode.core.membership import Configuration, SnapshotMeta, decode_configu
 from raftnode.core.node import RaftNode
 from raftnode.core.ready import Ready, TransferOutcome
 from raftnode.core.types import EntryKind, LogEntry, NodeId, NodeRole
-from raftnode.replica.member_plan import member_statuses
+from raftnode.replica.membership.conf_change import member_statuses
 from raftnode.replica.requests.leadership import LeadershipRequests
 from raftnode.replica.requests.members import MemberRequests
 from raftnode.testing import Process, Stage
@@ -85,7 +85,7 @@ class Leader(Parts):
         self._stage = stage = _Members(configuration_of(members, highest_id), term)
         super().__init__(node=stage.elect(node_id), cluster_name=name)
         self._changes = MemberRequests(**self.handed_in("held", "durability", "replies"))
-        self._leadership = LeadershipRequests(**self.handed_in("held", "replies", "successors", "transfers"))
+        self._leadership = LeadershipRequests(**self.handed_in("held", "replies", "transferees", "transfers"))
         process = stage.processes[node_id]
         assert isinstance(process, _Member)
         process.on_configuration = self._apply_configuration

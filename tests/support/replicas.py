@@ -37,10 +37,10 @@ from raftnode.machine.protocol import CommandRefused, LevelNeeded
 from raftnode.machine.sessions.machine import Applied, SessionMachine
 from raftnode.machine.sessions.session import Session
 from raftnode.machine.sessions.snapshot import SessionSnapshot
-from raftnode.replica.events import EventLog, EventValue
-from raftnode.replica.members import member_context
+from raftnode.replica.membership.address_book import member_context
 from raftnode.replica.process import Process
 from raftnode.replica.replica import Replica
+from raftnode.replica.reporting.events import EventLog, EventValue
 from raftnode.storage.data_dir import DataDir, DataDirError, format_data_dir
 from raftnode.storage.event_files import EventFiles
 from raftnode.storage.snapshots import SnapshotStore

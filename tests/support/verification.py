@@ -13,7 +13,7 @@ from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.blocking import BlockingNetwork
 from raftnode.client.dispatch.fanout import Answers, Round
 from raftnode.client.errors import ConnectionFailed
-from raftnode.replica.members import member_context
+from raftnode.replica.membership.address_book import member_context
 from raftnode.wire.client import Request
 from tests.support.replicas import CLUSTER_ID, Cluster
 

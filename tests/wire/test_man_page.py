@@ -15,7 +15,7 @@ from raftnode.config.settings import NodeSettings
 from raftnode.daemon import accepted, connections, intake
 from raftnode.machine.kv import history
 from raftnode.machine.sessions import machine as sessions
-from raftnode.replica import succession
+from raftnode.replica.leadership import leadership_transfer
 from raftnode.replica.requests import polls
 from raftnode.wire import client, codes, frame, hello, kv, tls
 from raftnode.wire.identity import ROLES
@@ -97,7 +97,7 @@ def test_the_numbers_on_the_page_are_those_of_the_code() -> None:
         f"Keys are 1 to {kv.KEY_BYTES_MAX} bytes, values 0 to {kv.VALUE_BYTES_MAX} (8 MiB)",
         f"({polls.LOG_ENTRIES_MAX} at most), and at about bytes_max bytes of data ({polls.LOG_BYTES_MAX} at most)",
         f"waits up to wait_ms for it ({polls.WAIT_MS_MAX} at most)",
-        f"or that is more than {succession.TRANSFER_LAG_MAX} entries behind, is refused",
+        f"or that is more than {leadership_transfer.TRANSFER_LAG_MAX} entries behind, is refused",
         f"A whole command has at most {sessions.COMMAND_BYTES_MAX} bytes",
         f"It stops after {kv.CHANGED_KEYS_MAX} keys, or {kv.CHANGED_KEY_BYTES_MAX // mebi} MiB of keys",
         f"at most {kv.OPERATIONS_MAX} elements, the whole command at most {kv.TRANSACT_BYTES_MAX} bytes",

@@ -1,0 +1,1 @@
+"""Answers the requests of clients. Begin with router.py, then writes.py and reads.py."""

@@ -15,9 +15,9 @@ from raftnode.core.errors import LogCompacted
 from raftnode.core.node import RaftNode
 from raftnode.machine.errors import StateNotSaved
 from raftnode.machine.protocol import DigestedMachine, StateMachine
-from raftnode.replica.part import Home
+from raftnode.replica.component import ReplicaContext
+from raftnode.replica.requests.pending import PendingRequest, PendingRequests
 from raftnode.replica.requests.replies import Replies, compacted
-from raftnode.replica.requests.tickets import Ticket, Tickets
 from raftnode.wire.client import Answer, ErrorCode, Failed, GetKeysDigest, GetLogDigest, KeysDigest, LogDigest
 from raftnode.wire.digests import log_digest_input
 
@@ -34,7 +34,7 @@ Work = Generator[None, None, Answer]
 
 
 @dataclass(slots=True, eq=False)
-class _KeysDigest(Ticket):
+class _KeysDigest(PendingRequest):
     """A request for the digest of the keys as they are after the entry at `index`."""
 
     index: int
@@ -42,10 +42,10 @@ class _KeysDigest(Ticket):
     """Calculates the digest; None: the entry is not applied yet."""
 
 
-class Digests(Tickets[_KeysDigest]):
+class Digests(PendingRequests[_KeysDigest]):
     """The digests that clients ask for. Only one digest of the keys runs at a time: it keeps replaced records."""
 
-    def __init__(self, home: Home, *, machine: StateMachine, replies: Replies) -> None:
+    def __init__(self, home: ReplicaContext, *, machine: StateMachine, replies: Replies) -> None:
         super().__init__(home, replies)
         self._machine = machine
         self._current: _KeysDigest | None = None

@@ -26,8 +26,8 @@ from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.kv.pages import PagesLeft
 from raftnode.machine.kv.record import key_of
 from raftnode.machine.sessions.machine import NO_SESSION, SessionMachine, encode_write
+from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.durability import Durability
-from raftnode.replica.part import Home, Part
 from raftnode.replica.requests.cluster_clock import ClusterClock
 from raftnode.replica.requests.inflight import Inflight
 from raftnode.replica.requests.writes import ENTRY_OVERHEAD_BYTES
@@ -79,7 +79,7 @@ class Ending(NamedTuple):
 NO_ENDING: Final = Ending()
 
 
-class Ends:
+class ExpiryHeap:
     """When each key ends. The time may be changed as often as a key is renewed, so the heap follows later."""
 
     def __init__(self) -> None:
@@ -127,10 +127,10 @@ class Ends:
         return None
 
 
-class Expiry(Part):
+class Expiry(Component):
     """The TTLs of a key-value machine, while this node leads. Other machines have none."""
 
-    def __init__(self, home: Home, *, machine: SessionMachine, durability: Durability) -> None:
+    def __init__(self, home: ReplicaContext, *, machine: SessionMachine, durability: Durability) -> None:
         super().__init__(home)
         self._machine = machine.inner if isinstance(machine.inner, KvMachine) else KvMachine()
         self._machine.ttl_ms_min = round(LEAST_TIMEOUTS * home.settings.election_timeout_max * 1000)
@@ -144,7 +144,7 @@ class Expiry(Part):
         """When this node last looked for keys whose time is over."""
         self._term = 0
         """The term whose state the following fields are; 0: this node does not lead, or has not begun to."""
-        self._short, self._long = Ends(), Ends()
+        self._short, self._long = ExpiryHeap(), ExpiryHeap()
         """The ends of keys by this module's time, and by the cluster clock."""
         self._long_begun: dict[bytes, int] = {}
         """When this leader started each long TTL, on the cluster clock. Its deadline has up to a minute more."""
@@ -196,7 +196,7 @@ class Expiry(Part):
 
     def _forget(self) -> None:
         self._term = 0
-        self._short, self._long = Ends(), Ends()
+        self._short, self._long = ExpiryHeap(), ExpiryHeap()
         if self._unread is not None:
             self._unread.clear()
         self._long_begun.clear()

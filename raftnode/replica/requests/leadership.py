@@ -8,37 +8,43 @@ from collections.abc import Hashable
 
 from raftnode.core.errors import ProposalRejected
 from raftnode.core.types import NodeId
-from raftnode.replica.part import Home, Part
-from raftnode.replica.requests.held import Held, HeldRequests
+from raftnode.replica.component import Component, ReplicaContext
+from raftnode.replica.leadership.leadership_transfer import BY_OPERATOR, Outcome, TransfereePicker, Transfers
+from raftnode.replica.requests.queued import PendingAdminRequest, PendingAdminRequests
 from raftnode.replica.requests.replies import Replies
-from raftnode.replica.succession import BY_OPERATOR, Outcome, Successors, Transfers
 from raftnode.wire.client import UNKNOWN, ErrorCode, LeadershipTransferred, TransferLeadership
 from raftnode.wire.codes import Refusal
 
 
-class LeadershipRequests(Part):
+class LeadershipRequests(Component):
     """Decides about transfers, begins them, and answers."""
 
     def __init__(
-        self, home: Home, *, held: HeldRequests, replies: Replies, successors: Successors, transfers: Transfers
+        self,
+        home: ReplicaContext,
+        *,
+        held: PendingAdminRequests,
+        replies: Replies,
+        transferees: TransfereePicker,
+        transfers: Transfers,
     ) -> None:
         super().__init__(home)
         self._held = held
         self._replies = replies
-        self._successors = successors
+        self._transferees = transferees
         self._transfers = transfers
 
     def transfer(self, client: Hashable, request: TransferLeadership) -> None:
         """Hand over to the target, or to the best voter if none is named."""
         self._held.take(client, request, self._decide)
 
-    def _decide(self, held: Held[TransferLeadership]) -> None:
+    def _decide(self, held: PendingAdminRequest[TransferLeadership]) -> None:
         client, request, node = held.client, held.request, self._node
         status = node.status()
         standings = self._held.standings(held, [request.target] if request.target else status.configuration.voters)
         if standings is None:
             return
-        target = request.target or self._successors.best_of(status, standings)
+        target = request.target or self._transferees.best_of(status, standings)
         if target is None:
             self._replies.refuse(client, request.id, Refusal.NO_SUCCESSOR, "no other voter is up")
             return
@@ -51,7 +57,7 @@ class LeadershipRequests(Part):
             message = f"node {target} is not a voter, so it cannot lead"
             self._replies.refuse(client, request.id, Refusal.UNFIT, message)
             return
-        reason = self._successors.unfit_reason(status, target, standings[target]) if changed else ""
+        reason = self._transferees.unfit_reason(status, target, standings[target]) if changed else ""
         if reason:
             self._replies.refuse(client, request.id, Refusal.UNFIT, reason)
             return

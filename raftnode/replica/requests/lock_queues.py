@@ -25,11 +25,11 @@ from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.kv.slots import FreeSlot, Slots
 from raftnode.machine.protocol import CommandRefused, LevelNeeded
 from raftnode.machine.sessions.machine import SessionMachine
-from raftnode.replica.part import Home
+from raftnode.replica.component import ReplicaContext
+from raftnode.replica.requests.pending import PendingRequest, PendingRequests
 from raftnode.replica.requests.polls import WAIT_MS_MAX
 from raftnode.replica.requests.replies import Replies, refusal
-from raftnode.replica.requests.tickets import Ticket, Tickets
-from raftnode.replica.timers import Alarm
+from raftnode.replica.timers import Timer
 from raftnode.wire import kv
 from raftnode.wire.client import AwaitLock, ErrorCode, LockTurn
 from raftnode.wire.slots import slot_key, slot_numbers, slots_over_limit
@@ -47,13 +47,13 @@ class Waiter:
     slots: int
     poll: "LockPoll | None" = None
     """Its open request. Between two requests it has an `absence` instead."""
-    absence: Alarm | None = None
+    absence: Timer | None = None
     offered: bytes = b""
     """The slot that its last answer named."""
 
 
 @dataclass(slots=True, eq=False)
-class LockPoll(Ticket):
+class LockPoll(PendingRequest):
     """A waiter's open request."""
 
     request: AwaitLock
@@ -76,10 +76,10 @@ class LockQueue:
     watch: KvWatch | None = None
 
 
-class LockQueues(Tickets[LockPoll]):
+class LockQueues(PendingRequests[LockPoll]):
     """The queues of all locks that have waiters, while this node leads."""
 
-    def __init__(self, home: Home, *, machine: SessionMachine, replies: Replies) -> None:
+    def __init__(self, home: ReplicaContext, *, machine: SessionMachine, replies: Replies) -> None:
         super().__init__(home, replies)
         self._machine = machine.inner if isinstance(machine.inner, KvMachine) else KvMachine()
         self._queues: dict[bytes, LockQueue] = {}

@@ -11,9 +11,10 @@ from raftnode.core.errors import ProposalRejected
 from raftnode.core.membership import Configuration
 from raftnode.core.status import RaftStatus
 from raftnode.core.types import LogEntry
+from raftnode.replica.component import ReplicaContext
 from raftnode.replica.durability import Durability
-from raftnode.replica.evidence import Standings
-from raftnode.replica.member_plan import (
+from raftnode.replica.leadership.failure_detector import Standings
+from raftnode.replica.membership.conf_change import (
     ChangeRefused,
     MemberPlan,
     MemberUnknown,
@@ -21,11 +22,10 @@ from raftnode.replica.member_plan import (
     member_statuses,
     plan_change,
 )
-from raftnode.replica.part import Home
-from raftnode.replica.requests.held import Held, HeldRequests
+from raftnode.replica.requests.pending import PendingRequest, PendingRequests
 from raftnode.replica.requests.polls import WAIT_MS_MAX
+from raftnode.replica.requests.queued import PendingAdminRequest, PendingAdminRequests
 from raftnode.replica.requests.replies import Replies
-from raftnode.replica.requests.tickets import Ticket, Tickets
 from raftnode.wire import client as wire
 from raftnode.wire.client import UNKNOWN, ErrorCode
 from raftnode.wire.codes import Refusal
@@ -35,7 +35,7 @@ HARMLESS: Final = (wire.MemberAction.ADD_LEARNER, wire.MemberAction.ADD_OBSERVER
 
 
 @dataclass(slots=True, eq=False)
-class _Change(Ticket):
+class _Change(PendingRequest):
     """A membership change under way. It is done when the entry at `index` is applied with its term. If that entry
     begins a joint phase, it is done when the configuration that ends the phase is applied.
 
@@ -49,12 +49,14 @@ class _Change(Ticket):
     joint: bool = False
 
 
-class MemberRequests(Tickets[_Change]):
+class MemberRequests(PendingRequests[_Change]):
     """Decides about membership changes, proposes them, and answers."""
 
     unanswered = UNKNOWN
 
-    def __init__(self, home: Home, *, held: HeldRequests, durability: Durability, replies: Replies) -> None:
+    def __init__(
+        self, home: ReplicaContext, *, held: PendingAdminRequests, durability: Durability, replies: Replies
+    ) -> None:
         super().__init__(home, replies)
         self._held = held
         self._durability = durability
@@ -66,7 +68,7 @@ class MemberRequests(Tickets[_Change]):
         """
         self._held.take(client, request, self._decide, min(request.wait_ms, WAIT_MS_MAX) / 1000)
 
-    def _decide(self, held: Held[wire.ChangeMembers]) -> None:
+    def _decide(self, held: PendingAdminRequest[wire.ChangeMembers]) -> None:
         client, request, status = held.client, held.request, self._node.status()
         if self._durability.full:
             self._replies.fail_no_space(client, request.id)

@@ -10,9 +10,9 @@ from raftnode.core.errors import LogCompacted
 from raftnode.core.types import EntryKind
 from raftnode.machine.protocol import CommandRefused
 from raftnode.machine.sessions.machine import SessionMachine
-from raftnode.replica.part import Home
+from raftnode.replica.component import ReplicaContext
+from raftnode.replica.requests.pending import PendingRequest, PendingRequests
 from raftnode.replica.requests.replies import Replies, compacted, refusal
-from raftnode.replica.requests.tickets import Ticket, Tickets
 from raftnode.wire import client as wire
 from raftnode.wire.client import Answer, ErrorCode, EventRecord, Failed, LogEntryView
 from raftnode.wire.describe import describe_entries
@@ -29,7 +29,7 @@ TRIED_AT_ONCE: Final = 64
 
 
 @dataclass(slots=True, eq=False)
-class Poll(Ticket):
+class Poll(PendingRequest):
     """A request that is answered as soon as `attempt` has an answer, or with `at_deadline()` when time is up."""
 
     attempt: Callable[[], Answer | None]
@@ -39,12 +39,12 @@ class Poll(Ticket):
     """Ends the notifications that wake this poll. A poll without it is tried whenever anything has happened."""
 
 
-class Polls(Tickets[Poll]):
+class Polls(PendingRequests[Poll]):
     """The long polls of a replica that are not answered yet."""
 
     def __init__(
         self,
-        home: Home,
+        home: ReplicaContext,
         *,
         machine: SessionMachine,
         replies: Replies,
@@ -55,7 +55,7 @@ class Polls(Tickets[Poll]):
         self._machine = machine
         self._shown = shown
         self._seen = (-1, "")
-        self._restless: dict[Poll, None] = {}
+        self._polled: dict[Poll, None] = {}
         """The polls without notifications, the oldest first."""
         self._untried: list[Poll] = []
         """The polls that were not tried yet since something changed, the oldest last."""
@@ -114,7 +114,7 @@ class Polls(Tickets[Poll]):
             if self._seen == (newest := self._newest()):
                 return
             self._seen = newest
-            self._untried = [*reversed(self._restless), *reversed(self._woken)]
+            self._untried = [*reversed(self._polled), *reversed(self._woken)]
             self._woken.clear()
         self._replies.begin_slice(TRYING_SECONDS)
         while self._untried and not self._replies.slice_is_over:
@@ -146,7 +146,7 @@ class Polls(Tickets[Poll]):
         self._replies.answer_when_room(ticket.client, ticket.request_id, ticket.at_deadline)
 
     def _removed(self, ticket: Poll) -> None:
-        self._restless.pop(ticket, None)
+        self._polled.pop(ticket, None)
         if ticket.end is not None:
             ticket.end()
         if not self:
@@ -176,7 +176,7 @@ class Polls(Tickets[Poll]):
             if answer is None:
                 self._wait(poll, poll.deadline)
                 if poll.end is None:
-                    self._restless[poll] = None
+                    self._polled[poll] = None
             return answer
 
         self._replies.answer_when_room(poll.client, poll.request_id, make)

@@ -25,7 +25,7 @@ from raftnode.core.errors import NotLeader, ProposalRejected
 from raftnode.core.types import NodeRole
 from raftnode.machine.protocol import CommandRefused
 from raftnode.machine.sessions.machine import SessionMachine
-from raftnode.replica.part import Home, Part
+from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.requests.expiry import Expiry
 from raftnode.replica.requests.replies import Replies, memory_short, refusal
 from raftnode.storage.wal import LogFullError
@@ -44,7 +44,7 @@ class WaitingRead(msgspec.Struct, gc=False):
     """The term in which `Expiry.settle()` was called for this KeepAlive; 0: it was not."""
 
 
-class Reads(Part):
+class Reads(Component):
     """The linearizable reads of a replica that are not answered yet.
 
     Each read is in one of three lists: confirmed, in a barrier, or without a barrier. In this order, the lists have the
@@ -52,7 +52,7 @@ class Reads(Part):
     longer, which is half of its time.
     """
 
-    def __init__(self, home: Home, *, machine: SessionMachine, expiry: Expiry, replies: Replies) -> None:
+    def __init__(self, home: ReplicaContext, *, machine: SessionMachine, expiry: Expiry, replies: Replies) -> None:
         super().__init__(home)
         self._machine = machine
         self._expiry = expiry

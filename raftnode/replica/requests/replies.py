@@ -7,7 +7,7 @@ from typing import Final
 from raftnode.core.errors import LogCompacted, StorageError
 from raftnode.core.types import NodeId
 from raftnode.machine.protocol import CommandRefused
-from raftnode.replica.part import Home, Part
+from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.timers import NEVER
 from raftnode.storage.segment import damage_summary
 from raftnode.wire.client import NOT_DONE, Answer, ErrorCode, Failed
@@ -23,14 +23,16 @@ OnAnswer = Callable[[Answer | None], None]
 """Called with the answer to a request, or with None if the client disconnected first."""
 
 
-class Replies(Part):
+class Replies(Component):
     """Answers clients. Every request gets exactly one answer.
 
     Requests that read the state are answered with `answer_when_room()`. However many requests a client sends, only one
     large answer can wait until the client reads it, and the node works on answers only for a slice of time.
     """
 
-    def __init__(self, home: Home, on_unreadable: Callable[[StorageError], None] = lambda error: None) -> None:
+    def __init__(
+        self, home: ReplicaContext, on_unreadable: Callable[[StorageError], None] = lambda error: None
+    ) -> None:
         """`on_unreadable(error)` is called if an answer needs data that the disk no longer has as it was written."""
         super().__init__(home)
         self._held: dict[Hashable, deque[tuple[int, Make]]] = {}

@@ -10,28 +10,28 @@ from raftnode.config.values import rfc3339
 from raftnode.core.types import NodeRole
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.access import Access
-from raftnode.replica.audit import ADMIN_REQUESTS, Audit
+from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.durability import Durability
-from raftnode.replica.evidence import Evidence
-from raftnode.replica.healing import Healer
+from raftnode.replica.leadership.failure_detector import FailureDetector
+from raftnode.replica.leadership.leadership_transfer import TransfereePicker, Transfers
 from raftnode.replica.levels import Levels
-from raftnode.replica.part import Home, Part
 from raftnode.replica.process import Process
+from raftnode.replica.reporting.audit import ADMIN_REQUESTS, Audit
+from raftnode.replica.reporting.status import StatusReport
 from raftnode.replica.requests.digests import Digests
 from raftnode.replica.requests.expiry import Expiry
-from raftnode.replica.requests.held import HeldRequests, Parked, ParkedRequests
 from raftnode.replica.requests.leadership import LeadershipRequests
 from raftnode.replica.requests.lock_queues import LockQueues
 from raftnode.replica.requests.members import MemberRequests
 from raftnode.replica.requests.polls import Polls
+from raftnode.replica.requests.queued import PendingAdminRequests, QueuedRequest, QueuedRequests
 from raftnode.replica.requests.reads import Reads
 from raftnode.replica.requests.replies import Replies
 from raftnode.replica.requests.snapshots import SnapshotFiles, SnapshotRequests
 from raftnode.replica.requests.statuses import Statuses
 from raftnode.replica.requests.writes import Writes
-from raftnode.replica.snapshots import Snapshots
-from raftnode.replica.status import StatusReport
-from raftnode.replica.succession import Successors, Transfers
+from raftnode.replica.snapshots.healing import Healer
+from raftnode.replica.snapshots.scheduler import Snapshots
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.wire import client as wire
 from raftnode.wire.client import AnyRequest, CallerResult, Consistency
@@ -44,12 +44,12 @@ REQUESTS_AT_ONCE: Final = 1000
 """After this many requests, a turn checks the time and may leave the others to the next turn."""
 
 
-class Router(Part):
+class Router(Component):
     """The requests that a replica has not answered yet."""
 
     def __init__(
         self,
-        home: Home,
+        home: ReplicaContext,
         *,
         machine: SessionMachine,
         process: Process,
@@ -59,8 +59,8 @@ class Router(Part):
         snapshots: Snapshots,
         snapshot_store: SnapshotStore,
         healer: Healer,
-        evidence: Evidence,
-        successors: Successors,
+        failure_detector: FailureDetector,
+        transferees: TransfereePicker,
         transfers: Transfers,
     ) -> None:
         super().__init__(home)
@@ -69,16 +69,16 @@ class Router(Part):
         self._process = process
         self._audit = audit = Audit(home)
         self._access = Access(home, machine=machine, replies=replies, audit=audit)
-        self.statuses = Statuses(home, evidence=evidence, status=status, replies=replies)
+        self.statuses = Statuses(home, failure_detector=failure_detector, status=status, replies=replies)
         self.writes = Writes(home, machine=machine, durability=durability, levels=levels, replies=replies)
         self.expiry = Expiry(home, machine=machine, durability=durability)
         self.reads = Reads(home, machine=machine, expiry=self.expiry, replies=replies)
         self.polls = Polls(home, machine=machine, replies=replies, shown=self._access.shown)
         self.locks = LockQueues(home, machine=machine, replies=replies)
-        self._held = held = HeldRequests(home, evidence=evidence, replies=replies)
+        self._held = held = PendingAdminRequests(home, failure_detector=failure_detector, replies=replies)
         self.members = MemberRequests(home, held=held, durability=durability, replies=replies)
         self._leadership = LeadershipRequests(
-            home, held=held, replies=replies, successors=successors, transfers=transfers
+            home, held=held, replies=replies, transferees=transferees, transfers=transfers
         )
         self.digests = Digests(home, machine=machine.inner, replies=replies)
         self.snapshots = SnapshotRequests(
@@ -90,8 +90,8 @@ class Router(Part):
             on_saved=lambda client, snapshot: audit.saved(client, self._access.name_of(client), snapshot),
         )
         self._handlers = self._handler_table()
-        self._parked = ParkedRequests(home, replies)
-        self._early = ParkedRequests(home, replies)
+        self._parked = QueuedRequests(home, replies)
+        self._early = QueuedRequests(home, replies)
         """Requests about this node's own state that arrived before it was complete."""
         self._complete = True
         """Whether all entries are applied that were known to be committed when this node started."""
@@ -127,7 +127,7 @@ class Router(Part):
             wire.ChangeMembers: self.members.change,
             wire.TransferLeadership: self._leadership.transfer,
             wire.TriggerSnapshot: self.snapshots.trigger,
-            wire.ListSnapshots: self.snapshots.name_all,
+            wire.ListSnapshots: self.snapshots.list_snapshots,
             wire.ReadSnapshot: self.snapshots.read,
         }
 
@@ -148,7 +148,7 @@ class Router(Part):
         }
 
     @property
-    def parked(self) -> list[Parked]:
+    def parked(self) -> list[QueuedRequest]:
         """The requests that wait for a leader, oldest first."""
         return self._parked.waiting
 
@@ -206,7 +206,7 @@ class Router(Part):
         if self.statuses:
             self.statuses.retry()
 
-    def _go_on_with(self, waited: list[Parked]) -> None:
+    def _go_on_with(self, waited: list[QueuedRequest]) -> None:
         """Handle requests that had to wait. Check their clients again, because they may have been revoked."""
         for parked in waited:
             if self._access.allows(parked.client, parked.request, self._caller(parked.client)):

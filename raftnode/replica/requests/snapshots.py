@@ -7,11 +7,11 @@ from functools import partial
 from typing import Final
 
 from raftnode.core.errors import StorageError
-from raftnode.replica.part import Home
+from raftnode.replica.component import ReplicaContext
+from raftnode.replica.requests.pending import PendingRequest, PendingRequests
 from raftnode.replica.requests.replies import Replies, refused, unreadable
-from raftnode.replica.requests.tickets import Ticket, Tickets
-from raftnode.replica.snapshot_transfer import read_on
-from raftnode.replica.snapshots import Snapshots, snapshot_info
+from raftnode.replica.snapshots.scheduler import Snapshots, snapshot_info
+from raftnode.replica.snapshots.snapshot_transfer import verify_step
 from raftnode.replica.timers import Timers
 from raftnode.storage.filesystem import NoSpaceError, OpenFilesError
 from raftnode.storage.snapshot_file import StoredSnapshot
@@ -104,18 +104,18 @@ class SnapshotFiles:
 
 
 @dataclass(slots=True, eq=False)
-class PendingSnapshot(Ticket):
+class PendingSnapshot(PendingRequest):
     """A request for a snapshot of entry `index` or a later one."""
 
     index: int
 
 
-class SnapshotRequests(Tickets[PendingSnapshot]):
+class SnapshotRequests(PendingRequests[PendingSnapshot]):
     """The waiting requests for a new snapshot. Also lists and reads the existing snapshots."""
 
     def __init__(
         self,
-        home: Home,
+        home: ReplicaContext,
         *,
         snapshots: Snapshots,
         files: SnapshotFiles,
@@ -148,7 +148,7 @@ class SnapshotRequests(Tickets[PendingSnapshot]):
             message = "there is no state to keep yet: nothing is applied, or this node only just joined"
             self._answer(ticket, refused(request.id, Refusal.NOTHING_APPLIED, message))
 
-    def name_all(self, client: Hashable, request: wire.ListSnapshots) -> None:
+    def list_snapshots(self, client: Hashable, request: wire.ListSnapshots) -> None:
         """Name the snapshots on this node's disk."""
         self._replies.answer_when_room(client, request.id, lambda: self._name_all(request.id))
 
@@ -171,7 +171,7 @@ class SnapshotRequests(Tickets[PendingSnapshot]):
         if stored is None or self._whole.get(stored.path, 0.0) > self._clock():
             return self._read_piece(client, request)
         try:
-            is_whole = read_on(self._unread.setdefault(stored.path, self._store.chunks(stored)), self._clock)
+            is_whole = verify_step(self._unread.setdefault(stored.path, self._store.chunks(stored)), self._clock)
         except StorageError as error:
             del self._unread[stored.path]
             if isinstance(error, OpenFilesError):

@@ -9,10 +9,10 @@ from typing import Final
 from msgspec.structs import replace
 
 from raftnode.core.types import NodeRole
-from raftnode.replica.evidence import Evidence, Question, Standings
-from raftnode.replica.part import Home
+from raftnode.replica.component import ReplicaContext
+from raftnode.replica.leadership.failure_detector import FailureDetector, Probe, Standings
+from raftnode.replica.requests.pending import PendingRequest, PendingRequests
 from raftnode.replica.requests.replies import Replies
-from raftnode.replica.requests.tickets import Ticket, Tickets
 from raftnode.wire.client import STATUS_PROBE_S, GetStatus, NodeStatus, StatusResult
 
 WAITING_MAX: Final = 1000
@@ -20,21 +20,26 @@ WAITING_MAX: Final = 1000
 
 
 @dataclass(slots=True, eq=False)
-class _Probe(Ticket):
+class _Probe(PendingRequest):
     """A request that waits for the members' answers. The requests of one turn share a question."""
 
-    question: Question
+    question: Probe
 
 
-class Statuses(Tickets[_Probe]):
+class Statuses(PendingRequests[_Probe]):
     """The status requests that are not answered yet."""
 
     def __init__(
-        self, home: Home, *, evidence: Evidence, status: Callable[[Standings | None], NodeStatus], replies: Replies
+        self,
+        home: ReplicaContext,
+        *,
+        failure_detector: FailureDetector,
+        status: Callable[[Standings | None], NodeStatus],
+        replies: Replies,
     ) -> None:
         """`status` returns this node's status, with the members' standings if they are given."""
         super().__init__(home, replies)
-        self._evidence = evidence
+        self._failure_detector = failure_detector
         self._status = status
         self._declarations = home.directory.identity.declarations
 
@@ -43,7 +48,7 @@ class Statuses(Tickets[_Probe]):
         if not request.probe or self._node.role is not NodeRole.LEADER or len(self) >= WAITING_MAX:
             self._replies.answer_when_room(client, request.id, lambda: self._at_once(request))
             return
-        question = self._evidence.ask(STATUS_PROBE_S)
+        question = self._failure_detector.ask(STATUS_PROBE_S)
         latest = next(reversed(self.alarms), None)
         if latest is not None and latest.question.round == question.round:
             question = latest.question
@@ -63,7 +68,7 @@ class Statuses(Tickets[_Probe]):
         if self._node.role is not NodeRole.LEADER:
             self.close()
         for question, probes in groupby(self.waiting, attrgetter("question")):
-            standings = self._evidence.standings(question, self._node.configuration.members())
+            standings = self._failure_detector.standings(question, self._node.configuration.members())
             if standings is None:
                 return
             self._answer_all(probes, standings)

@@ -31,9 +31,9 @@ from raftnode.machine.sessions.machine import (
     encode_open_session,
     encode_write,
 )
+from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.durability import Durability
 from raftnode.replica.levels import Levels
-from raftnode.replica.part import Home, Part
 from raftnode.replica.requests.inflight import Inflight
 from raftnode.replica.requests.replies import Replies, refusal
 from raftnode.replica.requests.retries import WRITE_BYTES_MIN, ProposedWrites, WriteId
@@ -54,7 +54,7 @@ ENTRY_OVERHEAD_BYTES: Final = 128
 """How many bytes an entry or a waiting request counts in addition to its data, to limit empty ones too."""
 
 
-class Waiter(msgspec.Struct, gc=False):
+class PendingProposal(msgspec.Struct, gc=False):
     """A request whose log entry is under way. It is answered when the entry at `index` is applied.
 
     Matched by index *and* term: an entry of another term at that index means that this one was overwritten.
@@ -70,44 +70,44 @@ class Waiter(msgspec.Struct, gc=False):
 _index_of: Final = attrgetter("index")
 
 
-class EntryWaiters:
+class PendingProposals:
     """Waiters by log index, in the order of their deadlines.
 
     Tickets would make each write take a microsecond longer, which is a sixth of its time.
     """
 
     def __init__(self) -> None:
-        self._by_index: dict[int, Waiter] = {}
+        self._by_index: dict[int, PendingProposal] = {}
 
     def __len__(self) -> int:
         return len(self._by_index)
 
-    def add(self, *waiters: Waiter) -> None:
+    def add(self, *waiters: PendingProposal) -> None:
         """Add waiters with later or equal deadlines. Remove earlier waiters for the same indexes first."""
         self._by_index.update(zip(map(_index_of, waiters), waiters, strict=True))
 
-    def pop(self, index: int) -> Waiter | None:
+    def pop(self, index: int) -> PendingProposal | None:
         """Remove and return the waiter of the entry at `index`."""
         return self._by_index.pop(index, None)
 
-    def pop_each(self, indexes: range) -> list[Waiter]:
+    def pop_each(self, indexes: range) -> list[PendingProposal]:
         """Remove and return the waiters of these entries."""
         if self._by_index.keys().isdisjoint(indexes):
             return []
         return [self._by_index.pop(at) for at in indexes if at in self._by_index]
 
-    def pop_up_to(self, index: int) -> list[Waiter]:
+    def pop_up_to(self, index: int) -> list[PendingProposal]:
         """Remove and return the waiters of entries up to `index`."""
         return [self._by_index.pop(at) for at in [at for at in self._by_index if at <= index]]
 
-    def pop_overdue(self, now: float) -> list[Waiter]:
+    def pop_overdue(self, now: float) -> list[PendingProposal]:
         """Remove and return the waiters whose deadline has passed."""
-        overdue: list[Waiter] = []
+        overdue: list[PendingProposal] = []
         while (first := self._first()) is not None and first.deadline <= now:
             overdue.append(self._by_index.pop(first.index))
         return overdue
 
-    def pop_all(self) -> list[Waiter]:
+    def pop_all(self) -> list[PendingProposal]:
         """Remove and return every waiter."""
         waiting, self._by_index = list(self._by_index.values()), {}
         return waiting
@@ -122,15 +122,15 @@ class EntryWaiters:
         first = self._first()
         return None if first is None else first.deadline
 
-    def _first(self) -> Waiter | None:
+    def _first(self) -> PendingProposal | None:
         return next(iter(self._by_index.values()), None)
 
 
-class Writes(Part):
+class Writes(Component):
     """The writes of a leader that are not answered yet. The router gives it writes only while this node leads."""
 
     def __init__(
-        self, home: Home, *, machine: SessionMachine, durability: Durability, levels: Levels, replies: Replies
+        self, home: ReplicaContext, *, machine: SessionMachine, durability: Durability, levels: Levels, replies: Replies
     ) -> None:
         super().__init__(home)
         self._machine = machine
@@ -138,7 +138,7 @@ class Writes(Part):
         self._durability = durability
         self._replies = replies
         self._alarm = home.timers.alarm(self.expire)
-        self._waiters = EntryWaiters()
+        self._waiters = PendingProposals()
         self._uncommitted_bytes = Inflight()
         self._batch: list[tuple[Hashable, int, bytes]] = []
         self._batch_bytes = 0
@@ -191,7 +191,7 @@ class Writes(Part):
             self._replies.fail(earlier.client, earlier.request_id, ErrorCode.TIMED_OUT, message, UNKNOWN)
         deadline = self._clock() + self._settings.request_timeout
         self._alarm.set(deadline)
-        self._waiters.add(Waiter(client, request_id, index, self._node.term_at(index), deadline))
+        self._waiters.add(PendingProposal(client, request_id, index, self._node.term_at(index), deadline))
 
     def open_session(self, client: Hashable, request: wire.OpenSession, by: str = "") -> None:
         """Take the opening of a session for the caller `by` into this turn's batch, or answer why not."""
@@ -317,9 +317,9 @@ class Writes(Part):
         self._alarm.set(deadline)
         for replaced in waiters.pop_each(range(first, end)):
             self._fail_replaced(replaced)
-        waiters.add(*map(Waiter, clients, request_ids, count(first), repeat(term), repeat(deadline)))
+        waiters.add(*map(PendingProposal, clients, request_ids, count(first), repeat(term), repeat(deadline)))
 
-    def _fail_replaced(self, waiter: Waiter) -> None:
+    def _fail_replaced(self, waiter: PendingProposal) -> None:
         # The entry is no longer in this log. But its replacement is not committed, and another node may still have it.
         self._replies.fail(
             waiter.client,

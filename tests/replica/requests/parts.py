@@ -10,18 +10,18 @@ from raftnode.core.membership import make_configuration
 from raftnode.core.types import EntryKind, NodeId
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import Applied, SessionMachine
-from raftnode.replica.admission import Admission
+from raftnode.replica.component import ReplicaContext
 from raftnode.replica.durability import Durability
-from raftnode.replica.events import EventLog
-from raftnode.replica.evidence import Evidence
+from raftnode.replica.leadership.connectivity import Connectivity
+from raftnode.replica.leadership.failure_detector import FailureDetector
+from raftnode.replica.leadership.leadership_transfer import TransfereePicker, Transfers
 from raftnode.replica.levels import Levels
-from raftnode.replica.members import Directory
-from raftnode.replica.part import Home
-from raftnode.replica.reach import Reach
+from raftnode.replica.membership.address_book import AddressBook
+from raftnode.replica.membership.admission import Admission
+from raftnode.replica.reporting.events import EventLog
 from raftnode.replica.requests.expiry import Expiry
-from raftnode.replica.requests.held import HeldRequests
+from raftnode.replica.requests.queued import PendingAdminRequests
 from raftnode.replica.requests.replies import Replies
-from raftnode.replica.succession import Successors, Transfers
 from raftnode.replica.timers import Timers
 from raftnode.storage.data_dir import NodeIdentity
 from raftnode.wire.client import Answer, MemberAction, MemberOperation
@@ -80,7 +80,7 @@ class Disk:
 
 def home_of(
     node: RaftNode, clock: Callable[[], float] = lambda: 0.0, transport: Any = None, cluster_name: str = "demo"
-) -> Home:
+) -> ReplicaContext:
     """Return the surroundings of a core, of which the others are n2 at h2:1 and so on."""
     voters = node.configuration.voters or (1,)
     contexts = {voter: encode_member_context(f"n{voter}", f"h{voter}:1") for voter in voters}
@@ -90,8 +90,10 @@ def home_of(
         1, "cluster", cluster_name, own, f"n{own}", "instance", f"h{own}:1", "voter", configuration, ""
     )
     events = EventLog("n1", 1, 1, lambda: 0.0)
-    directory = Directory(identity, node)
-    return Home(node, SETTINGS, clock, directory, events, Timers(), transport or Desk(), dict.fromkeys(COUNTERS, 0))
+    directory = AddressBook(identity, node)
+    return ReplicaContext(
+        node, SETTINGS, clock, directory, events, Timers(), transport or Desk(), dict.fromkeys(COUNTERS, 0)
+    )
 
 
 class Parts:
@@ -114,16 +116,16 @@ class Parts:
         admission = Admission(self.directory.identity, {}, lambda node, instance: None)
         self.expiry = Expiry(**self.handed_in("machine", "durability"))
         self.levels = Levels(admission=admission, has_snapshot=lambda: False, **self.handed_in("machine", "durability"))
-        self.reach = Reach(self.home)
+        self.reach = Connectivity(self.home)
         for peer in self.node.configuration.members():
             if peer != self.node.node_id:
                 self.reach.opened(peer)
-        self.evidence = Evidence(
+        self.failure_detector = FailureDetector(
             sent_to=lambda peer: (0, 0), connected=self.reach.connected, **self.handed_in("durability")
         )
-        self.successors = Successors(self.home, evidence=self.evidence, reach=self.reach)
+        self.transferees = TransfereePicker(self.home, failure_detector=self.failure_detector, reach=self.reach)
         self.transfers = Transfers(self.home)
-        self.held = HeldRequests(**self.handed_in("evidence", "replies"))
+        self.held = PendingAdminRequests(**self.handed_in("failure_detector", "replies"))
 
     def clock(self) -> float:
         """Return the time, which only `wait` moves."""
@@ -131,7 +133,7 @@ class Parts:
 
     def handed_in(self, *names: str) -> dict[str, Any]:
         """Return the home and these other arguments for a part."""
-        own = ("machine", "levels", "expiry", "replies", "evidence", "successors", "transfers", "held")
+        own = ("machine", "levels", "expiry", "replies", "failure_detector", "transferees", "transfers", "held")
         every = {name: getattr(self, name, None) for name in own}
         every |= {
             "shown": lambda _, events: events,

@@ -2,9 +2,9 @@
 
 from raftnode.core.membership import decode_configuration
 from raftnode.core.types import EntryKind
-from raftnode.replica.requests.held import HELD_MAX
 from raftnode.replica.requests.members import MemberRequests
 from raftnode.replica.requests.polls import WAIT_MS_MAX
+from raftnode.replica.requests.queued import HELD_MAX
 from raftnode.wire import client as wire
 from raftnode.wire.client import NOT_DONE, ErrorCode, MemberAction, MemberOperation
 from raftnode.wire.codes import Refusal

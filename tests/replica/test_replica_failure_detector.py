@@ -212,7 +212,7 @@ def test_a_transfer_to_the_leader_that_died_does_not_say_that_its_log_is_empty()
 
 def test_a_transfer_to_a_voter_far_behind_is_refused_with_the_lag(monkeypatch: pytest.MonkeyPatch) -> None:
     """Nothing could be written while it catches up."""
-    monkeypatch.setattr("raftnode.replica.succession.TRANSFER_LAG_MAX", 5)
+    monkeypatch.setattr("raftnode.replica.leadership.leadership_transfer.TRANSFER_LAG_MAX", 5)
     cluster, client, leader, behind, _ = three(0.0, cut)
     for number in range(20):
         client.ask(leader, put(client, b"k%d" % number))

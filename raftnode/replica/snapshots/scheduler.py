@@ -15,10 +15,16 @@ from raftnode.core.messages import InstallSnapshotRequest, InstallSnapshotRespon
 from raftnode.core.types import NodeId
 from raftnode.machine.errors import StateNotSaved
 from raftnode.machine.sessions.machine import SessionMachine
-from raftnode.replica.events import EventValue
-from raftnode.replica.membership import AppliedMembers
-from raftnode.replica.part import Home, Part
-from raftnode.replica.snapshot_transfer import STEP_SECONDS, SnapshotReceiving, SnapshotSending, SnapshotTaking, read_on
+from raftnode.replica.component import Component, ReplicaContext
+from raftnode.replica.membership.applied_config import AppliedMembers
+from raftnode.replica.reporting.events import EventValue
+from raftnode.replica.snapshots.snapshot_transfer import (
+    STEP_SECONDS,
+    SnapshotReceiving,
+    SnapshotSending,
+    SnapshotTaking,
+    verify_step,
+)
 from raftnode.storage.filesystem import NoSpaceError, OpenFilesError
 from raftnode.storage.snapshot_file import SnapshotDamaged, StoredSnapshot
 from raftnode.storage.snapshots import SnapshotStore
@@ -58,12 +64,12 @@ class SnapshotListener(Protocol):
         """Called when the machine has the state of a leader's snapshot."""
 
 
-class Snapshots(Part):
+class Snapshots(Component):
     """The newest snapshot on disk, and the snapshots being taken, received or sent. Any call may raise StorageError."""
 
     def __init__(
         self,
-        home: Home,
+        home: ReplicaContext,
         *,
         machine: SessionMachine,
         members: AppliedMembers,
@@ -415,7 +421,7 @@ class Snapshots(Part):
             sending.unchecked = self._store.chunks(sending.stored)
         if sending.unchecked is not None:
             try:
-                if not read_on(sending.unchecked, self._clock):
+                if not verify_step(sending.unchecked, self._clock):
                     return False
             except StorageError as error:
                 self.found_damaged(sending.stored.path, error)

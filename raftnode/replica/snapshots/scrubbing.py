@@ -8,9 +8,9 @@ from typing import Final
 
 from raftnode.config.settings import NodeSettings
 from raftnode.core.errors import StorageError
-from raftnode.replica.part import Home, Part
-from raftnode.replica.snapshot_transfer import STEP_SECONDS
-from raftnode.replica.snapshots import BUSY_SHARE, Snapshots
+from raftnode.replica.component import Component, ReplicaContext
+from raftnode.replica.snapshots.scheduler import BUSY_SHARE, Snapshots
+from raftnode.replica.snapshots.snapshot_transfer import STEP_SECONDS
 from raftnode.replica.timers import NEVER
 from raftnode.storage.filesystem import MissingFileError, OpenFilesError
 from raftnode.storage.snapshots import SnapshotStore
@@ -23,13 +23,13 @@ EXTRA_SCRUB_SECONDS: Final = 60.0
 """Failed reads start at most one scrub in this time."""
 
 
-class Scrubber(Part):
+class Scrubber(Component):
     """Checks every file once in `storage.scrub_interval`, at `storage.scrub_rate`. `healing.py` acts on the damage.
 
     The first scrub begins one interval after the start, because a start reads the log and the newest snapshot.
     """
 
-    def __init__(self, home: Home, *, wal: Wal, store: SnapshotStore, snapshots: Snapshots) -> None:
+    def __init__(self, home: ReplicaContext, *, wal: Wal, store: SnapshotStore, snapshots: Snapshots) -> None:
         super().__init__(home)
         self._wal = wal
         self._store = store

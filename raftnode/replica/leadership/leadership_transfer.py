@@ -14,11 +14,11 @@ from typing import Final
 from raftnode.core.ready import TransferOutcome
 from raftnode.core.status import RaftStatus
 from raftnode.core.types import NodeId, NodeRole
+from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.durability import Durability
-from raftnode.replica.evidence import Evidence, Standing, Standings
-from raftnode.replica.members import member_context
-from raftnode.replica.part import Home, Part
-from raftnode.replica.reach import Reach
+from raftnode.replica.leadership.connectivity import Connectivity
+from raftnode.replica.leadership.failure_detector import FailureDetector, MemberHealth, Standings
+from raftnode.replica.membership.address_book import member_context
 from raftnode.wire.client import MemberState
 from raftnode.wire.counted import counted
 
@@ -26,17 +26,17 @@ TRANSFER_LAG_MAX: Final = 10_000
 """How many entries the next leader may lack. No writes are possible while it gets them."""
 
 
-class Successors(Part):
+class TransfereePicker(Component):
     """Chooses the successor of a leader."""
 
-    def __init__(self, home: Home, *, evidence: Evidence, reach: Reach) -> None:
+    def __init__(self, home: ReplicaContext, *, failure_detector: FailureDetector, reach: Connectivity) -> None:
         super().__init__(home)
-        self._evidence = evidence
+        self._failure_detector = failure_detector
         self._reach = reach
 
     def best(self) -> NodeId | None:
         """Return the most advanced voter that was heard from lately and can be reached; None if there is none."""
-        target = self.best_of(self._node.status(), self._evidence.recent_standings())
+        target = self.best_of(self._node.status(), self._failure_detector.recent_standings())
         return None if target is None or self._connections_reason(target) else target
 
     def fit(self) -> NodeId | None:
@@ -44,7 +44,7 @@ class Successors(Part):
         target = self.best()
         if target is None:
             return None
-        standing = self._evidence.recent_standings()[target]
+        standing = self._failure_detector.recent_standings()[target]
         return None if self.unfit_reason(self._node.status(), target, standing) else target
 
     def best_of(self, status: RaftStatus, standings: Standings) -> NodeId | None:
@@ -65,7 +65,7 @@ class Successors(Part):
         ]
         return -max(able)[3] if able else None
 
-    def unfit_reason(self, status: RaftStatus, target: NodeId, standing: Standing) -> str:
+    def unfit_reason(self, status: RaftStatus, target: NodeId, standing: MemberHealth) -> str:
         """Return why `target` should not take over now; empty: it can."""
         peer = next(peer for peer in status.peers if peer.peer == target)
         name = self._directory.name_of(target)
@@ -83,7 +83,9 @@ class Successors(Part):
 
     def _connections_reason(self, target: NodeId) -> str:
         """Return why `target` could not lead, or clients could not reach it; empty if its connections allow both."""
-        return self._reach.isolation_reason(target) or self._reach.cut_off_reason(target, self._evidence.heard_lately())
+        return self._reach.isolation_reason(target) or self._reach.cut_off_reason(
+            target, self._failure_detector.heard_lately()
+        )
 
 
 BY_OPERATOR: Final = "operator"
@@ -117,10 +119,10 @@ class _Begun:
     """Whether its event was written. The core may still report the outcome later."""
 
 
-class Transfers(Part):
+class Transfers(Component):
     """Begins leadership transfers. Their events go to `events`."""
 
-    def __init__(self, home: Home) -> None:
+    def __init__(self, home: ReplicaContext) -> None:
         super().__init__(home)
         self._patience = 2 * home.settings.election_timeout_max
         """How many seconds after its beginning a transfer without an outcome counts as unknown."""
@@ -207,24 +209,24 @@ PAUSE_MAX: Final = 64
 """The time between two attempts to hand over, in longest election timeouts: doubled from the first to the last."""
 
 
-class Handover(Part):
+class AutoTransfer(Component):
     """Checks once in each longest election timeout whether this node, if it leads, should hand over."""
 
     def __init__(
         self,
-        home: Home,
+        home: ReplicaContext,
         *,
         durability: Durability,
-        reach: Reach,
-        evidence: Evidence,
-        successors: Successors,
+        reach: Connectivity,
+        failure_detector: FailureDetector,
+        transferees: TransfereePicker,
         transfers: Transfers,
     ) -> None:
         super().__init__(home)
         self._durability = durability
         self._reach = reach
-        self._evidence = evidence
-        self._successors = successors
+        self._failure_detector = failure_detector
+        self._transferees = transferees
         self._transfers = transfers
         self._interval = home.settings.election_timeout_max
         self._soon = home.settings.heartbeat_interval
@@ -257,7 +259,7 @@ class Handover(Part):
         if node.role is not NodeRole.LEADER:
             return
         self._alarm.set(now + self._interval)
-        reason = self._reach.cut_off_reason(node.node_id, self._evidence.heard_lately())
+        reason = self._reach.cut_off_reason(node.node_id, self._failure_detector.heard_lately())
         if reason and not self._cut_off:
             self._events.emit("leader.unreachable", node.current_term, reason=reason)
         self._cut_off = bool(reason)
@@ -265,7 +267,7 @@ class Handover(Part):
         full = self._durability.cannot_store
         if not (reason or drained or full) or now < self._not_before or node.transfer_target is not None:
             return
-        target = self._successors.fit()
+        target = self._transferees.fit()
         if target is not None:
             self._pause_after(now)
             by = BY_CONNECTIONS if reason else BY_DISK if full else BY_DRAIN

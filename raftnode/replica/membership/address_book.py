@@ -81,7 +81,7 @@ def _name(configuration: Configuration, node: NodeId) -> str:
     return member_context(configuration, node).name or f"node {node}"
 
 
-class Directory:
+class AddressBook:
     """The names and addresses of one node's cluster."""
 
     def __init__(

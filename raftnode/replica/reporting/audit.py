@@ -7,7 +7,7 @@ from collections.abc import Callable, Hashable, Iterator
 from typing import Final, Generic, TypeVar, get_args
 
 from raftnode.core.types import NodeId
-from raftnode.replica.part import Home, Part
+from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.requests.replies import OnAnswer
 from raftnode.wire import client as wire
 from raftnode.wire.client import UNKNOWN, Answer, AnyRequest, ErrorCode, Failed, MemberOperation
@@ -18,7 +18,7 @@ from raftnode.wire.peer import PeerMessage
 K = TypeVar("K", bound=Hashable)
 
 
-class Repeats(Generic[K]):
+class RateLimiter(Generic[K]):
     """Limits how often a line about a recurring problem is written.
 
     The same `key` passes once in `interval` seconds. `allow()` then returns how many lines were held back before. Only
@@ -71,12 +71,12 @@ STRANGERS: Final = 0
 """All nodes that are not members count as one, because they can use any id."""
 
 
-class Refusals(Part):
+class Refusals(Component):
     """Emits an event for each refusal. The same refusal of the same member is recorded only once a minute."""
 
-    def __init__(self, home: Home) -> None:
+    def __init__(self, home: ReplicaContext) -> None:
         super().__init__(home)
-        self._repeats: Repeats[tuple[NodeId, str]] = Repeats(home.clock)
+        self._repeats: RateLimiter[tuple[NodeId, str]] = RateLimiter(home.clock)
 
     def note_admission(self, peer: NodeId, answer: Welcome | Rejected | None, address: str) -> None:
         """Note the answer to the Hello of a node (0: a client), or why its own Welcome was refused.
@@ -106,13 +106,13 @@ class Refusals(Part):
 ADMIN_REQUESTS: Final = frozenset(request for request in get_args(AnyRequest) if request.right & Right.OPERATE)
 
 
-class Audit(Part):
+class Audit(Component):
     """Emits an event for each requested change. A request without effect is recorded only once a minute."""
 
-    def __init__(self, home: Home) -> None:
+    def __init__(self, home: ReplicaContext) -> None:
         super().__init__(home)
-        self._denied: Repeats[tuple[str, str]] = Repeats(home.clock)
-        self._idle: Repeats[tuple[str, str, str]] = Repeats(home.clock)
+        self._denied: RateLimiter[tuple[str, str]] = RateLimiter(home.clock)
+        self._idle: RateLimiter[tuple[str, str, str]] = RateLimiter(home.clock)
 
     def denied(self, client: Hashable, by: str, request: AnyRequest, right: str, **data: str | int) -> None:
         """Note that a caller lacks a right for a request. The same caller and request are recorded once a minute."""

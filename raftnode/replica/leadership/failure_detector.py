@@ -21,8 +21,8 @@ from raftnode.core.messages import AppendEntriesRequest
 from raftnode.core.quorum import quorum_value
 from raftnode.core.status import PeerStatus, RaftStatus
 from raftnode.core.types import NodeId, NodeRole
+from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.durability import Durability
-from raftnode.replica.part import Home, Part
 from raftnode.replica.timers import NEVER
 from raftnode.wire.client import MemberState
 from raftnode.wire.hello import REJECT_INSTANCE, Rejected, Welcome
@@ -37,7 +37,7 @@ _TOLD: Final = (MemberState.LOST_LOG, MemberState.STUCK)
 """The states that a member cannot detect itself: its leader reports them to it."""
 
 
-class Standing(NamedTuple):
+class MemberHealth(NamedTuple):
     """The state of a member. `reason` is a sentence that explains it; empty if the member is up."""
 
     state: MemberState
@@ -49,13 +49,13 @@ class Standing(NamedTuple):
         return self.state is MemberState.UP
 
 
-UP: Final = Standing(MemberState.UP)
+UP: Final = MemberHealth(MemberState.UP)
 
-Standings = Mapping[NodeId, Standing]
+Standings = Mapping[NodeId, MemberHealth]
 
 
 @dataclass(slots=True)
-class Question:
+class Probe:
     """A question that only the members' answers can decide.
 
     `round` began after the request arrived, at `asked_at`; answers are awaited for `patience` seconds.
@@ -86,7 +86,7 @@ def _held(peer: PeerStatus, status: RaftStatus) -> str:
     return f"it has entry {peer.match_index} of {status.last_log_index}"
 
 
-class Evidence(Part):
+class FailureDetector(Component):
     """What a leader can prove about the members.
 
     `connected`: the members that this node is connected to. `sent_to` returns a member's snapshot and its progress.
@@ -94,7 +94,7 @@ class Evidence(Part):
 
     def __init__(
         self,
-        home: Home,
+        home: ReplicaContext,
         *,
         durability: Durability,
         sent_to: Callable[[NodeId], tuple[int, int]],
@@ -117,7 +117,7 @@ class Evidence(Part):
         looks = math.ceil(home.settings.election_timeout_max / self._watch_interval) + 2
         self._ends: deque[tuple[float, int]] = deque(maxlen=looks)
         """The last log index at each of the latest checks, with the time."""
-        self._known: dict[NodeId, Standing] = {}
+        self._known: dict[NodeId, MemberHealth] = {}
         """The members that are not up according to the events."""
         self._faults: dict[NodeId, str] = {}
         """The reasons that are sent to members that answer but are not up."""
@@ -126,11 +126,11 @@ class Evidence(Part):
 
     # Questions.
 
-    def ask(self, patience_max: float = float("inf")) -> Question:
+    def ask(self, patience_max: float = float("inf")) -> Probe:
         """Ask every member for a sign of life. Raises NotLeader."""
-        return Question(self._node.probe_members(), self._clock(), min(self._patience, patience_max))
+        return Probe(self._node.probe_members(), self._clock(), min(self._patience, patience_max))
 
-    def standings(self, question: Question, awaited: Iterable[NodeId]) -> Standings | None:
+    def standings(self, question: Probe, awaited: Iterable[NodeId]) -> Standings | None:
         """Return the state of every member; None while more of `awaited` may answer, at most until `question.until`.
 
         This does not wait for members without a connection, and waits only briefly for members that have long been
@@ -186,43 +186,47 @@ class Evidence(Part):
         lately = {p.peer for p in status.peers if p.last_contact is not None and p.last_contact < limit}
         return lately.intersection(self._connected) | {status.node_id}
 
-    def _judge(self, status: RaftStatus, answering: Set[NodeId]) -> dict[NodeId, Standing]:
+    def _judge(self, status: RaftStatus, answering: Set[NodeId]) -> dict[NodeId, MemberHealth]:
         found = {peer.peer: self._standing(status, peer, peer.peer in answering) for peer in status.peers}
         found[status.node_id] = self._own_standing()
         return found
 
-    def _own_standing(self) -> Standing:
+    def _own_standing(self) -> MemberHealth:
         reason = self._durability.cannot_store
-        return Standing(MemberState.FULL, f"{self._directory.own_name} takes no entries: {reason}") if reason else UP
+        return (
+            MemberHealth(MemberState.FULL, f"{self._directory.own_name} takes no entries: {reason}") if reason else UP
+        )
 
-    def _standing(self, status: RaftStatus, peer: PeerStatus, answers: bool) -> Standing:
+    def _standing(self, status: RaftStatus, peer: PeerStatus, answers: bool) -> MemberHealth:
         name = self._directory.name_of(peer.peer)
         if not answers:
             if peer.peer in self._rejected:
-                return Standing(MemberState.REJECTED, f"{name} is refused: its data directory was wiped or replaced")
-            return Standing(MemberState.DOWN, f"{name} does not answer: it {self._silence(peer)}")
+                return MemberHealth(
+                    MemberState.REJECTED, f"{name} is refused: its data directory was wiped or replaced"
+                )
+            return MemberHealth(MemberState.DOWN, f"{name} does not answer: it {self._silence(peer)}")
         if peer.lost_after is not None:
-            return Standing(
+            return MemberHealth(
                 MemberState.LOST_LOG,
                 f"{name} lost its log: it ends at entry {peer.lost_after}, and {name} had acknowledged entry "
                 f"{peer.match_index}",
             )
         if peer.cannot_store:
-            return Standing(MemberState.FULL, f"{name} takes no entries: {peer.cannot_store}")
+            return MemberHealth(MemberState.FULL, f"{name} takes no entries: {peer.cannot_store}")
         advance = self._advances.get(peer.peer)
         still = 0.0 if advance is None else self._measured_at - advance.since
         if still >= STUCK_TIMEOUTS * self._settings.election_timeout_max and peer.match_index < status.last_log_index:
-            return Standing(
+            return MemberHealth(
                 MemberState.STUCK,
                 f"{name} is stuck: it answers, but has acknowledged nothing for {still:.0f} s; {_held(peer, status)}",
             )
         if peer.peer in status.configuration.voter_union():
             if peer.progress == "snapshot":
-                return Standing(
+                return MemberHealth(
                     MemberState.CATCHING_UP, f"{name} is catching up: it needs a snapshot of what it missed"
                 )
             if peer.match_index < self._overdue():
-                return Standing(MemberState.CATCHING_UP, f"{name} is catching up: {_held(peer, status)}")
+                return MemberHealth(MemberState.CATCHING_UP, f"{name} is catching up: {_held(peer, status)}")
         return UP
 
     def _silence(self, peer: PeerStatus) -> str:
@@ -305,7 +309,7 @@ class Evidence(Part):
                 self._record(member, standing)
         self._faults = {member: known.reason for member, known in self._known.items() if known.state in _TOLD}
 
-    def _record(self, member: NodeId, standing: Standing) -> None:
+    def _record(self, member: NodeId, standing: MemberHealth) -> None:
         known = self._known.get(member, UP)
         if known.state is standing.state:
             return

@@ -29,7 +29,7 @@ RESEND_SECONDS: Final = 1.0
 """A chunk without an answer is sent again if nothing has arrived at the member for this long."""
 
 
-def read_on(chunks: Iterator[object], clock: Callable[[], float]) -> bool:
+def verify_step(chunks: Iterator[object], clock: Callable[[], float]) -> bool:
     """Read a snapshot for about STEP_SECONDS. Return whether all of it was read and is intact. Raises StorageError.
 
     It is read before it is sent, because the receiver would refuse a damaged snapshot only after a long transfer.

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from raftnode.core.causes import RoleCause, RoleReason
 from raftnode.core.messages import AppendEntriesRequest
 from raftnode.core.types import NodeId, NodeRole
-from raftnode.replica.part import Home, Part
+from raftnode.replica.component import Component, ReplicaContext
 
 PAUSE_SECONDS: Final = 1.0
 """A turn that is this late is recorded as an event: the node did nothing, and a leader may be deposed."""
@@ -20,10 +20,10 @@ DELAYS_EXCUSED: Final = 3
 """After this many delays in a row, the silence of other nodes counts again."""
 
 
-class Pauses(Part):
+class StallDetector(Component):
     """Compares the start of each turn with the time when it was due, and checks long turns with `stood_still`."""
 
-    def __init__(self, home: Home, *, stood_still: Callable[[float], float]) -> None:
+    def __init__(self, home: ReplicaContext, *, stood_still: Callable[[float], float]) -> None:
         """`stood_still` returns for how many seconds this process did not run since a time of `clock`."""
         super().__init__(home)
         self._stood_still = stood_still
@@ -113,7 +113,7 @@ class Pauses(Part):
         return RoleReason(RoleCause.PAUSED, f"this process did not run for {seconds:.1f} s")
 
 
-class Heartbeats(Part):
+class Heartbeats(Component):
     """Remembers the last message to each follower, and repeats it when a heartbeat is due.
 
     A turn may take long on an overloaded machine, and the core sends heartbeats only in the next one. Until then, each
@@ -121,7 +121,7 @@ class Heartbeats(Part):
     promises nothing new.
     """
 
-    def __init__(self, home: Home) -> None:
+    def __init__(self, home: ReplicaContext) -> None:
         super().__init__(home)
         self._interval = home.settings.heartbeat_interval
         self._latest: dict[NodeId, AppendEntriesRequest] = {}

@@ -6,8 +6,8 @@ from typing import NamedTuple, Protocol
 from raftnode.config.settings import NodeSettings
 from raftnode.core.node import RaftNode
 from raftnode.core.types import NodeId
-from raftnode.replica.events import EventLog
-from raftnode.replica.members import Directory
+from raftnode.replica.membership.address_book import AddressBook
+from raftnode.replica.reporting.events import EventLog
 from raftnode.replica.timers import Timers
 from raftnode.wire.client import Answer
 from raftnode.wire.identity import Caller
@@ -47,13 +47,13 @@ class Transport(Protocol):
         """Close the connection that was accepted from `peer`, if there is one: it was removed."""
 
 
-class Home(NamedTuple):
+class ReplicaContext(NamedTuple):
     """One node's core and its surroundings."""
 
     node: RaftNode
     settings: NodeSettings
     clock: Callable[[], float]
-    directory: Directory
+    directory: AddressBook
     events: EventLog
     timers: Timers
     transport: Transport
@@ -61,10 +61,10 @@ class Home(NamedTuple):
     """The values of COUNTERS."""
 
 
-class Part:
+class Component:
     """One of the objects that a replica consists of."""
 
-    def __init__(self, home: Home) -> None:
+    def __init__(self, home: ReplicaContext) -> None:
         self._node = home.node
         self._settings = home.settings
         self._clock = home.clock

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from raftnode.core.membership import ConfChange, Configuration, apply_changes
 from raftnode.core.status import PeerStatus, RaftStatus
 from raftnode.core.types import NodeId
-from raftnode.replica.members import address_reason, drain_reason, member_context
+from raftnode.replica.membership.address_book import address_reason, drain_reason, member_context
 from raftnode.wire.address import normal_address, parse_member_address, parse_node_name
 from raftnode.wire.client import MemberAction, MemberOperation, MemberStatus
 from raftnode.wire.codes import Refusal

@@ -2,33 +2,33 @@
 
 import pytest
 
-from raftnode.replica.requests.held import ParkedRequests
-from raftnode.replica.requests.tickets import Ticket, Tickets
+from raftnode.replica.requests.pending import PendingRequest, PendingRequests
+from raftnode.replica.requests.queued import QueuedRequests
 from raftnode.replica.timers import NEVER
 from raftnode.wire import client as wire
 from raftnode.wire.client import ErrorCode
 from tests.replica.requests.parts import Parts
 
 
-class Late(Tickets[Ticket]):
+class Late(PendingRequests[PendingRequest]):
     """Answers BUSY at the deadline, and notes who waits no more."""
 
     def __init__(self, parts: Parts) -> None:
         super().__init__(parts.home, parts.replies)
         self.removed: list[int] = []
 
-    def _expired(self, ticket: Ticket) -> None:
+    def _expired(self, ticket: PendingRequest) -> None:
         self._fail(ticket, ErrorCode.BUSY, "too late")
 
-    def _removed(self, ticket: Ticket) -> None:
+    def _removed(self, ticket: PendingRequest) -> None:
         self.removed.append(ticket.request_id)
 
 
-def setup(*deadlines: float) -> tuple[Parts, Late, list[Ticket]]:
+def setup(*deadlines: float) -> tuple[Parts, Late, list[PendingRequest]]:
     """Return requests 0, 1 and so on, of clients a and b in turn, with deadlines so many seconds from now."""
     parts = Parts()
     tickets = Late(parts)
-    waiting = [Ticket("ab"[number % 2], number) for number in range(len(deadlines))]
+    waiting = [PendingRequest("ab"[number % 2], number) for number in range(len(deadlines))]
     for ticket, deadline in zip(waiting, deadlines, strict=True):
         tickets._wait(ticket, parts.now + deadline)
     return parts, tickets, waiting
@@ -85,7 +85,7 @@ def test_capped_requests_keep_their_own_deadline_where_it_is_earlier() -> None:
 def test_parked_requests_count_their_bytes_until_they_leave() -> None:
     """By a leader, or by their deadline."""
     parts = Parts()
-    parked = ParkedRequests(parts.home, parts.replies)
+    parked = QueuedRequests(parts.home, parts.replies)
     for number in range(3):
         parked.park("client", wire.GetStatus(number), "a leader", parts.now + 1.0 + number)
     each = parked.size_bytes // 3

@@ -11,7 +11,7 @@ from collections.abc import Set
 from typing import Final
 
 from raftnode.core.types import NodeId
-from raftnode.replica.part import Home, Part
+from raftnode.replica.component import Component, ReplicaContext
 from raftnode.wire.hello import REJECT_INSTANCE, REJECT_REMOVED, Rejected, Welcome
 
 ADVICE: Final = (
@@ -24,10 +24,10 @@ ADVICE_WIPED: Final = (
 )
 
 
-class Removals(Part):
+class Removals(Component):
     """Follows the committed removals, and the members' refusals of this node."""
 
-    def __init__(self, home: Home) -> None:
+    def __init__(self, home: ReplicaContext) -> None:
         super().__init__(home)
         self._patience = home.settings.election_timeout_min / 2
         """How many seconds a removed node stays connected. A removed leader hands over in this time."""

@@ -8,10 +8,10 @@ from raftnode.config.event_types import MEMBER_CHANGES
 from raftnode.core.errors import ProposalRejected
 from raftnode.core.membership import ConfChange, Configuration, decode_configuration
 from raftnode.core.types import LogEntry, NodeId, NodeRole
-from raftnode.replica.events import EventLog
-from raftnode.replica.member_plan import describe_changes
-from raftnode.replica.members import member_context
-from raftnode.replica.part import Home, Part
+from raftnode.replica.component import Component, ReplicaContext
+from raftnode.replica.membership.address_book import member_context
+from raftnode.replica.membership.conf_change import describe_changes
+from raftnode.replica.reporting.events import EventLog
 from raftnode.storage.data_dir import NodeIdentity
 from raftnode.wire.peer import encode_member_context
 
@@ -83,10 +83,10 @@ class AppliedMembers:
         return after
 
 
-class Relocation(Part):
+class AddressUpdater(Component):
     """Proposes one change for all members that moved, as soon as this node leads and may change members."""
 
-    def __init__(self, home: Home) -> None:
+    def __init__(self, home: ReplicaContext) -> None:
         super().__init__(home)
         self._interval = home.settings.heartbeat_interval
         """How many seconds to wait before another attempt."""

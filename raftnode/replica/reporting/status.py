@@ -7,19 +7,19 @@ from msgspec.structs import replace
 from raftnode.config.values import rfc3339
 from raftnode.core.types import NodeId
 from raftnode.machine.sessions.machine import SessionMachine
+from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.durability import Durability
-from raftnode.replica.evidence import Standing, Standings
-from raftnode.replica.healing import Healer
-from raftnode.replica.member_plan import NEVER_MS, member_statuses
-from raftnode.replica.part import Home, Part
+from raftnode.replica.leadership.connectivity import Connectivity
+from raftnode.replica.leadership.failure_detector import MemberHealth, Standings
+from raftnode.replica.membership.conf_change import NEVER_MS, member_statuses
 from raftnode.replica.process import Process
-from raftnode.replica.reach import Reach
-from raftnode.replica.snapshots import Snapshots
+from raftnode.replica.snapshots.healing import Healer
+from raftnode.replica.snapshots.scheduler import Snapshots
 from raftnode.storage.data_dir import public_instance
 from raftnode.wire.client import MemberStatus, NodeStatus
 
 
-class StatusReport(Part):
+class StatusReport(Component):
     """Builds a node's status from its parts.
 
     `heard` has the time of each peer's last message, in any term. `instances` has the data directory that each peer had
@@ -28,14 +28,14 @@ class StatusReport(Part):
 
     def __init__(
         self,
-        home: Home,
+        home: ReplicaContext,
         *,
         machine: SessionMachine,
         process: Process,
         durability: Durability,
         snapshots: Snapshots,
         healer: Healer,
-        reach: Reach,
+        reach: Connectivity,
         heard: Mapping[NodeId, float],
         instances: Mapping[NodeId, str],
         started_wall: float,
@@ -128,5 +128,5 @@ class StatusReport(Part):
         return None if heard is None else round((self._clock() - heard) * 1000)
 
 
-def _with_standing(member: MemberStatus, standing: Standing | None) -> MemberStatus:
+def _with_standing(member: MemberStatus, standing: MemberHealth | None) -> MemberStatus:
     return member if standing is None else replace(member, state=standing.state.value, reason=standing.reason)

@@ -9,14 +9,14 @@ from typing import Final
 
 from raftnode.core.quorum import VoteResult, joint_vote_result
 from raftnode.core.types import NodeId
-from raftnode.replica.part import Home, Part
+from raftnode.replica.component import Component, ReplicaContext
 from raftnode.wire.address import cannot_connect
 
 REASON_LENGTH_MAX: Final = 200
 """Each answer to the leader contains the reasons, and a reason may be text from an unknown program."""
 
 
-class Reach(Part):
+class Connectivity(Component):
     """The connections between the members, as far as this node knows them.
 
     Attributes:
@@ -26,7 +26,7 @@ class Reach(Part):
         dial_codes: For each of these members, the code of a refusal by either side; empty: neither refuses.
     """
 
-    def __init__(self, home: Home) -> None:
+    def __init__(self, home: ReplicaContext) -> None:
         super().__init__(home)
         self.connected: set[NodeId] = set()
         self.cannot_dial: dict[NodeId, str] = {}

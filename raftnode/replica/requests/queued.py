@@ -1,7 +1,8 @@
 """Requests that wait until they can be handled. If the wait fails, they are "not done": they have changed nothing.
 
-`HeldRequests` are about members: a new leader must commit its first entry, the members must answer, and then a learner
-may have to catch up. `ParkedRequests` arrived too early: no leader is known yet, or this node's state is not complete.
+`PendingAdminRequests` are about members: a new leader must commit its first entry, the members must answer,
+and then a learner may have to catch up. `QueuedRequests` arrived too early: no leader is known yet, or this
+node's state is not complete.
 """
 
 from collections.abc import Callable, Hashable, Iterable
@@ -9,10 +10,10 @@ from dataclasses import dataclass
 from typing import Final, Generic, TypeVar
 
 from raftnode.core.types import NodeId
-from raftnode.replica.evidence import Evidence, Question, Standings
-from raftnode.replica.part import Home
+from raftnode.replica.component import ReplicaContext
+from raftnode.replica.leadership.failure_detector import FailureDetector, Probe, Standings
+from raftnode.replica.requests.pending import PendingRequest, PendingRequests
 from raftnode.replica.requests.replies import Replies, refused
-from raftnode.replica.requests.tickets import Ticket, Tickets
 from raftnode.replica.requests.writes import ENTRY_OVERHEAD_BYTES
 from raftnode.replica.timers import NEVER
 from raftnode.wire import client as wire
@@ -26,7 +27,7 @@ RequestT = TypeVar("RequestT", wire.ChangeMembers, wire.TransferLeadership)
 
 
 @dataclass(slots=True, eq=False)
-class Held(Ticket, Generic[RequestT]):
+class PendingAdminRequest(PendingRequest, Generic[RequestT]):
     """A request, the function that decides about it, and the deadline for a learner to catch up.
 
     `leader_by` is the deadline for a new leader to commit its first entry. `refusal` is the code and the reason of the
@@ -34,10 +35,10 @@ class Held(Ticket, Generic[RequestT]):
     """
 
     request: RequestT
-    decider: "Callable[[Held[RequestT]], None]"
+    decider: "Callable[[PendingAdminRequest[RequestT]], None]"
     deadline: float
     leader_by: float
-    question: Question
+    question: Probe
     refusal: tuple[Refusal, str] | None = None
 
     def decide(self) -> None:
@@ -45,15 +46,21 @@ class Held(Ticket, Generic[RequestT]):
         self.decider(self)
 
 
-class HeldRequests(Tickets[Held[wire.ChangeMembers] | Held[wire.TransferLeadership]]):
+class PendingAdminRequests(
+    PendingRequests[PendingAdminRequest[wire.ChangeMembers] | PendingAdminRequest[wire.TransferLeadership]]
+):
     """The requests about members that are not decided yet."""
 
-    def __init__(self, home: Home, *, evidence: Evidence, replies: Replies) -> None:
+    def __init__(self, home: ReplicaContext, *, failure_detector: FailureDetector, replies: Replies) -> None:
         super().__init__(home, replies)
-        self._evidence = evidence
+        self._failure_detector = failure_detector
 
     def take(
-        self, client: Hashable, request: RequestT, decider: Callable[[Held[RequestT]], None], wait_s: float = 0.0
+        self,
+        client: Hashable,
+        request: RequestT,
+        decider: Callable[[PendingAdminRequest[RequestT]], None],
+        wait_s: float = 0.0,
     ) -> None:
         """Ask the members for a sign of life, and let `decider` decide, again in each turn while it is held."""
         if len(self) >= HELD_MAX:
@@ -62,14 +69,16 @@ class HeldRequests(Tickets[Held[wire.ChangeMembers] | Held[wire.TransferLeadersh
             return
         now = self._clock()
         leader_by = now + self._settings.no_leader_timeout
-        Held(client, request.id, request, decider, now + wait_s, leader_by, self._evidence.ask(STATUS_PROBE_S)).decide()
+        PendingAdminRequest(
+            client, request.id, request, decider, now + wait_s, leader_by, self._failure_detector.ask(STATUS_PROBE_S)
+        ).decide()
 
-    def standings(self, held: Held[RequestT], awaited: Iterable[NodeId]) -> Standings | None:
+    def standings(self, held: PendingAdminRequest[RequestT], awaited: Iterable[NodeId]) -> Standings | None:
         """Return the members' states since the request arrived; None: the request is held while `awaited` may answer.
 
         It is also held until this leader has committed an entry of its term, because it cannot change members before.
         """
-        standings = self._evidence.standings(held.question, awaited)
+        standings = self._failure_detector.standings(held.question, awaited)
         if standings is None:
             self._wait(held, held.question.until)
         elif self._node.commit_index < self._node.term_start_index and self._clock() < held.leader_by:
@@ -77,7 +86,7 @@ class HeldRequests(Tickets[Held[wire.ChangeMembers] | Held[wire.TransferLeadersh
             return None
         return standings
 
-    def hold_refused(self, held: Held[RequestT], refusal: Refusal, text: str) -> bool:
+    def hold_refused(self, held: PendingAdminRequest[RequestT], refusal: Refusal, text: str) -> bool:
         """Hold a request that cannot be granted yet, because of `refusal`. Return False if its deadline has passed."""
         if self._clock() >= held.deadline:
             return False
@@ -99,7 +108,9 @@ class HeldRequests(Tickets[Held[wire.ChangeMembers] | Held[wire.TransferLeadersh
             else:
                 self._replies.redirect(held.client, held.request_id, leader)
 
-    def _expired(self, ticket: Held[wire.ChangeMembers] | Held[wire.TransferLeadership]) -> None:
+    def _expired(
+        self, ticket: PendingAdminRequest[wire.ChangeMembers] | PendingAdminRequest[wire.TransferLeadership]
+    ) -> None:
         """Refuse a request after its deadline. The alarm also starts a turn, which decides about the others."""
         if ticket.refusal is not None and ticket.deadline <= self._clock():
             self._answer(ticket, refused(ticket.request_id, *ticket.refusal))
@@ -110,7 +121,7 @@ PARKED_BYTES_MAX: Final = 64 * 1024 * 1024
 
 
 @dataclass(slots=True, eq=False)
-class Parked(Ticket):
+class QueuedRequest(PendingRequest):
     """A request that arrived at `since`."""
 
     request: AnyRequest
@@ -118,7 +129,7 @@ class Parked(Ticket):
     size_bytes: int
 
 
-class ParkedRequests(Tickets[Parked]):
+class QueuedRequests(PendingRequests[QueuedRequest]):
     """The requests that wait for the same thing. They stay if their client disconnects, as writes do."""
 
     size_bytes = 0
@@ -131,12 +142,12 @@ class ParkedRequests(Tickets[Parked]):
             self._replies.fail(client, request.id, ErrorCode.BUSY, message)
             return
         self.size_bytes += size
-        self._wait(Parked(client, request.id, request, self._clock(), size), deadline)
+        self._wait(QueuedRequest(client, request.id, request, self._clock(), size), deadline)
 
-    def _expired(self, ticket: Parked) -> None:
+    def _expired(self, ticket: QueuedRequest) -> None:
         self._fail(ticket, ErrorCode.NO_LEADER, self._replies.no_leader_reason)
 
-    def _removed(self, ticket: Parked) -> None:
+    def _removed(self, ticket: QueuedRequest) -> None:
         self.size_bytes -= ticket.size_bytes
 
 

@@ -22,10 +22,10 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from raftnode.core.errors import StorageError
-from raftnode.replica.part import Home, Part
-from raftnode.replica.scrubbing import Scrubber
-from raftnode.replica.snapshot_transfer import read_on
-from raftnode.replica.snapshots import Snapshots
+from raftnode.replica.component import Component, ReplicaContext
+from raftnode.replica.snapshots.scheduler import Snapshots
+from raftnode.replica.snapshots.scrubbing import Scrubber
+from raftnode.replica.snapshots.snapshot_transfer import verify_step
 from raftnode.storage.segment import damage_summary
 from raftnode.storage.snapshot_file import SnapshotDamaged, StoredSnapshot
 from raftnode.storage.snapshots import SnapshotStore
@@ -43,10 +43,12 @@ class Damage(NamedTuple):
     found_at: float
 
 
-class Healer(Part):
+class Healer(Component):
     """Records each damaged file, and replaces it. It takes a step every heartbeat interval until none is left."""
 
-    def __init__(self, home: Home, *, wal: Wal, store: SnapshotStore, snapshots: Snapshots, scrubber: Scrubber) -> None:
+    def __init__(
+        self, home: ReplicaContext, *, wal: Wal, store: SnapshotStore, snapshots: Snapshots, scrubber: Scrubber
+    ) -> None:
         super().__init__(home)
         self._wal = wal
         self._store = store
@@ -113,7 +115,7 @@ class Healer(Part):
         if stored != self._reading:
             self._reading, self._unread = stored, self._store.scrub(stored.path)
         try:
-            return read_on(self._unread, self._clock)
+            return verify_step(self._unread, self._clock)
         except StorageError as error:
             self._reading = None
             self._snapshots.found_damaged(stored.path, error)

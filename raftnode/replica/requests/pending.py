@@ -8,24 +8,24 @@ from collections.abc import Hashable
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
-from raftnode.replica.part import Home, Part
+from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.requests.replies import Replies
-from raftnode.replica.timers import NEVER, Alarm
+from raftnode.replica.timers import NEVER, Timer
 from raftnode.wire.client import NOT_DONE, Answer, ErrorCode, Failed
 
 
 @dataclass(slots=True, eq=False)
-class Ticket:
+class PendingRequest:
     """A request that waits. Subclasses add the data for the answer."""
 
     client: Hashable
     request_id: int
 
 
-TicketT = TypeVar("TicketT", bound=Ticket)
+TicketT = TypeVar("TicketT", bound=PendingRequest)
 
 
-class Tickets(Part, Generic[TicketT]):
+class PendingRequests(Component, Generic[TicketT]):
     """A part of the replica whose requests wait.
 
     It answers a request with `_answer()`, and defines in `_expired()` how a request ends at its deadline.
@@ -34,11 +34,11 @@ class Tickets(Part, Generic[TicketT]):
     unanswered = NOT_DONE
     """The outcome of a request that still waits when the node stops."""
 
-    def __init__(self, home: Home, replies: Replies) -> None:
+    def __init__(self, home: ReplicaContext, replies: Replies) -> None:
         super().__init__(home)
         self._replies = replies
         self._timers = home.timers
-        self.alarms: dict[TicketT, Alarm] = {}
+        self.alarms: dict[TicketT, Timer] = {}
         """The requests that wait, each with the alarm for its deadline."""
         self._of_client: dict[Hashable, dict[TicketT, None]] = {}
 

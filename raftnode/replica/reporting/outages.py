@@ -10,20 +10,20 @@ from typing import Final
 from raftnode.core.causes import RoleCause
 from raftnode.core.quorum import VoteResult, joint_vote_result
 from raftnode.core.types import NodeId, NodeRole
-from raftnode.replica.audit import Repeats
-from raftnode.replica.evidence import Evidence, Question
-from raftnode.replica.part import Home, Part
-from raftnode.replica.pauses import Pauses
+from raftnode.replica.component import Component, ReplicaContext
+from raftnode.replica.leadership.failure_detector import FailureDetector, Probe
+from raftnode.replica.reporting.audit import RateLimiter
+from raftnode.replica.stalls import StallDetector
 
 
-class Vacancy(Part):
+class FailoverTimer(Component):
     """The time from the last message of a leader to the first entry that the next leader commits.
 
     The next leader measures it with its own monotonic clock, so wrong clocks do not matter. `heard` has the time of
     each peer's last message.
     """
 
-    def __init__(self, home: Home, *, heard: Mapping[NodeId, float], on_ready: Callable[[], None]) -> None:
+    def __init__(self, home: ReplicaContext, *, heard: Mapping[NodeId, float], on_ready: Callable[[], None]) -> None:
         """`on_ready` is called when this leader has committed its first entry."""
         super().__init__(home)
         self._heard = heard
@@ -59,12 +59,12 @@ class Vacancy(Part):
         self._on_ready()
 
 
-class QuorumWatch(Part):
+class QuorumWatch(Component):
     """Records the loss of the quorum: a voter knows no leader for two election timeouts, a leader no majority."""
 
-    def __init__(self, home: Home, *, evidence: Evidence, pauses: Pauses) -> None:
+    def __init__(self, home: ReplicaContext, *, failure_detector: FailureDetector, pauses: StallDetector) -> None:
         super().__init__(home)
-        self._evidence = evidence
+        self._failure_detector = failure_detector
         self._pauses = pauses
         self._patience = 2 * home.settings.election_timeout_max
         self._alarm = home.timers.alarm(self._check)
@@ -102,8 +102,8 @@ class QuorumWatch(Part):
 
     def _missing_voters(self) -> str:
         """Return why no majority of the voters can acknowledge an entry; empty if one can."""
-        standings, configuration = self._evidence.recent_standings(), self._node.configuration
-        up = self._evidence.storing(standings)
+        standings, configuration = self._failure_detector.recent_standings(), self._node.configuration
+        up = self._failure_detector.storing(standings)
         if joint_vote_result(up, configuration) is VoteResult.WON:
             return ""
         return "; ".join(standings[voter].reason for voter in configuration.voter_union() if voter not in up)
@@ -111,7 +111,7 @@ class QuorumWatch(Part):
     def _note(self, reason: str) -> None:
         term = self._node.current_term
         if reason and self._lost_at is None:
-            self._lost_at, until = self._clock(), self._evidence.worked_until
+            self._lost_at, until = self._clock(), self._failure_detector.worked_until
             known = {} if until is None else {"no_writes_seconds": round(self._lost_at - until, 3)}
             self._events.emit("quorum.lost", term, reason=reason, **known)
         elif not reason and self._lost_at is not None:
@@ -119,7 +119,7 @@ class QuorumWatch(Part):
             self._events.emit("quorum.recovered", term, after_seconds=round(seconds, 1))
 
 
-LOOK_SECONDS: Final = 0.1
+COMMIT_CHECK_SECONDS: Final = 0.1
 """How often a leader checks whether entries can be committed."""
 
 MARK_SECONDS: Final = 0.25
@@ -136,20 +136,20 @@ SHORT_GAPS_APART_SECONDS: Final = 5.0
 """Of the gaps that are shorter than LONG_SECONDS, only one is recorded in this time."""
 
 
-class WriteWatch(Part):
+class WriteWatch(Component):
     """Records gaps in which this leader could not commit: it did not run, or no majority could store entries."""
 
-    def __init__(self, home: Home, *, evidence: Evidence, pauses: Pauses) -> None:
+    def __init__(self, home: ReplicaContext, *, failure_detector: FailureDetector, pauses: StallDetector) -> None:
         super().__init__(home)
-        self._evidence = evidence
+        self._failure_detector = failure_detector
         self._pauses = pauses
         self._gap = max(GAP_SECONDS, 3 * home.settings.heartbeat_interval)
         self._alarm = home.timers.alarm(self._look)
         self._looked_at = home.clock()
-        self._question: Question | None = None
+        self._question: Probe | None = None
         """Asked when a gap was noticed. The answers show whether it continues."""
         self._cause = ""
-        self._short_gaps: Repeats[str] = Repeats(home.clock, SHORT_GAPS_APART_SECONDS)
+        self._short_gaps: RateLimiter[str] = RateLimiter(home.clock, SHORT_GAPS_APART_SECONDS)
         self._log_seen = (0, 0)
         self._log_moved_at = float("-inf")
         self._mark_at = 0.0
@@ -161,25 +161,25 @@ class WriteWatch(Part):
 
     def leader_ready(self) -> None:
         """Note that this leader has committed its first entry."""
-        self._evidence.worked_until = self._looked_at = self._clock()
+        self._failure_detector.worked_until = self._looked_at = self._clock()
         self._question, self._cause = None, ""
-        self._alarm.set(self._looked_at + LOOK_SECONDS)
+        self._alarm.set(self._looked_at + COMMIT_CHECK_SECONDS)
 
     def leadership_lost(self, transfer_at: float | None) -> float | None:
         """Return how many seconds ago this leader could last commit an entry; None: it never could.
 
         `transfer_at` is when it began to hand over, if it did. A leader that was well took writes exactly until then.
         """
-        until, self._evidence.worked_until = self._evidence.worked_until, None
+        until, self._failure_detector.worked_until = self._failure_detector.worked_until, None
         if until is not None and transfer_at is not None:
-            was_well = transfer_at - until < self._gap and not self._evidence.refuses_writes
+            was_well = transfer_at - until < self._gap and not self._failure_detector.refuses_writes
             until = transfer_at if was_well else min(until, transfer_at)
         self._question, self._cause = None, ""
         return None if until is None else self._clock() - until
 
     def _look(self, now: float) -> None:
         looked_at, self._looked_at = self._looked_at, now
-        until = self._evidence.worked_until
+        until = self._failure_detector.worked_until
         if until is not None and self._node.role is NodeRole.LEADER:
             if self._question is None:
                 self._check(until, now - looked_at >= self._gap, now)
@@ -188,25 +188,28 @@ class WriteWatch(Part):
         if self._question is None and now >= self._mark_at:
             self._mark_at = now + MARK_SECONDS
             self._mark(now)
-        self._alarm.set(now + (MARK_SECONDS if until is None else LOOK_SECONDS))
+        self._alarm.set(now + (MARK_SECONDS if until is None else COMMIT_CHECK_SECONDS))
 
     def _check(self, until: float, is_late: bool, now: float) -> None:
         """Check whether entries can be committed. If this node did not run, earlier messages prove nothing."""
         if not is_late:
-            self._evidence.worked_until = until = max(until, self._evidence.quorum_contact())
+            self._failure_detector.worked_until = until = max(until, self._failure_detector.quorum_contact())
         if now - until >= self._gap:
-            is_held_up = is_late or self._evidence.refuses_writes
-            self._question, self._cause = self._evidence.ask(), "node" if is_held_up else "voters"
+            is_held_up = is_late or self._failure_detector.refuses_writes
+            self._question, self._cause = self._failure_detector.ask(), "node" if is_held_up else "voters"
 
-    def _check_again(self, until: float, question: Question, now: float) -> None:
+    def _check_again(self, until: float, question: Probe, now: float) -> None:
         """Check whether a majority has answered since the gap was noticed."""
-        up = self._evidence.storing(self._evidence.standings(question, ()) or {})
-        if self._evidence.refuses_writes or joint_vote_result(up, self._node.configuration) is not VoteResult.WON:
+        up = self._failure_detector.storing(self._failure_detector.standings(question, ()) or {})
+        if (
+            self._failure_detector.refuses_writes
+            or joint_vote_result(up, self._node.configuration) is not VoteResult.WON
+        ):
             return
         seconds = now - until
         if seconds - self._pauses.seconds_since(until) >= self._gap:
             self._record(seconds)
-        self._evidence.worked_until, self._question, self._cause = now, None, ""
+        self._failure_detector.worked_until, self._question, self._cause = now, None, ""
 
     def _record(self, seconds: float) -> None:
         """Record that entries can be committed again. Skip some short gaps, to leave room for other events."""
@@ -223,6 +226,6 @@ class WriteWatch(Part):
             self._log_seen, self._log_moved_at = log, now
         moves = now - self._log_moved_at < STILL_SECONDS
         if moves or self._is_marked:
-            ago = 0.0 if self._evidence.worked_until is None else now - self._evidence.worked_until
+            ago = 0.0 if self._failure_detector.worked_until is None else now - self._failure_detector.worked_until
             self._events.note_alive(ago if moves else None)
         self._is_marked = moves

@@ -11,7 +11,8 @@ from raftnode.core.membership import Configuration, apply_changes, make_configur
 from raftnode.core.node import RaftNode
 from raftnode.core.status import PeerStatus, RaftStatus
 from raftnode.core.storage import MemStorage
-from raftnode.replica.member_plan import (
+from raftnode.replica.membership.address_book import addresses, drained_voters, member_context
+from raftnode.replica.membership.conf_change import (
     ChangeRefused,
     MemberPlan,
     MemberUnknown,
@@ -19,7 +20,6 @@ from raftnode.replica.member_plan import (
     kind_of,
     plan_change,
 )
-from raftnode.replica.members import addresses, drained_voters, member_context
 from raftnode.wire.client import MemberAction, MemberOperation
 from raftnode.wire.codes import Refusal
 from raftnode.wire.peer import MemberContext

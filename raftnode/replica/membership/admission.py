@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from raftnode import __version__
 from raftnode.core.membership import Configuration
 from raftnode.core.types import FEATURE_LEVEL, NodeId
-from raftnode.replica.members import member_context
+from raftnode.replica.membership.address_book import member_context
 from raftnode.storage.data_dir import NodeIdentity, origin_of
 from raftnode.storage.filesystem import NoSpaceError
 from raftnode.wire.calls import EXACT_LEVEL, MachineId, conflict

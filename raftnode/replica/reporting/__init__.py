@@ -1,0 +1,7 @@
+"""What a node reports to operators. Begin with status.py.
+
+status.py    the node's present state
+events.py    the record of what happened
+audit.py     the events for refusals and for changes of the cluster
+outages.py   the events for times without writes
+"""
