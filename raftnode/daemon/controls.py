@@ -10,8 +10,8 @@ from raftnode.config.cluster_file import reload_command
 from raftnode.config.settings import SETTINGS, NodeSettings, SettingsError, read_values
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.loop import Runtime
+from raftnode.daemon.network.connection_limit import connections_possible
 from raftnode.daemon.notify import Supervisor
-from raftnode.daemon.places import connections_possible
 from raftnode.daemon.reload import Reloaded
 from raftnode.daemon.signals import STOP, hand_over, name_of
 from raftnode.wire.files import open_regular

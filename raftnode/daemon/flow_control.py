@@ -4,9 +4,9 @@ The node stops reading from the socket. The kernel's buffers then fill, and TCP 
 every reason has ended:
 
     reason                  begins                                          ends
-    UNANSWERED_REQUESTS     too many requests are in flight (`intake.py`)   some are answered
+    UNANSWERED_REQUESTS     too many requests are in flight (`inflight_limiter.py`)   some are answered
     UNREAD_ANSWERS          the write buffer exceeds PAUSE_BYTES            the client has read most of it
-    SHARED_BUDGET           all clients hold too much (`backlog.py`)        others have finished their frames
+    SHARED_BUDGET           all clients hold too much (`buffer_budget.py`)        others have finished their frames
     HANDSHAKE               a TLS handshake is queued (`handshakes.py`)     its step is done
     DRAINING                the connection must close                       never
 

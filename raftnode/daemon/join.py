@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 RETRY_PAUSE_S: Final = 0.2
 CHANGE_S: Final = 5.0
 """How long to wait for a leader's answer before looking for the leader again, because it may be frozen."""
-LOOK_S: Final = 3.0
+MEMBERSHIP_CHECK_S: Final = 3.0
 """How long to wait for the cluster's answer when a data directory already exists."""
 
 
@@ -172,7 +172,7 @@ def _check_same(request: JoinRequest, trust: "TlsConfig | None", identity: NodeI
     found = ask_all(
         request.endpoints,
         GetStatus(0),
-        Deadline(LOOK_S),
+        Deadline(MEMBERSHIP_CHECK_S),
         enough=lambda answers: any(answer.status.role == "leader" for answer in answers.answers.values()),
         trust=trust,
     )

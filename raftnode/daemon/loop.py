@@ -20,18 +20,18 @@ from msgspec.structs import replace
 
 from raftnode.config.settings import NodeSettings
 from raftnode.core.clock import BOOT_CLOCK
-from raftnode.daemon.accepted import Accepted
-from raftnode.daemon.backlog import Backlog
-from raftnode.daemon.connections import FramedConnection
-from raftnode.daemon.copies import Copies
-from raftnode.daemon.dialed import Dialed
-from raftnode.daemon.handshakes import Handshakes
-from raftnode.daemon.links import PeerLink
-from raftnode.daemon.listener import Listener
 from raftnode.daemon.log import LogWriter, RepeatedLog, log_failure
-from raftnode.daemon.output import Output
-from raftnode.daemon.places import Callers
-from raftnode.daemon.security import Security
+from raftnode.daemon.network.buffer_budget import BufferBudget
+from raftnode.daemon.network.connection_limit import InboundConnections
+from raftnode.daemon.network.connections import FramedConnection
+from raftnode.daemon.network.duplicate_nodes import DuplicateNodes
+from raftnode.daemon.network.inbound import InboundConnection
+from raftnode.daemon.network.links import PeerLink
+from raftnode.daemon.network.listener import Listener
+from raftnode.daemon.network.outbound import OutboundConnection
+from raftnode.daemon.network.output import Output
+from raftnode.daemon.tls.handshakes import Handshakes
+from raftnode.daemon.tls.security import Security
 from raftnode.wire.client import Answer, AnyRequest, ErrorCode, Failed, TlsStatus
 from raftnode.wire.details import Durations
 from raftnode.wire.hello import Hello, Rejected, Welcome
@@ -100,9 +100,9 @@ class Runtime:
         self._hello = hello
         self._listener = Listener(listen)
         self._further: list[Listener] = []
-        self._callers = Callers(clock, settings)
-        self.copies = Copies(clock)
-        self.backlog = Backlog(clock)
+        self._callers = InboundConnections(clock, settings)
+        self.copies = DuplicateNodes(clock)
+        self.backlog = BufferBudget(clock)
         self.handshakes = Handshakes(self._keep_followers)
         self.set_limits(settings)
         self.heartbeat_interval = settings.heartbeat_interval
@@ -114,7 +114,7 @@ class Runtime:
         self._loop: asyncio.AbstractEventLoop
         self._finished: asyncio.Future[None]
         self._links: dict[int, PeerLink] = {}
-        self._with_input: list[Accepted] = []
+        self._with_input: list[InboundConnection] = []
         self._output = Output(self._keep_followers)
         self.has_output, self.flush = self._output.add, self._output.flush
         self._turn_soon = False
@@ -151,12 +151,12 @@ class Runtime:
         """Bind the port. Raises OSError if it is in use, or if the address is unknown or not of this machine."""
         self._loop = asyncio.get_running_loop()
         self._finished = self._loop.create_future()
-        await self._listener.bind(lambda: Accepted(self, self._loop))
+        await self._listener.bind(lambda: InboundConnection(self, self._loop))
 
     async def listen_also(self, address: str) -> None:
         """Accept connections at a further address from now on. Raises OSError as `listen()` does."""
         listener = Listener(address)
-        await listener.bind(lambda: Accepted(self, self._loop))
+        await listener.bind(lambda: InboundConnection(self, self._loop))
         self._further.append(listener)
         if self._stopping or self._stopped:
             listener.close()
@@ -343,8 +343,8 @@ class Runtime:
             connection.send_now(message)
 
     # A client is represented by its connection, which saves one or two calls for each request.
-    answer: Callable[[Any, Answer], None] = staticmethod(Accepted.answer)
-    has_room: Callable[[Any], bool] = staticmethod(Accepted.has_room)
+    answer: Callable[[Any, Answer], None] = staticmethod(InboundConnection.answer)
+    has_room: Callable[[Any], bool] = staticmethod(InboundConnection.has_room)
     caller: Callable[[Any], Caller | None] = staticmethod(attrgetter("caller"))
 
     def set_members(self, addresses: dict[int, str]) -> None:
@@ -372,14 +372,14 @@ class Runtime:
 
     # The ConnectionHandler of its connections.
 
-    def accepted_opened(self, connection: Accepted) -> None:
+    def accepted_opened(self, connection: InboundConnection) -> None:
         connection.is_expected = any(connection.host in link.hosts for link in self._links.values())
         self._callers.opened(connection)
 
-    def accepted_handshake(self, connection: Accepted) -> None:
+    def accepted_handshake(self, connection: InboundConnection) -> None:
         self._callers.begins_handshake(connection)
 
-    def accepted_hello(self, connection: Accepted, hello: Hello) -> Welcome | Rejected:
+    def accepted_hello(self, connection: InboundConnection, hello: Hello) -> Welcome | Rejected:
         refusal = connection.identify(hello.token)
         answer = refusal or self._replica.check_hello(hello, connection.caller, connection.host)
         if isinstance(answer, Rejected):
@@ -392,7 +392,7 @@ class Runtime:
                 self.security.note_plain_client(connection.remote)
         return answer
 
-    def accepted_refused(self, connection: Accepted, refusal: Rejected, **fields: object) -> None:
+    def accepted_refused(self, connection: InboundConnection, refusal: Rejected, **fields: object) -> None:
         self._replica.count("hellos_rejected")
         self._repeated.line(
             "warn",
@@ -403,7 +403,7 @@ class Runtime:
             **fields,
         )
 
-    def _take_over(self, peer: int, connection: Accepted) -> None:
+    def _take_over(self, peer: int, connection: InboundConnection) -> None:
         """Answer `peer` on `connection` from now on."""
         self._callers.welcome_peer(peer, connection)
         link = self._links.get(peer)
@@ -419,7 +419,7 @@ class Runtime:
             if connection.tls is not None and link.is_plain:
                 link.renew()
 
-    def accepted_closed(self, connection: Accepted) -> None:
+    def accepted_closed(self, connection: InboundConnection) -> None:
         if connection.peer and self._callers.peers.get(connection.peer) is connection:
             self.copies.ended(connection.peer, connection.hello.run)
         self._callers.closed(connection)
@@ -433,12 +433,12 @@ class Runtime:
             if self._replica.receive_peer(peer, message):
                 self._schedule_turn()
 
-    def has_input(self, connection: Accepted) -> None:
+    def has_input(self, connection: InboundConnection) -> None:
         if not self._with_input:
             self._schedule_turn()
         self._with_input.append(connection)
 
-    def client_requests(self, connection: Accepted, requests: list[AnyRequest]) -> None:
+    def client_requests(self, connection: InboundConnection, requests: list[AnyRequest]) -> None:
         if self._stopped:
             return
         replica, has_place = self._replica, self._callers.places.holds(connection)
@@ -449,7 +449,7 @@ class Runtime:
         if not self._turn_soon:
             self._schedule_turn()
 
-    def _may_ask(self, connection: Accepted, request: AnyRequest) -> bool:
+    def _may_ask(self, connection: InboundConnection, request: AnyRequest) -> bool:
         """Return whether to serve a client beyond the limit. If not, answer it."""
         places = self._callers.places
         if places.may_ask(connection, request):
@@ -462,11 +462,11 @@ class Runtime:
         if not self._stopped:
             self._call(lambda: self._replica.peer_unreachable(peer, reason, code))
 
-    def dialed_secured(self, connection: Dialed) -> None:
+    def dialed_secured(self, connection: OutboundConnection) -> None:
         assert connection.tls is not None
         self.security.identify_peer(connection.tls.certificate, self._replica.name_of(connection.peer))
 
-    def dialed_answered(self, connection: Dialed, answer: Welcome | Rejected) -> None:
+    def dialed_answered(self, connection: OutboundConnection, answer: Welcome | Rejected) -> None:
         link = self._links.get(connection.peer)
         if link is None or link.connection is not connection:
             connection.abort()
@@ -492,7 +492,7 @@ class Runtime:
             link.note_failure(f"{refusal.code}: {refusal.reason}", refusal.code)
         connection.close()
 
-    def dialed_receiving(self, connection: Dialed) -> None:
+    def dialed_receiving(self, connection: OutboundConnection) -> None:
         if self._stopped:
             return
         heartbeat = self._replica.peer_receiving(connection.peer)
@@ -500,7 +500,7 @@ class Runtime:
         if heartbeat is not None and other is not None and other.has_room():
             other.send_now(heartbeat)
 
-    def dialed_closed(self, connection: Dialed, error: Exception | None) -> None:
+    def dialed_closed(self, connection: OutboundConnection, error: Exception | None) -> None:
         link = self._links.get(connection.peer)
         # Treat the peer as alive if it said goodbye or if this node closed the connection.
         is_alive = connection.said_goodbye or link is None or link.connection is not connection

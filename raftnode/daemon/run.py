@@ -16,10 +16,10 @@ from raftnode.daemon.controls import Controls
 from raftnode.daemon.host import SettingsSource
 from raftnode.daemon.log import LogWriter, background_stderr
 from raftnode.daemon.loop import Runtime, new_event_loop
+from raftnode.daemon.network.connection_limit import prepare_open_files
 from raftnode.daemon.notify import Supervisor
-from raftnode.daemon.places import prepare_open_files
+from raftnode.daemon.pause_monitor import PauseMonitor
 from raftnode.daemon.server import serve
-from raftnode.daemon.standstill import StandstillWatch
 from raftnode.daemon.start_check import lost_while_running
 from raftnode.daemon.startup import open_data_dir
 from raftnode.machine.kv.machine import KvMachine
@@ -46,7 +46,7 @@ def _run_node(data_path: Path, config: Path | None) -> int:
     config = config or data_path / data_files.SETTINGS
     settings = NodeSettings.load(config, missing_ok=is_default(config, data_path))
     data_dir = open_data_dir(data_path)
-    with background_stderr() as stderr, StandstillWatch() as standstill:
+    with background_stderr() as stderr, PauseMonitor() as standstill:
         log = LogWriter(
             data_dir.identity.node_name,
             level=settings.log_level,
@@ -85,7 +85,7 @@ class Daemon:
     _controls: Controls
 
     def __init__(
-        self, data_dir: DataDir, config: Path, settings: NodeSettings, log: LogWriter, standstill: StandstillWatch
+        self, data_dir: DataDir, config: Path, settings: NodeSettings, log: LogWriter, standstill: PauseMonitor
     ) -> None:
         self.machine = SessionMachine(KvMachine())
         self._config, self._settings, self._log, self._standstill = config, settings, log, standstill

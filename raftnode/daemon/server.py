@@ -24,18 +24,18 @@ from raftnode.core.types import FEATURE_LEVEL
 from raftnode.daemon.controls import Controls
 from raftnode.daemon.details import SelfDescription, encodable
 from raftnode.daemon.host import Host, SettingsSource
-from raftnode.daemon.http import HttpServer
-from raftnode.daemon.listener import check_free, check_own_address, check_ports, listen_problem
+from raftnode.daemon.http.probes import Probes
+from raftnode.daemon.http.server import HttpServer
 from raftnode.daemon.log import LogWriter, failure_cause
 from raftnode.daemon.loop import Runtime
-from raftnode.daemon.new_address import NewAddress
-from raftnode.daemon.probes import Probes
+from raftnode.daemon.network.listener import check_free, check_own_address, check_ports, listen_problem
+from raftnode.daemon.network.new_address import NewAddress
 from raftnode.daemon.reload import Reloaded, serve_reloads
-from raftnode.daemon.security import OFF
 from raftnode.daemon.start_check import open_security, own_address
 from raftnode.daemon.startup import check_machine, keep_past, log_start, open_events, open_storage
-from raftnode.daemon.tls_files import TlsFiles
-from raftnode.daemon.tls_watch import TlsWatch
+from raftnode.daemon.tls.files import TlsFiles
+from raftnode.daemon.tls.security import OFF
+from raftnode.daemon.tls.watch import TlsWatch
 from raftnode.replica.process import Process
 from raftnode.replica.replica import Replica
 from raftnode.replica.reporting.events import EventValue

@@ -13,9 +13,9 @@ from raftnode.config.errors import CommandError, InternalError, NotFound
 from raftnode.config.lost_data import AS_NEW_MEMBER, ASK_S, LostData, check_never_ran, lost_data, no_data_advice
 from raftnode.config.settings import NodeSettings
 from raftnode.config.tls_path import recorded_tls_dir, tls_dir_of
-from raftnode.daemon.listener import check_free, check_ports, listen_addresses, listen_problem
-from raftnode.daemon.security import OFF, Security
-from raftnode.daemon.tls_files import TlsFiles, is_inherited
+from raftnode.daemon.network.listener import check_free, check_ports, listen_addresses, listen_problem
+from raftnode.daemon.tls.files import TlsFiles, is_inherited
+from raftnode.daemon.tls.security import OFF, Security
 from raftnode.storage.data_dir import DataDirError, NodeIdentity, read_identity
 from raftnode.storage.format import data_dir_problem
 from raftnode.storage.moves import Moves, read_moves

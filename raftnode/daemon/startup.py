@@ -8,7 +8,7 @@ from raftnode.config.errors import ConflictError, InternalError
 from raftnode.config.settings import NodeSettings
 from raftnode.config.text import quote
 from raftnode.core.errors import StorageError
-from raftnode.daemon.freeing import FreeingFilesystem
+from raftnode.daemon.deferred_unlink import DeferredUnlinkFilesystem
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.start_check import no_data
 from raftnode.replica.reporting.events import EVENTS_PER_BOOT, EventLog
@@ -70,7 +70,7 @@ def keep_past(past: PlainPast, listen: str, log: LogWriter) -> None:
 def open_storage(data_dir: DataDir, settings: NodeSettings) -> tuple[Wal, SnapshotStore, int]:
     """Open the log and the snapshots, and count this start. Raises CommandError."""
     try:
-        fs = FreeingFilesystem()
+        fs = DeferredUnlinkFilesystem()
         wal = Wal.open(data_dir.wal_path, fs, segment_bytes=settings.segment_bytes)
         try:
             snapshots = SnapshotStore(

@@ -15,10 +15,10 @@ from raftnode.config.text import quote
 from raftnode.core.errors import SerializationError
 from raftnode.daemon.join import JoinRequest, join
 from raftnode.daemon.loop import new_event_loop
-from raftnode.daemon.security import OFF
 from raftnode.daemon.start_check import check_first_start, open_security
 from raftnode.daemon.startup import check_machine, open_data_dir
-from raftnode.daemon.tls_files import TlsFiles
+from raftnode.daemon.tls.files import TlsFiles
+from raftnode.daemon.tls.security import OFF
 from raftnode.machine.protocol import StateMachine
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.storage.data_dir import DataDir, read_boots

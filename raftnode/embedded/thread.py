@@ -32,10 +32,10 @@ from raftnode.core.errors import RaftError
 from raftnode.daemon.host import SettingsSource
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.loop import Runtime, new_event_loop
-from raftnode.daemon.places import connections_possible
+from raftnode.daemon.network.connection_limit import connections_possible
+from raftnode.daemon.pause_monitor import PauseMonitor
 from raftnode.daemon.server import serve
 from raftnode.daemon.signals import handled
-from raftnode.daemon.standstill import StandstillWatch
 from raftnode.embedded.adapter import Adapter
 from raftnode.embedded.applying import ProgramMachine
 from raftnode.embedded.errors import LOGGER, MachineFailed
@@ -103,7 +103,7 @@ class NodeThread:
         self.failures: list[str] = []
         self._values: dict[str, Any] = {}
         self._opened = contextlib.ExitStack()
-        self._standstill = StandstillWatch()
+        self._standstill = PauseMonitor()
         self.started: asyncio.Future[None] = self._program.create_future()
         """Done when the node has applied all that its disk shows to be committed."""
         self.ended: asyncio.Future[NodeFailed | None] = self._program.create_future()

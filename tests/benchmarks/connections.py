@@ -12,7 +12,7 @@ from typing import Final
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.connections.protocol import ClientProtocol
 from raftnode.client.errors import ConnectionFailed
-from raftnode.daemon.connections import HELLO_TIMEOUT
+from raftnode.daemon.network.connections import HELLO_TIMEOUT
 from raftnode.wire.client import OpenSession, SessionOpened
 from tests.benchmarks import costs
 from tests.support.processes import ProcessCluster

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from raftnode.daemon.handshakes import STEPS_A_TURN, Handshakes
+from raftnode.daemon.tls.handshakes import STEPS_A_TURN, Handshakes
 
 
 class Caller:

@@ -9,10 +9,10 @@ from collections.abc import Iterator
 import pytest
 
 from raftnode.config.errors import CommandError
-from raftnode.daemon.http import HttpServer
-from raftnode.daemon.http_connection import CONNECTIONS_MAX, HttpConnection
+from raftnode.daemon.http.connection import CONNECTIONS_MAX, HttpConnection
+from raftnode.daemon.http.probes import Answer, Response
+from raftnode.daemon.http.server import HttpServer
 from raftnode.daemon.log import LogWriter
-from raftnode.daemon.probes import Answer, Response
 from tests.support.processes import free_ports
 
 GET = b"GET /%s HTTP/1.1\r\nHost: n1\r\n\r\n"
@@ -180,7 +180,7 @@ def test_others_have_their_turn_between_the_parts_of_an_answer(version: bytes, b
 
 
 def test_silent_callers_leave_no_room_for_more_and_are_hung_up_on(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("raftnode.daemon.http_connection.REQUEST_SECONDS", 0.2)
+    monkeypatch.setattr("raftnode.daemon.http.connection.REQUEST_SECONDS", 0.2)
 
     async def main() -> None:
         server, port = await serving(lambda target, accept: Response(200, b"yes"))

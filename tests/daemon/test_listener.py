@@ -8,7 +8,7 @@ import pytest
 
 REACH_BOTH = """
 import asyncio, socket, sys
-from raftnode.daemon.listener import Listener
+from raftnode.daemon.network.listener import Listener
 from raftnode.daemon.loop import new_event_loop
 
 

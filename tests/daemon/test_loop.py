@@ -22,10 +22,12 @@ from raftnode.core.messages import (
     RequestVoteRequest,
     TimeoutNowRequest,
 )
-from raftnode.daemon import accepted, connections, copies, intake, links, loop, output
-from raftnode.daemon.connections import address_text
+from raftnode.daemon import inflight_limiter, loop
 from raftnode.daemon.controls import Controls
-from raftnode.daemon.listener import Listener
+from raftnode.daemon.network import connections, duplicate_nodes, links, output
+from raftnode.daemon.network import inbound as accepted
+from raftnode.daemon.network.connections import address_text
+from raftnode.daemon.network.listener import Listener
 from raftnode.daemon.notify import Supervisor
 from raftnode.wire.client import (
     AnyRequest,
@@ -97,7 +99,9 @@ def test_a_closed_connection_takes_no_memory(run: Run, sent: bytes) -> None:
             later = await client(node)
             later.writer.write(encode_frame(GetStatus(1)))
             await later.body()
-            await until(lambda: remote not in [f.remote for f in gc.get_objects() if isinstance(f, accepted.Accepted)])
+            await until(
+                lambda: remote not in [f.remote for f in gc.get_objects() if isinstance(f, accepted.InboundConnection)]
+            )
             await later.close()
 
     gc.collect()
@@ -332,7 +336,7 @@ def test_reading_pauses_while_too_many_requests_wait(run: Run) -> None:
 
 def test_reading_pauses_while_large_requests_wait(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     """A few of them are as much as many small ones."""
-    monkeypatch.setattr(intake, "REQUEST_BYTES_IN_FLIGHT_MAX", 1024 * 1024)
+    monkeypatch.setattr(inflight_limiter, "REQUEST_BYTES_IN_FLIGHT_MAX", 1024 * 1024)
 
     async def main() -> None:
         async with running() as node:
@@ -513,7 +517,7 @@ def test_no_memory_for_a_request_that_waited_closes_only_its_connection(
             raise MemoryError
         return request
 
-    monkeypatch.setattr(intake, "decode_request", decode_one)
+    monkeypatch.setattr(inflight_limiter, "decode_request", decode_one)
 
     async def main() -> None:
         async with running(settings=NodeSettings(requests_in_flight_max=1)) as node:
@@ -741,7 +745,7 @@ def test_members_that_are_dropped_are_hung_up(run: Run) -> None:
 
 def test_a_copy_of_a_member_that_ends_is_forgotten_at_once(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     """Its connection closes without another one in its place. One that was replaced says nothing."""
-    monkeypatch.setattr(copies, "COPY_SECONDS", 1000.0)
+    monkeypatch.setattr(duplicate_nodes, "COPY_SECONDS", 1000.0)
 
     async def main() -> None:
         async with running(1) as one, running(2) as two:

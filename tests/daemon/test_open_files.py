@@ -9,8 +9,8 @@ import pytest
 
 from raftnode.config.settings import NodeSettings
 from raftnode.daemon.controls import Controls
+from raftnode.daemon.network.connection_limit import connections_possible
 from raftnode.daemon.notify import Supervisor
-from raftnode.daemon.places import connections_possible
 from raftnode.storage.filesystem import OpenFilesError, RealFilesystem, SpareDescriptors
 from tests.replica.fakes import Node
 

@@ -8,8 +8,8 @@ from collections.abc import Iterable
 
 import pytest
 
-from raftnode.daemon.listener import check_own_address
 from raftnode.daemon.log import LogWriter
+from raftnode.daemon.network.listener import check_own_address
 
 NAMES = {"n1": "127.0.1.1", "n2": "10.0.0.2", "zero": "0.0.0.0", "local": "127.0.0.1"}
 
@@ -68,7 +68,7 @@ def test_a_dead_name_server_neither_delays_nor_stops_a_node(monkeypatch: pytest.
         return []
 
     monkeypatch.setattr("raftnode.client.connections.dialer.socket.getaddrinfo", never)
-    monkeypatch.setattr("raftnode.daemon.listener.LOOKUP_TIMEOUT", 0.01)
+    monkeypatch.setattr("raftnode.daemon.network.listener.LOOKUP_TIMEOUT", 0.01)
     try:
         assert "the name unanswered was not resolved within 0.01 s" in asyncio.run(warning("unanswered:7001", []))
     finally:

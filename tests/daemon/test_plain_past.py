@@ -11,10 +11,10 @@ import pytest
 from raftnode.config.errors import CommandError
 from raftnode.config.settings import NodeSettings
 from raftnode.daemon.log import LogWriter
-from raftnode.daemon.security import Security
 from raftnode.daemon.start_check import open_security
 from raftnode.daemon.startup import keep_past
-from raftnode.daemon.tls_files import TlsFiles
+from raftnode.daemon.tls.files import TlsFiles
+from raftnode.daemon.tls.security import Security
 from raftnode.storage.data_dir import DataDir
 from raftnode.storage.plain_past import PlainPast
 from raftnode.storage.wal import Wal

@@ -9,7 +9,7 @@ import pytest
 from raftnode.config.access_file import AccessList
 from raftnode.config.settings import SettingsError
 from raftnode.config.values import rfc3339
-from raftnode.daemon.security import Security
+from raftnode.daemon.tls.security import Security
 from raftnode.wire import hello
 from raftnode.wire.tls import Certificate, TlsError
 from tests.support.certificates import DAY

@@ -3,7 +3,7 @@
 import socket
 import struct
 
-from raftnode.daemon.dialed import IDLE_MS, SETTLED_SEGMENTS, measured_us, round_trip_us
+from raftnode.daemon.network.outbound import IDLE_MS, SETTLED_SEGMENTS, measured_us, round_trip_us
 
 
 def info(*, idle_ms: int, average_us: int, least_us: int, segments: int) -> bytes:

@@ -14,10 +14,10 @@ from raftnode.client.connections.protocol import ClientProtocol
 from raftnode.client.connections.tls import TlsConfig
 from raftnode.core.errors import StorageError
 from raftnode.core.messages import AppendEntriesRequest, AppendEntriesResponse
-from raftnode.daemon import accepted, links
-from raftnode.daemon.dialed import Dialed
-from raftnode.daemon.handshakes import STEPS_A_TURN, PendingHandshake
-from raftnode.daemon.security import OFF, OPTIONAL, REQUIRED
+from raftnode.daemon.network import inbound, links
+from raftnode.daemon.network.outbound import OutboundConnection
+from raftnode.daemon.tls.handshakes import STEPS_A_TURN, PendingHandshake
+from raftnode.daemon.tls.security import OFF, OPTIONAL, REQUIRED
 from raftnode.wire import hello
 from raftnode.wire.client import GetStatus, Read, ReadResult, decode_answer
 from raftnode.wire.frame import FRAME_BYTES_MAX, FrameDecoder, encode_frame
@@ -183,7 +183,7 @@ def test_what_is_neither_tls_nor_the_protocol_ends_with_one_line(
     run: Run, files: Files, noise: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Also a caller that begins and says no more. All others are served as before."""
-    monkeypatch.setattr(accepted, "HELLO_TIMEOUT", SILENCE)
+    monkeypatch.setattr(inbound, "HELLO_TIMEOUT", SILENCE)
 
     async def main() -> None:
         async with running(security=files.security(1, OPTIONAL)) as node:
@@ -207,7 +207,7 @@ def test_what_is_neither_tls_nor_the_protocol_ends_with_one_line(
 
 def test_a_client_hello_may_be_cut_anywhere(run: Run, files: Files, monkeypatch: pytest.MonkeyPatch) -> None:
     """In pieces it is a handshake; where the rest does not come, the deadline of the Hello ends it."""
-    monkeypatch.setattr(accepted, "HELLO_TIMEOUT", SILENCE)
+    monkeypatch.setattr(inbound, "HELLO_TIMEOUT", SILENCE)
     credentials = files.node(2)
 
     async def main() -> None:
@@ -333,7 +333,7 @@ def test_a_member_that_is_silent_is_not_asked_about_tls(
     run: Run, files: Files, monkeypatch: pytest.MonkeyPatch, mode: str
 ) -> None:
     """The system accepts connections for a process that is stopped with SIGSTOP."""
-    monkeypatch.setattr("raftnode.daemon.dialed.HELLO_TIMEOUT", 0.05)
+    monkeypatch.setattr("raftnode.daemon.network.outbound.HELLO_TIMEOUT", 0.05)
 
     async def main() -> None:
         with socket.create_server(("127.0.0.1", 0)) as stopped:
@@ -445,13 +445,13 @@ def test_a_link_that_was_begun_under_other_rules_does_not_stay(
         async with running(1, security=first) as one, running(2, security=files.security(2, OFF)) as two:
             attempts = count(1)
 
-            def dialed(*arguments: Any) -> Dialed:
+            def dialed(*arguments: Any) -> OutboundConnection:
                 if next(attempts) == 2:
                     first.mode = REQUIRED
                     one.runtime.security_changed()
-                return Dialed(*arguments)
+                return OutboundConnection(*arguments)
 
-            monkeypatch.setattr(links, "Dialed", dialed)
+            monkeypatch.setattr(links, "OutboundConnection", dialed)
             one.runtime.set_members({2: two.address})
             await until(lambda: one.replica.unreachable)
             assert links_with_tls(one) == []
@@ -610,8 +610,8 @@ def test_a_long_handshake_waits_for_its_turn_like_any_other(
 
             monkeypatch.setattr(node.runtime.handshakes, "add", noted)
             long = CLIENT_HELLO, *[GetStatus(number) for number in range(1000)]
-            for others_max, is_served in ((accepted.LONG_HANDSHAKES_MAX, True), (0, False)):
-                monkeypatch.setattr(accepted, "LONG_HANDSHAKES_MAX", others_max)
+            for others_max, is_served in ((inbound.LONG_HANDSHAKES_MAX, True), (0, False)):
+                monkeypatch.setattr(inbound, "LONG_HANDSHAKES_MAX", others_max)
                 steps.clear()
                 wire = await TlsWire.dial(node, files.of("raft://demo/client/alice"), greeting=None)
                 wire.send(b"".join(map(encode_frame, long)))

@@ -7,9 +7,9 @@ import pytest
 
 from raftnode.config.errors import CommandError
 from raftnode.config.settings import NodeSettings
-from raftnode.daemon.security import Security
 from raftnode.daemon.start_check import open_security
-from raftnode.daemon.tls_files import TlsFiles
+from raftnode.daemon.tls.files import TlsFiles
+from raftnode.daemon.tls.security import Security
 from tests.support import irregular
 from tests.support.certificates import DAY, Authority, authority, trust
 

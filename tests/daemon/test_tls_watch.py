@@ -9,8 +9,8 @@ from unittest.mock import Mock
 import pytest
 
 from raftnode.config import access_file
-from raftnode.daemon import tls_watch
-from raftnode.daemon.tls_watch import LOOKS_PER_CHECK
+from raftnode.daemon.tls import watch
+from raftnode.daemon.tls.watch import LOOKS_PER_CHECK
 from raftnode.wire.tls import Certificate, TlsError
 from tests.daemon.tls_helpers import NODE, Running
 from tests.support import irregular
@@ -101,7 +101,7 @@ def test_a_running_node_does_not_wait_for_what_is_no_regular_file(node: Running,
 def test_a_bug_does_not_end_the_watch(node: Running, monkeypatch: pytest.MonkeyPatch) -> None:
     """It is told once, and the node goes on to look at its files."""
     ended = asyncio.CancelledError()
-    monkeypatch.setattr(tls_watch, "LOOK_SECONDS", 0.0)
+    monkeypatch.setattr(watch, "FILE_CHECK_SECONDS", 0.0)
     monkeypatch.setattr(node.watch, "look", Mock(side_effect=[ValueError("odd"), ValueError("odd"), None, ended]))
     with pytest.raises(asyncio.CancelledError):
         asyncio.run(node.watch.run())

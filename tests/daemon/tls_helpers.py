@@ -6,9 +6,9 @@ from pathlib import Path
 from typing import Any
 
 from raftnode.config.settings import NodeSettings
-from raftnode.daemon.security import OFF, REQUIRED, Security
-from raftnode.daemon.tls_files import TlsFiles
-from raftnode.daemon.tls_watch import TlsWatch
+from raftnode.daemon.tls.files import TlsFiles
+from raftnode.daemon.tls.security import OFF, REQUIRED, Security
+from raftnode.daemon.tls.watch import TlsWatch
 from raftnode.wire.frame import encode_frame
 from raftnode.wire.hello import Hello, Rejected, Welcome, decode_hello_answer
 from raftnode.wire.tls import Credentials, TlsStream

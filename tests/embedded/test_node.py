@@ -21,8 +21,8 @@ from raftnode.client import AsyncClient, NotDone, OutcomeUnknown, Refused
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import ConnectionFailed
 from raftnode.config.errors import CommandError
-from raftnode.daemon.listener import Listener
 from raftnode.daemon.loop import new_event_loop
+from raftnode.daemon.network.listener import Listener
 from raftnode.daemon.startup import check_machine, open_data_dir
 from raftnode.embedded import Machine, Node, NodeFailed, command
 from raftnode.embedded.local import LocalCall, LocalCalls
@@ -249,7 +249,7 @@ def test_a_node_that_stops_at_once_does_not_warn_of_its_closed_port(
             await asyncio.sleep(0)
         raise ConnectionRefusedError("refused")
 
-    monkeypatch.setattr("raftnode.daemon.listener._connect", connect_late)
+    monkeypatch.setattr("raftnode.daemon.network.listener._connect", connect_late)
     caplog.set_level(logging.INFO)
     run_once(alone(), Counters.add, "x")
     assert "node.address_unreachable" not in caplog.text

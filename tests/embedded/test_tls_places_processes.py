@@ -38,7 +38,7 @@ def test_the_printed_commands_reach_running_and_stopped_nodes(tmp_path: Path, mo
     nodes = Nodes(tmp_path / "data", "abc", {})
     places = {"a": tmp_path / "pki" / "a", "b": tmp_path / "it's $b", "c": tmp_path / "c *"}
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("raftnode.daemon.tls_watch.LOOK_SECONDS", 0.05)
+    monkeypatch.setattr("raftnode.daemon.tls.watch.FILE_CHECK_SECONDS", 0.05)
     monkeypatch.setenv("RAFTCTL_CONFIG", str(tmp_path / "config.toml"))
     monkeypatch.setenv("RAFTCTL_ENDPOINTS", nodes.members["a"])
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from raftnode.daemon.places import CONNECTIONS_RESERVED
+from raftnode.daemon.network.connection_limit import CONNECTIONS_RESERVED
 from tests.benchmarks.connections import BURST, serve_burst
 from tests.faults.clusters import running_cluster, running_target
 from tests.support.processes import PATIENT

@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 import pytest
 
-from raftnode.daemon.places import connections_possible
+from raftnode.daemon.network.connection_limit import connections_possible
 from raftnode.wire.frame import FrameDecoder, encode_frame
 from raftnode.wire.hello import PROTOCOL_VERSION, Hello, Rejected, Welcome, decode_hello_answer
 from raftnode.wire.tls import RECORDS_EMPTY_MAX, Context, Credentials, TlsError, TlsStream

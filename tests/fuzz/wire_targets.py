@@ -7,8 +7,8 @@ from typing import Any
 from unittest.mock import Mock
 
 from raftnode.core.membership import decode_configuration
-from raftnode.daemon.http_connection import HttpConnection
-from raftnode.daemon.probes import Probes
+from raftnode.daemon.http.connection import HttpConnection
+from raftnode.daemon.http.probes import Probes
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.protocol import CommandRefused
 from raftnode.machine.sessions.machine import SessionMachine

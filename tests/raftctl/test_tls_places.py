@@ -14,7 +14,7 @@ import pytest
 from raftnode.config.access_file import AccessList
 from raftnode.config.cluster_file import ClusterNode, render
 from raftnode.config.system import machine_id
-from raftnode.daemon.tls_files import TlsFiles
+from raftnode.daemon.tls.files import TlsFiles
 from raftnode.storage.data_dir import DataDir
 from raftnode.wire import client as wire
 from raftnode.wire.details import NodeDetails

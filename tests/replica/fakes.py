@@ -11,7 +11,7 @@ from contextlib import asynccontextmanager
 from raftnode.config.settings import NodeSettings
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.loop import Runtime
-from raftnode.daemon.security import Security
+from raftnode.daemon.tls.security import Security
 from raftnode.wire.client import AnyRequest
 from raftnode.wire.frame import FrameDecoder, encode_frame
 from raftnode.wire.hello import PROTOCOL_VERSION, REJECT_CLUSTER, Hello, Rejected, Welcome

@@ -39,9 +39,9 @@ MUTATED = (
     "raftnode/machine/*.py",
     "raftnode/wire/*.py",
     "raftnode/replica/*.py",
-    "raftnode/daemon/accepted.py",
-    "raftnode/daemon/connections.py",
-    "raftnode/daemon/dialed.py",
+    "raftnode/daemon/network/inbound.py",
+    "raftnode/daemon/network/connections.py",
+    "raftnode/daemon/network/outbound.py",
     "raftnode/daemon/flow_control.py",
     "raftnode/daemon/loop.py",
 )

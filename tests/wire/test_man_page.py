@@ -12,7 +12,7 @@ import pytest
 
 import raftnode
 from raftnode.config.settings import NodeSettings
-from raftnode.daemon import accepted, connections, intake
+from raftnode.daemon.network import connections, inbound, inflight
 from raftnode.machine.kv import history
 from raftnode.machine.sessions import machine as sessions
 from raftnode.replica.leadership import leadership_transfer
@@ -110,15 +110,15 @@ def test_the_numbers_on_the_page_are_those_of_the_code() -> None:
         f"of which {sessions.SESSION_BYTES_MAX // mebi} MiB in one session",
         f"If sessions remember more than {sessions.RESULTS_BYTES_MAX // 2 // mebi} MiB",
         f"({NodeSettings().requests_in_flight_max}, unless node.toml (5) says otherwise; "
-        f"{intake.REQUEST_BYTES_IN_FLIGHT_MAX // mebi} MiB of large ones)",
+        f"{inflight.REQUEST_BYTES_IN_FLIGHT_MAX // mebi} MiB of large ones)",
         f"at most {connections.PAUSE_BYTES // mebi} MiB of answers waits",
-        f"if it takes nothing for {accepted.STALL_SECONDS:g} seconds",
+        f"if it takes nothing for {inbound.STALL_SECONDS:g} seconds",
         f"The first message of the handshake has at most {tls.GREETING_BYTES_MAX} bytes; "
         f"the handshake and the Hello together may take {connections.HELLO_TIMEOUT:g} seconds",
         f"each side may say {tls.HANDSHAKE_BYTES_MAX} bytes, ",
         f"after it send {tls.RECORDS_EMPTY_MAX} records without data",
-        f"more than {accepted.RESULT_BYTES_UNREAD_MAX // mebi} MiB of answers were waiting",
-        f"results of {accepted.LARGE_RESULT_BYTES} bytes or more",
+        f"more than {inbound.RESULT_BYTES_UNREAD_MAX // mebi} MiB of answers were waiting",
+        f"results of {inbound.LARGE_RESULT_BYTES} bytes or more",
         f"({polls.WAIT_MS_MAX} at most), and then answers with no entries",
         f'("" for all; {polls.TYPES_GLOB_MAX} characters at most)',
     ):

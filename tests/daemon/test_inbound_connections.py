@@ -1,6 +1,6 @@
 """What a node's status says of its callers."""
 
-from raftnode.daemon.security import OPTIONAL
+from raftnode.daemon.tls.security import OPTIONAL
 from raftnode.wire.client import TlsStatus
 from tests.daemon.loop_helpers import Run
 from tests.daemon.tls_helpers import Files, TlsWire

@@ -50,7 +50,7 @@ class _Held:
     moved: float
 
 
-class Backlog:
+class BufferBudget:
     """The bytes that clients make this node hold. Call `check()` every second."""
 
     def __init__(self, clock: Callable[[], float], bytes_max: int = BACKLOG_BYTES) -> None:

@@ -8,7 +8,7 @@ from queue import SimpleQueue
 import pytest
 
 from raftnode.core.errors import StorageError
-from raftnode.daemon.freeing import ROOM_BYTES_MIN, FreeingFilesystem
+from raftnode.daemon.deferred_unlink import ROOM_BYTES_MIN, DeferredUnlinkFilesystem
 from raftnode.storage.filesystem import PART_SUFFIX, RealFile
 
 Closed = SimpleQueue[tuple[threading.Thread, int]]
@@ -31,12 +31,12 @@ def closed(monkeypatch: pytest.MonkeyPatch) -> Closed:
 
 @pytest.fixture(autouse=True)
 def much_room(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(FreeingFilesystem, "free_bytes", lambda *_: ROOM_BYTES_MIN)
+    monkeypatch.setattr(DeferredUnlinkFilesystem, "free_bytes", lambda *_: ROOM_BYTES_MIN)
 
 
 def remove_new_file(path: Path) -> None:
     path.write_bytes(b"data")
-    FreeingFilesystem().remove(str(path))
+    DeferredUnlinkFilesystem().remove(str(path))
     assert not path.exists()
 
 
@@ -63,18 +63,18 @@ def test_the_space_is_freed_at_once_if_no_thread_can_start(
 def test_no_file_is_held_open_if_the_disk_may_be_full(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, free: int | None
 ) -> None:
-    monkeypatch.setattr(FreeingFilesystem, "free_bytes", lambda *_: free)
-    monkeypatch.setattr(FreeingFilesystem, "open", lambda *_: pytest.fail("it was opened"))
+    monkeypatch.setattr(DeferredUnlinkFilesystem, "free_bytes", lambda *_: free)
+    monkeypatch.setattr(DeferredUnlinkFilesystem, "open", lambda *_: pytest.fail("it was opened"))
     remove_new_file(tmp_path / name)
 
 
 def test_a_name_that_cannot_be_opened_is_removed(tmp_path: Path) -> None:
     (tmp_path / "link").symlink_to("missing")
-    FreeingFilesystem().remove(str(tmp_path / "link"))
+    DeferredUnlinkFilesystem().remove(str(tmp_path / "link"))
     assert not list(tmp_path.iterdir())
 
 
 def test_a_failed_removal_is_reported_and_leaves_nothing_open(tmp_path: Path, closed: Closed) -> None:
     with pytest.raises(StorageError, match="remove"):
-        FreeingFilesystem().remove(str(tmp_path))
+        DeferredUnlinkFilesystem().remove(str(tmp_path))
     assert closed.get_nowait()[0] is threading.current_thread()

@@ -12,13 +12,13 @@ from raftnode.config.settings import NodeSettings
 from raftnode.config.text import quote
 from raftnode.config.values import rfc3339
 from raftnode.core.errors import StorageError
-from raftnode.daemon.security import OFF, REQUIRED, Security
-from raftnode.daemon.tls_files import CERTIFICATE, TlsFiles, UnusableFiles, is_inherited
+from raftnode.daemon.tls.files import CERTIFICATE, TlsFiles, UnusableFiles, is_inherited
+from raftnode.daemon.tls.security import OFF, REQUIRED, Security
 from raftnode.replica.reporting.audit import RateLimiter
 from raftnode.replica.reporting.events import EventValue
 from raftnode.wire.tls import CA_FILE, Certificate, Credentials, TlsError
 
-LOOK_SECONDS: Final = 5.0
+FILE_CHECK_SECONDS: Final = 5.0
 """How often to check the files. Changed files are loaded if the next check finds no newer change: copying is over."""
 
 LOOKS_PER_CHECK: Final = 12
@@ -74,7 +74,7 @@ class TlsWatch:
             except Exception as error:
                 # Go on, because without this watch the node would ignore new revocations.
                 self._failed("watch", f"this program has a bug: {error!r}", "restart the node, and report this")
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(FILE_CHECK_SECONDS)
 
     def look(self) -> None:
         """Load changed files, and report what operators should know."""

@@ -15,7 +15,7 @@ from typing import Final, Protocol, cast
 import msgspec
 
 from raftnode import __version__
-from raftnode.daemon.security import Security
+from raftnode.daemon.tls.security import Security
 from raftnode.storage.forks import keep_from_children
 from raftnode.wire.frame import HELLO_BYTES_MAX, FrameDecoder, FrameError, encode_frame
 from raftnode.wire.peer import PeerMessage

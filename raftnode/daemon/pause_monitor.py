@@ -31,7 +31,7 @@ def _waited(path: str) -> float | None:
         return None
 
 
-class StandstillWatch:
+class PauseMonitor:
     """A thread that wakes up regularly. If it is late and no processor time was used, the process did not run.
 
     On a busy machine, the process misses many short times instead. The system counts these, and each wake-up notes the

@@ -25,12 +25,12 @@ from raftnode.core.messages import (
     RequestVoteRequest,
     TimeoutNowRequest,
 )
-from raftnode.daemon.backlog import Backlog
-from raftnode.daemon.connections import HELLO_TIMEOUT, PAUSE_BYTES, ConnectionHandler, FramedConnection
 from raftnode.daemon.flow_control import FlowControl, Pause
-from raftnode.daemon.handshakes import Handshakes
-from raftnode.daemon.intake import Intake
-from raftnode.daemon.security import REQUIRED
+from raftnode.daemon.network.buffer_budget import BufferBudget
+from raftnode.daemon.network.connections import HELLO_TIMEOUT, PAUSE_BYTES, ConnectionHandler, FramedConnection
+from raftnode.daemon.network.inflight import InflightLimiter
+from raftnode.daemon.tls.handshakes import Handshakes
+from raftnode.daemon.tls.security import REQUIRED
 from raftnode.wire.client import (
     NOT_DONE,
     READ_ANSWERS,
@@ -108,41 +108,41 @@ class Phase(enum.Enum):
     CLOSING = enum.auto()
 
 
-class AcceptedHandler(ConnectionHandler, Protocol):
+class InboundHandler(ConnectionHandler, Protocol):
     """Gets the reports of an accepted connection."""
 
     requests_in_flight_max: int
     heartbeat_interval: float
-    backlog: Backlog
+    backlog: BufferBudget
     handshakes: Handshakes
 
-    def accepted_opened(self, connection: "Accepted") -> None: ...
-    def accepted_handshake(self, connection: "Accepted") -> None: ...
-    def accepted_hello(self, connection: "Accepted", hello: Hello) -> Welcome | Rejected: ...
-    def accepted_refused(self, connection: "Accepted", refusal: Rejected) -> None:
+    def accepted_opened(self, connection: "InboundConnection") -> None: ...
+    def accepted_handshake(self, connection: "InboundConnection") -> None: ...
+    def accepted_hello(self, connection: "InboundConnection", hello: Hello) -> Welcome | Rejected: ...
+    def accepted_refused(self, connection: "InboundConnection", refusal: Rejected) -> None:
         """Count and log that the caller was refused."""
 
-    def accepted_closed(self, connection: "Accepted") -> None: ...
-    def has_input(self, connection: "Accepted") -> None:
+    def accepted_closed(self, connection: "InboundConnection") -> None: ...
+    def has_input(self, connection: "InboundConnection") -> None:
         """Data has arrived: call its `take_input()` before the event loop reads again."""
 
-    def client_requests(self, connection: "Accepted", requests: list[AnyRequest]) -> None: ...
+    def client_requests(self, connection: "InboundConnection", requests: list[AnyRequest]) -> None: ...
     def has_room_again(self) -> None:
         """Called when a client has read enough for the answers that were held back."""
 
 
-class Accepted(FramedConnection):
+class InboundConnection(FramedConnection):
     """A connection with the requests of a peer or a client."""
 
     __slots__ = (
-        "_asked_at", "_flow", "_handshake_data", "_intake", "_loop", "_node_name", "_phase", "_report_at",
+        "_asked_at", "_flow", "_handshake_data", "_inflight_limiter", "_loop", "_node_name", "_phase", "_report_at",
         "_stall_check", "_trust", "_unread", "caller", "hello", "is_expected", "is_member", "peer",
     )  # fmt: skip
 
-    handler: AcceptedHandler
+    handler: InboundHandler
     _flow: FlowControl
 
-    def __init__(self, handler: AcceptedHandler, loop: asyncio.AbstractEventLoop) -> None:
+    def __init__(self, handler: InboundHandler, loop: asyncio.AbstractEventLoop) -> None:
         super().__init__(handler)
         self.peer: int | None = None
         """The peer's node id, 0 for a client, None before its Hello."""
@@ -162,7 +162,7 @@ class Accepted(FramedConnection):
         """The node's `Security.trust` when the handshake began."""
         self._unread = b""
         """What has arrived from a client and waits for `take_input()`."""
-        self._intake = Intake()
+        self._inflight_limiter = InflightLimiter()
         self._node_name = ""
         """This node's name, as sent in its Welcome."""
         self._asked_at = loop.time()
@@ -183,7 +183,7 @@ class Accepted(FramedConnection):
         self.handler.backlog.forget(self)
         if self._stall_check is not None:
             self._stall_check.cancel()
-        self._intake.clear()
+        self._inflight_limiter.clear()
         self.handler.accepted_closed(self)
 
     def data_received(self, data: bytes) -> None:
@@ -336,7 +336,7 @@ class Accepted(FramedConnection):
     def on_frames(self, bodies: list[bytes]) -> None:
         if self.peer == 0 and self.is_open and not self._flow.pauses and self._frames_bytes < PAUSE_BYTES:
             # Nearly all requests take this way, which has half the steps of `_take_requests()`.
-            requests = self._intake.take_few(bodies, self.handler.requests_in_flight_max)
+            requests = self._inflight_limiter.take_few(bodies, self.handler.requests_in_flight_max)
             if requests is not None:
                 self._asked_at = self._loop.time()
                 self.handler.client_requests(self, requests)
@@ -382,10 +382,12 @@ class Accepted(FramedConnection):
         if bodies:
             self._asked_at = self._loop.time()
         requests_max, is_held = self.handler.requests_in_flight_max, self._is_behind()
-        if requests := self._intake.take(bodies, requests_max, is_held=is_held, on_unknown=self._answer_unknown):
+        if requests := self._inflight_limiter.take(
+            bodies, requests_max, is_held=is_held, on_unknown=self._answer_unknown
+        ):
             self.handler.client_requests(self, requests)
-        if self._intake.is_full or self._flow.pauses:
-            self._flow.set_paused(Pause.UNANSWERED_REQUESTS, self._intake.is_full)
+        if self._inflight_limiter.is_full or self._flow.pauses:
+            self._flow.set_paused(Pause.UNANSWERED_REQUESTS, self._inflight_limiter.is_full)
 
     def _answer_unknown(self, unknown: UnknownRequest) -> None:
         self.send(unknown_request(unknown.id, self._node_name or "the node", __version__, str(unknown)))
@@ -398,7 +400,7 @@ class Accepted(FramedConnection):
         """Send a client its answer. If that is impossible, send a failure instead."""
         if not self.is_open:
             return
-        self._intake.answered(answer.id)
+        self._inflight_limiter.answered(answer.id)
         if isinstance(answer, Written) and len(answer.result) >= LARGE_RESULT_BYTES and self._is_behind():
             answer = self._without_large_result(answer)
         try:
@@ -473,7 +475,7 @@ class Accepted(FramedConnection):
             self.fail("frames_bad", str(error))
         except MemoryError:
             self.fail("memory_short", "no memory is left for what has arrived")
-        if self._phase is Phase.DRAINING and not self._intake:
+        if self._phase is Phase.DRAINING and not self._inflight_limiter:
             self._phase = Phase.CLOSING
             self.close()
 
@@ -495,7 +497,7 @@ class Accepted(FramedConnection):
     @property
     def idle_since(self) -> float | None:
         """The time of its last request; None while a request is unanswered, or a handshake waits for its turn."""
-        return None if self._intake or self._unread or self._handshake_data else self._asked_at
+        return None if self._inflight_limiter or self._unread or self._handshake_data else self._asked_at
 
     def pause_writing(self) -> None:
         self._flow.is_write_buffer_full = True

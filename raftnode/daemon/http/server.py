@@ -5,13 +5,13 @@ import errno
 from typing import TYPE_CHECKING
 
 from raftnode.config.errors import CommandError
-from raftnode.daemon.listener import Listener, listen_problem
+from raftnode.daemon.http.probes import Answer
 from raftnode.daemon.log import LogWriter
-from raftnode.daemon.probes import Answer
+from raftnode.daemon.network.listener import Listener, listen_problem
 from raftnode.wire.address import parse_address
 
 if TYPE_CHECKING:
-    from raftnode.daemon.http_connection import HttpConnection
+    from raftnode.daemon.http.connection import HttpConnection
 
 
 class HttpServer:
@@ -104,6 +104,6 @@ class HttpServer:
 def _load() -> "type[HttpConnection]":
     """Load the libraries for HTTP only if needed, because they take a fifth of the time of a node's start."""
     import raftnode.metrics  # noqa: F401  # for the first answer
-    from raftnode.daemon.http_connection import HttpConnection
+    from raftnode.daemon.http.connection import HttpConnection
 
     return HttpConnection

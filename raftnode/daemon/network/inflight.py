@@ -12,7 +12,7 @@ REQUEST_BYTES_IN_FLIGHT_MAX: Final = 64 * 1024 * 1024
 LARGE_REQUEST_BYTES: Final = 64 * 1024
 
 
-class Intake:
+class InflightLimiter:
     """Passes on a client's requests while not too many of them are unanswered."""
 
     __slots__ = ("_decoder", "_in_flight", "_large", "_large_bytes", "_waiting", "is_full")

@@ -12,7 +12,7 @@ from raftnode.core.messages import (
     PreVoteResponse,
     RequestVoteResponse,
 )
-from raftnode.daemon.connections import HELLO_TIMEOUT, ConnectionHandler, FramedConnection
+from raftnode.daemon.network.connections import HELLO_TIMEOUT, ConnectionHandler, FramedConnection
 from raftnode.wire.frame import FRAME_BYTES_MAX, HELLO_BYTES_MAX, FrameError
 from raftnode.wire.hello import RECEIVING, Hello, Rejected, Welcome, decode_hello_answer
 from raftnode.wire.peer import PeerMessage, PeerRequest, decode_message
@@ -61,27 +61,29 @@ _FROM_FOLLOWER: Final = frozenset(
 )
 
 
-class DialedHandler(ConnectionHandler, Protocol):
+class OutboundHandler(ConnectionHandler, Protocol):
     """Gets the reports of a dialed connection."""
 
-    def dialed_secured(self, connection: "Dialed") -> None:
+    def dialed_secured(self, connection: "OutboundConnection") -> None:
         """Called when the other side has proved its identity. Raises TlsError if it is not the dialed member."""
 
-    def dialed_answered(self, connection: "Dialed", answer: Welcome | Rejected) -> None: ...
-    def dialed_receiving(self, connection: "Dialed") -> None:
+    def dialed_answered(self, connection: "OutboundConnection", answer: Welcome | Rejected) -> None: ...
+    def dialed_receiving(self, connection: "OutboundConnection") -> None:
         """Called when the peer reports that this node's requests are arriving slowly."""
 
-    def dialed_closed(self, connection: "Dialed", error: Exception | None) -> None: ...
+    def dialed_closed(self, connection: "OutboundConnection", error: Exception | None) -> None: ...
 
 
-class Dialed(FramedConnection):
+class OutboundConnection(FramedConnection):
     """A connection that this node opened to a peer, for its requests and the peer's responses."""
 
     __slots__ = ("_hello", "is_silent", "peer", "ready", "rejected")
 
-    handler: DialedHandler
+    handler: OutboundHandler
 
-    def __init__(self, handler: DialedHandler, peer: int, hello: Hello, credentials: Credentials | None = None) -> None:
+    def __init__(
+        self, handler: OutboundHandler, peer: int, hello: Hello, credentials: Credentials | None = None
+    ) -> None:
         """With `credentials`, the connection uses TLS."""
         # The Welcome of an embedded node has the declarations of its machine.
         super().__init__(handler, HELLO_BYTES_MAX if hello.machine is None else FRAME_BYTES_MAX)

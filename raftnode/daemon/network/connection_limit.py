@@ -13,8 +13,8 @@ from collections.abc import Callable, Iterator
 from typing import Final, Protocol
 
 from raftnode.config.settings import NodeSettings
-from raftnode.daemon.accepted import Accepted
-from raftnode.daemon.security import Security
+from raftnode.daemon.network.inbound import InboundConnection
+from raftnode.daemon.tls.security import Security
 from raftnode.storage.filesystem import SPARE
 from raftnode.wire.client import AnyRequest, TlsStatus
 
@@ -52,7 +52,7 @@ LOOKED_AT_MAX: Final = 100
 """How many clients to check in search of an idle one."""
 
 
-class Guest(Protocol):
+class LimitedConnection(Protocol):
     """An accepted connection."""
 
     @property
@@ -62,7 +62,7 @@ class Guest(Protocol):
     def fail(self, counter: str, reason: str) -> None: ...
 
 
-class Places:
+class ConnectionLimiter:
     """The accepted connections of one node. `clients_max` and `reserved_max` may be changed at any time."""
 
     def __init__(self, clock: Callable[[], float], clients_max: int, reserved_max: int = CONNECTIONS_RESERVED) -> None:
@@ -70,10 +70,10 @@ class Places:
         self.reserved_max = reserved_max
         self._clock = clock
         # Both have the oldest connection first, but clients that were found busy move to the end.
-        self._clients: dict[Guest, None] = {}
-        self._reserved: dict[Guest, None] = {}
+        self._clients: dict[LimitedConnection, None] = {}
+        self._reserved: dict[LimitedConnection, None] = {}
 
-    def opened(self, guest: Guest, *, is_expected: bool = False) -> None:
+    def opened(self, guest: LimitedConnection, *, is_expected: bool = False) -> None:
         """Give a new connection a reserved place until its Hello.
 
         If all others are busy, it gets none, unless it `is_expected`: it comes from a member's machine.
@@ -87,26 +87,26 @@ class Places:
             del self._reserved[oldest]
             oldest.fail("connections_refused", f"too many connections are open: a newer one of {room} took its place")
 
-    def closed(self, guest: Guest) -> None:
+    def closed(self, guest: LimitedConnection) -> None:
         """Forget a connection."""
         self._reserved.pop(guest, None)
         self._clients.pop(guest, None)
 
-    def welcome_member(self, guest: Guest) -> None:
+    def welcome_member(self, guest: LimitedConnection) -> None:
         """Always keep a member's connection."""
         self.closed(guest)
 
-    def welcome_client(self, guest: Guest) -> None:
+    def welcome_client(self, guest: LimitedConnection) -> None:
         """Give a client one of the clients' places, if one is free."""
         if len(self._clients) < self.clients_max:
             self._reserved.pop(guest, None)
             self._clients[guest] = None
 
-    def holds(self, guest: Guest) -> bool:
+    def holds(self, guest: LimitedConnection) -> bool:
         """Return whether this guest has a client's place, so that all its requests are served."""
         return guest in self._clients
 
-    def may_ask(self, guest: Guest, request: AnyRequest) -> bool:
+    def may_ask(self, guest: LimitedConnection, request: AnyRequest) -> bool:
         """Return whether to serve this client's request. A request for data needs a client's place."""
         if guest in self._clients or not request.uses_keys:
             return True
@@ -127,21 +127,21 @@ class Places:
             self._clients[guest] = None
 
 
-class Callers:
+class InboundConnections:
     """The connections that others have opened to this node."""
 
     def __init__(self, clock: Callable[[], float], settings: NodeSettings) -> None:
-        self._open: set[Accepted] = set()
-        self.peers: dict[int, Accepted] = {}
+        self._open: set[InboundConnection] = set()
+        self.peers: dict[int, InboundConnection] = {}
         """The connections on which peers get their answers, by node id."""
         self._clients = {True: 0, False: 0}
         """How many clients are connected with and without TLS. Counted, because each new client asks for the status."""
-        self.places = Places(clock, settings.connections_max)
+        self.places = ConnectionLimiter(clock, settings.connections_max)
 
     def __len__(self) -> int:
         return len(self._open)
 
-    def __iter__(self) -> Iterator[Accepted]:
+    def __iter__(self) -> Iterator[InboundConnection]:
         """Iterate over a copy, because connections may close during the loop."""
         return iter(list(self._open))
 
@@ -154,22 +154,22 @@ class Callers:
         places.reserved_max = max(1, min(CONNECTIONS_RESERVED, possible // 2))
         places.clients_max = min(settings.connections_max, possible - places.reserved_max)
 
-    def opened(self, connection: Accepted) -> None:
+    def opened(self, connection: InboundConnection) -> None:
         """Add a connection. Another one may be closed for it."""
         self._open.add(connection)
         self.places.opened(connection, is_expected=connection.is_expected)
 
-    def begins_handshake(self, connection: Accepted) -> None:
+    def begins_handshake(self, connection: InboundConnection) -> None:
         """Note that a connection has begun a TLS handshake."""
         # With a client's place, a flood of newer connections cannot replace it between two steps.
         self.places.welcome_client(connection)
 
-    def welcome_client(self, connection: Accepted) -> None:
+    def welcome_client(self, connection: InboundConnection) -> None:
         """Note that a client was admitted."""
         self.places.welcome_client(connection)
         self._clients[connection.caller is not None] += 1
 
-    def welcome_peer(self, peer: int, connection: Accepted) -> None:
+    def welcome_peer(self, peer: int, connection: InboundConnection) -> None:
         """Note that `peer` was admitted. Its former connection is closed."""
         old = self.peers.pop(peer, None)
         self.peers[peer] = connection
@@ -183,7 +183,7 @@ class Callers:
             connection.welcome_member()
             self.places.welcome_member(connection)
 
-    def closed(self, connection: Accepted) -> None:
+    def closed(self, connection: InboundConnection) -> None:
         """Forget a connection."""
         self._open.discard(connection)
         self.places.closed(connection)

@@ -9,7 +9,7 @@ import os
 from collections.abc import Callable
 from typing import Final
 
-from raftnode.daemon.connections import FramedConnection
+from raftnode.daemon.network.connections import FramedConnection
 
 CONNECTIONS_AT_ONCE: Final = 64
 

@@ -12,7 +12,7 @@ from raftnode.config.errors import EXIT_USAGE, CommandError, UsageError
 from raftnode.config.settings import SettingsError
 from raftnode.config.text import quote
 from raftnode.config.tls_path import recorded_tls_dir
-from raftnode.daemon.security import OFF, REQUIRED
+from raftnode.daemon.tls.security import OFF, REQUIRED
 from raftnode.storage.filesystem import NoSpaceError, RealFilesystem, write_atomically
 from raftnode.storage.plain_past import PlainPast
 from raftnode.wire.address import is_loopback

@@ -8,9 +8,9 @@ from typing import Final, Protocol
 from raftnode.client.connections.async_dialer import dial
 from raftnode.client.connections.dialer import Dialer
 from raftnode.client.connections.sockets import os_reason
-from raftnode.daemon.dialed import Dialed, DialedHandler
 from raftnode.daemon.log import LogWriter
-from raftnode.daemon.security import OPTIONAL, REQUIRED
+from raftnode.daemon.network.outbound import OutboundConnection, OutboundHandler
+from raftnode.daemon.tls.security import OPTIONAL, REQUIRED
 from raftnode.wire.address import parse_address
 from raftnode.wire.hello import REJECT_REMOVED, REJECT_TLS_PLAIN, Hello
 from raftnode.wire.tls import Certificate, TlsError
@@ -32,7 +32,7 @@ REMOVED_PAUSE: Final = 60.0
 CONNECT_TIMEOUT: Final = 3.0
 
 
-class LinkHandler(DialedHandler, Protocol):
+class LinkHandler(OutboundHandler, Protocol):
     """Gets the reports of a link and of its connections."""
 
     def dial_failed(self, peer: int, reason: str, code: str) -> None:
@@ -49,7 +49,7 @@ class PeerLink:
     def __init__(self, handler: LinkHandler, address: str, hello: Hello, log: LogWriter, rng: random.Random) -> None:
         """The peer is the `target_id` of `hello`."""
         self.address = address
-        self.connection: Dialed | None = None
+        self.connection: OutboundConnection | None = None
         self._handler, self._peer = handler, hello.target_id
         self._hello = hello
         self._log, self._rng = log, rng
@@ -127,7 +127,7 @@ class PeerLink:
         security = self._handler.security
         return None if security.credentials is None else security.credentials.certificate, security.trust
 
-    def falls_back(self, connection: Dialed, code: str) -> bool:
+    def falls_back(self, connection: OutboundConnection, code: str) -> bool:
         """Return whether to dial the peer again without TLS, because it refused this connection with `code`."""
         if connection.tls is None or self._handler.security.mode != OPTIONAL or code != REJECT_TLS_PLAIN:
             return False
@@ -143,7 +143,7 @@ class PeerLink:
         self._end_dialing()
         self._log.line("debug", "peer.welcomed", peer=self._peer, address=self.address)
 
-    def closed(self, connection: Dialed, error: Exception | None) -> None:
+    def closed(self, connection: OutboundConnection, error: Exception | None) -> None:
         """Note that the connection ended."""
         if connection is self.connection:
             self.connection = None
@@ -207,7 +207,7 @@ class PeerLink:
             security = self._handler.security
             credentials = None if is_plain and security.mode == OPTIONAL else security.credentials
             self._dialed_as = self._identity
-            self.connection = connection = Dialed(self._handler, self._peer, self._hello, credentials)
+            self.connection = connection = OutboundConnection(self._handler, self._peer, self._hello, credentials)
             await asyncio.get_running_loop().create_connection(lambda: connection, sock=connected)
             self.hosts[0] = connection.host
         except (OSError, ValueError) as error:

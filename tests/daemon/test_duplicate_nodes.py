@@ -1,13 +1,13 @@
 """Two processes that run as one member."""
 
-from raftnode.daemon.copies import COPY_SECONDS, Copies
+from raftnode.daemon.network.duplicate_nodes import COPY_SECONDS, DuplicateNodes
 from raftnode.wire.details import Place
 
 
 def test_only_a_former_run_that_comes_back_shows_a_copy() -> None:
     """A node that is restarted again and again, or connects again, has one process."""
     now = [100.0]
-    copies = Copies(lambda: now[0])
+    copies = DuplicateNodes(lambda: now[0])
     for run in ("a", "a", "b", "c", "d", "e", "f"):
         copies.note(4, run, "10.0.0.4", "/data")
     copies.note(5, "", "10.0.0.5", "")
@@ -23,7 +23,7 @@ def test_only_a_former_run_that_comes_back_shows_a_copy() -> None:
 
 def test_a_copy_has_ended_if_its_connection_closes_and_no_other_one_replaced_it() -> None:
     """An operator who has stopped the copy must not be told to stop it again."""
-    copies = Copies(lambda: 100.0)
+    copies = DuplicateNodes(lambda: 100.0)
     for run in ("own", "copy", "own", "copy"):
         copies.note(4, run, "10.0.0.4" if run == "own" else "10.0.0.9", "/data")
     assert copies.hosts() == {4: ["10.0.0.4", "10.0.0.9"]}

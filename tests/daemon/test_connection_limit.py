@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftnode.daemon.places import IDLE_SECONDS, Places
+from raftnode.daemon.network.connection_limit import IDLE_SECONDS, ConnectionLimiter
 from raftnode.testing import Clock
 from raftnode.wire.client import AnyRequest, ChangeMembers, GetStatus, OpenSession, Read, Write
 
@@ -21,7 +21,7 @@ class Guest:
         self.closed = counter
 
 
-def client(places: Places, idle_since: float | None = 0.0) -> Guest:
+def client(places: ConnectionLimiter, idle_since: float | None = 0.0) -> Guest:
     """Return a client that has said Hello."""
     guest = Guest(idle_since)
     places.opened(guest)
@@ -32,7 +32,7 @@ def client(places: Places, idle_since: float | None = 0.0) -> Guest:
 def test_idle_clients_do_not_lock_anybody_out() -> None:
     """An operator is served at once; whoever wants to write takes the place of one that has been idle for a while."""
     clock = Clock()
-    places = Places(clock, clients_max=3)
+    places = ConnectionLimiter(clock, clients_max=3)
     idle = [client(places, clock()) for _ in range(3)]
     late = client(places)
     assert places.may_ask(late, STATUS)
@@ -45,7 +45,7 @@ def test_idle_clients_do_not_lock_anybody_out() -> None:
 @pytest.mark.parametrize(("request_", "served"), [(STATUS, True), (ChangeMembers(1, []), True), (WRITE, False)])
 def test_busy_clients_keep_their_places_and_leave_the_operators_theirs(request_: AnyRequest, served: bool) -> None:
     """Clients that always wait for an answer cannot be told from good ones."""
-    places = Places(Clock(), clients_max=3)
+    places = ConnectionLimiter(Clock(), clients_max=3)
     busy = [client(places, None) for _ in range(3)]
     assert places.may_ask(client(places), request_) is served
     assert not any(guest.closed for guest in busy)
@@ -53,7 +53,7 @@ def test_busy_clients_keep_their_places_and_leave_the_operators_theirs(request_:
 
 def test_a_flood_of_connections_does_not_keep_a_member_or_an_operator_out() -> None:
     """The newest takes the place of the oldest that is idle: those that say nothing last as long as the flood needs."""
-    places = Places(Clock(), clients_max=3, reserved_max=10)
+    places = ConnectionLimiter(Clock(), clients_max=3, reserved_max=10)
     member, flood = Guest(), [Guest() for _ in range(50)]
     for guest in flood[:20]:
         places.opened(guest)
@@ -69,7 +69,7 @@ def test_a_flood_of_connections_does_not_keep_a_member_or_an_operator_out() -> N
 
 def test_places_come_back() -> None:
     """Of clients that hang up."""
-    places = Places(Clock(), clients_max=1)
+    places = ConnectionLimiter(Clock(), clients_max=1)
     first, second = client(places, None), client(places)
     assert not places.may_ask(second, OpenSession(1))
     places.closed(first)
@@ -78,7 +78,7 @@ def test_places_come_back() -> None:
 
 def test_a_member_gets_a_place_where_all_others_are_busy() -> None:
     """Strangers whose handshakes wait for their turn do not keep it out; one more of them has to come again."""
-    places = Places(Clock(), clients_max=0, reserved_max=3)
+    places = ConnectionLimiter(Clock(), clients_max=0, reserved_max=3)
     busy = [Guest(None) for _ in range(3)]
     for guest in busy:
         places.opened(guest)
@@ -96,7 +96,7 @@ def test_a_member_gets_a_place_where_all_others_are_busy() -> None:
 
 def test_connections_without_a_hello_may_use_the_free_places_of_clients() -> None:
     """Of 1,000 clients that connected at once, 700 were closed before the node had read their first bytes."""
-    places = Places(Clock(), clients_max=20, reserved_max=3)
+    places = ConnectionLimiter(Clock(), clients_max=20, reserved_max=3)
     burst = [Guest() for _ in range(23)]
     for guest in burst:
         places.opened(guest)
@@ -108,7 +108,7 @@ def test_connections_without_a_hello_may_use_the_free_places_of_clients() -> Non
 
 
 def test_the_reserved_places_remain_if_the_limit_falls_below_the_number_of_clients() -> None:
-    places = Places(Clock(), clients_max=10, reserved_max=3)
+    places = ConnectionLimiter(Clock(), clients_max=10, reserved_max=3)
     guests = [client(places) for _ in range(10)]
     places.clients_max = 2
     guests += [client(places) for _ in range(3)]

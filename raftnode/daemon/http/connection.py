@@ -6,7 +6,7 @@ from typing import Final, cast
 
 import h11
 
-from raftnode.daemon.probes import Answer, Response
+from raftnode.daemon.http.probes import Answer, Response
 
 CONNECTIONS_MAX: Final = 64
 """Further connections are closed at once, because a probe tries again and the node has other work."""

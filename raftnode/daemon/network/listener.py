@@ -14,8 +14,8 @@ from raftnode.client.connections.dialer import Dialer
 from raftnode.client.connections.sockets import os_reason
 from raftnode.config import data_files
 from raftnode.config.errors import CommandError, ConflictError
-from raftnode.daemon.connections import address_text
 from raftnode.daemon.log import LogWriter
+from raftnode.daemon.network.connections import address_text
 from raftnode.storage.forks import keep_from_children
 from raftnode.wire.address import parse_address
 

@@ -7,10 +7,10 @@ from typing import Final
 
 from raftnode.config.errors import CommandError
 from raftnode.config.settings import NodeSettings
-from raftnode.daemon.listener import listen_addresses
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.loop import Runtime
-from raftnode.daemon.tls_files import TlsFiles
+from raftnode.daemon.network.listener import listen_addresses
+from raftnode.daemon.tls.files import TlsFiles
 from raftnode.replica.membership.address_book import AddressBook
 from raftnode.wire.address import same_address
 

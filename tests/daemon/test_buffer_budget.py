@@ -1,6 +1,6 @@
 """What all clients together may make a node hold, and who is closed or waits above that. Time is simulated."""
 
-from raftnode.daemon.backlog import FRAME_SECONDS, GOING_MIN, STALL_SECONDS, Backlog
+from raftnode.daemon.network.buffer_budget import FRAME_SECONDS, GOING_MIN, STALL_SECONDS, BufferBudget
 from raftnode.testing import Clock
 
 BUDGET = 3_000_000
@@ -10,7 +10,7 @@ PIECE = 100_000
 class Client:
     """A connection that sends pieces of one long frame as long as it is read."""
 
-    def __init__(self, backlog: Backlog) -> None:
+    def __init__(self, backlog: BufferBudget) -> None:
         self.backlog = backlog
         self.held = 0
         self.waits = False
@@ -39,7 +39,7 @@ class Client:
 def test_a_frame_that_is_not_complete_in_time_closes_its_connection() -> None:
     """Even if a byte of it arrives now and then; and not if the bytes are of another frame each time."""
     clock = Clock()
-    backlog = Backlog(clock, BUDGET)
+    backlog = BufferBudget(clock, BUDGET)
     slow, fast = Client(backlog), Client(backlog)
     for _ in range(int(FRAME_SECONDS)):
         assert not slow.closed
@@ -54,7 +54,7 @@ def test_a_frame_that_is_not_complete_in_time_closes_its_connection() -> None:
 def test_long_frames_of_honest_clients_end_one_after_the_other() -> None:
     """Thirty-two clients send more at once than there is room for: all come to an end, and nobody is closed."""
     clock = Clock()
-    backlog = Backlog(clock, BUDGET)
+    backlog = BufferBudget(clock, BUDGET)
     clients, most = [Client(backlog) for _ in range(32)], 0
     for _ in range(1000):
         for client in list(clients):
@@ -72,7 +72,7 @@ def test_long_frames_of_honest_clients_end_one_after_the_other() -> None:
 def test_clients_that_send_no_more_give_way_to_those_that_wait() -> None:
     """Without this, others would wait for their half minute to end."""
     clock = Clock()
-    backlog = Backlog(clock, BUDGET)
+    backlog = BufferBudget(clock, BUDGET)
     idle = [Client(backlog) for _ in range(7)]
     for client in idle:
         client.send(BUDGET // 6)
@@ -90,7 +90,7 @@ def test_clients_that_send_no_more_give_way_to_those_that_wait() -> None:
 
 def test_small_requests_never_wait() -> None:
     """An operator is served whatever others hold."""
-    backlog = Backlog(Clock(), BUDGET)
+    backlog = BufferBudget(Clock(), BUDGET)
     for _ in range(3):
         Client(backlog).send(BUDGET // 2)
     small = Client(backlog)
@@ -101,7 +101,7 @@ def test_small_requests_never_wait() -> None:
 def test_far_above_the_budget_the_oldest_is_closed() -> None:
     """Answers that nobody reads count as frames do."""
     clock = Clock()
-    backlog = Backlog(clock, BUDGET)
+    backlog = BufferBudget(clock, BUDGET)
     readers = [Client(backlog) for _ in range(9)]
     for reader in readers:
         clock.advance(0.1)
@@ -116,7 +116,7 @@ def test_far_above_the_budget_the_oldest_is_closed() -> None:
 def test_a_long_frame_on_a_slow_link_may_take_long_but_not_stand_still() -> None:
     """8 MiB need 34 s at 2 Mbit/s."""
     clock = Clock()
-    backlog = Backlog(clock)
+    backlog = BufferBudget(clock)
     client = Client(backlog)
     for _ in range(2 * int(FRAME_SECONDS)):
         client.send()

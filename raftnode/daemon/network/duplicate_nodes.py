@@ -11,7 +11,7 @@ When one of them ends, its connection closes without another one in its place, o
 from collections.abc import Callable
 from typing import Final
 
-from raftnode.daemon.links import RECONNECT_MAX
+from raftnode.daemon.network.links import RECONNECT_MAX
 from raftnode.wire.details import Place
 
 COPY_SECONDS: Final = 4 * RECONNECT_MAX
@@ -20,7 +20,7 @@ COPY_SECONDS: Final = 4 * RECONNECT_MAX
 RUNS_KEPT: Final = 4
 
 
-class Copies:
+class DuplicateNodes:
     """The latest runs of each member that have connected to this node."""
 
     def __init__(self, clock: Callable[[], float]) -> None:

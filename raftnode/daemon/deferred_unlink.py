@@ -15,7 +15,7 @@ ROOM_BYTES_MIN: Final = 256 << 20
 """With less free space than this, the node waits until a file's space is free."""
 
 
-class FreeingFilesystem(RealFilesystem):
+class DeferredUnlinkFilesystem(RealFilesystem):
     """The operating system's files. A removed file's space becomes free a moment after `remove()` has returned."""
 
     def remove(self, path: str) -> None:
