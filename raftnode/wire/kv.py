@@ -25,7 +25,7 @@ DESCRIBED_MAX: Final = 3
 """How many operations or keys of one command a description names."""
 
 LATER_LEVEL: Final = 2
-"""The feature level that the commands in LaterCommand need."""
+"""The feature level that the commands in Level2Command need."""
 
 TTL_MS_MAX: Final = 100 * 365 * 24 * 3600 * 1000
 SHORT_TTL_MS_MAX: Final = 10 * 60 * 1000
@@ -200,10 +200,10 @@ class Clock(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=10):
     ms: int
 
 
-LaterCommand = PutExpiring | Expire | DeletePrefix | Transact | Renew | Clock
+Level2Command = PutExpiring | Expire | DeletePrefix | Transact | Renew | Clock
 """The commands that need feature level 2."""
 
-KvCommand = BasicCommand | LaterCommand
+KvCommand = BasicCommand | Level2Command
 
 
 # Queries: they read.

@@ -5,7 +5,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.kv.snapshot import KvSnapshot
-from raftnode.machine.kv.times import unpack_time
+from raftnode.machine.kv.ttl_table import unpack_time
 from raftnode.wire.kv import (
     BadCommand,
     Change,

@@ -16,7 +16,7 @@ Each rule is the opposite of a mistake that another system has shipped. `test_pl
 | A repeated write, such as an acquisition, has the same result | `LockRules.applied` |
 | Transactions and keys that expire are linearizable | `Locks.run` |
 | A watch only wakes, and the write decides | test_lock_models.py, where any client may try at any time |
-| No entry changes more than 1,000 keys | tests/machine/test_later.py, tests/replica/test_expiry.py |
+| No entry changes more than 1,000 keys | tests/machine/test_level2.py, tests/replica/test_expiry.py |
 """
 
 from collections import Counter

@@ -1,0 +1,1 @@
+"""The key-value store, with transactions, TTLs and watches. Begin with machine.py."""

@@ -14,7 +14,7 @@ from itertools import islice
 from typing import Final
 
 from raftnode.machine.kv.record import NAME_END, NUMBERS_BYTES, key_of, mod_revision, name_of, pack, unpack
-from raftnode.machine.kv.waiting import Waiting
+from raftnode.machine.kv.watch_index import WatchIndex
 from raftnode.wire.kv import ANSWER_BYTES_MAX, LIST_ITEMS_MAX, Change, Changes, ChangesResult, KeyValue, encode
 
 CHANGES_MAX: Final = 32_768
@@ -50,7 +50,7 @@ class ChangeHistory:
         """Each key's state after a change: the machine's own packed records, which take no further memory."""
         self._bytes = 0
         self.lost_before = 0
-        self.waiting = Waiting()
+        self.waiting = WatchIndex()
 
     def __len__(self) -> int:
         return len(self._records)
@@ -189,7 +189,7 @@ class KvWatch:
             self._after = max(self._after, self._history.revision)
 
     def wake(self, revision: int) -> None:
-        """See `Sleeper`. No earlier change concerned it, so the next look need not scan them."""
+        """See `IndexedWatch`. No earlier change concerned it, so the next look need not scan them."""
         self._sleeps = False
         self._after = max(self._after, revision - 1)
         self._wake()

@@ -11,7 +11,6 @@ from raftnode.core.errors import SerializationError
 from raftnode.machine.kv.effects import effect_of, key_over_limit, over_limit
 from raftnode.machine.kv.history import CHANGES_BYTES_MAX, CHANGES_MAX, ChangeHistory, KvWatch, deletion
 from raftnode.machine.kv.pages import Pages
-from raftnode.machine.kv.past import Past
 from raftnode.machine.kv.plans import KeyChange, State, check_least_ttl, check_limits, plan, read_bytes
 from raftnode.machine.kv.record import NAME_END, NUMBERS_AT, mod_revision, numbers_at, unpack, value_bytes
 from raftnode.machine.kv.snapshot import (
@@ -22,7 +21,8 @@ from raftnode.machine.kv.snapshot import (
     read_in_batches,
     read_times,
 )
-from raftnode.machine.kv.times import Times
+from raftnode.machine.kv.ttl_table import TtlTable
+from raftnode.machine.kv.undo_log import UndoLog
 from raftnode.machine.protocol import SLOW_COMMAND, CommandRefused, LevelNeeded, load_all
 from raftnode.wire.digests import keys_digest_input, times_digest_input
 from raftnode.wire.frame import UNREADABLE
@@ -92,11 +92,11 @@ class KvMachine:
         self.level = 1
         self.ttl_ms_min = 0
         """The shortest TTL that `check()` admits. Only a leader checks it, because the nodes' settings may differ."""
-        self.times = Times()
+        self.times = TtlTable()
         self._records = Pages()
         self._revision = 0
         self._history = ChangeHistory(changes_max, changes_bytes_max)
-        self._past: Past | None = None
+        self._undo_log: UndoLog | None = None
         """The former records of changed keys, if a long list was read lately."""
         self._refusal: tuple[ConflictResult | BadCommand | None, bytes] = None, b""
         """The last refusal, and its encoding."""
@@ -179,7 +179,7 @@ class KvMachine:
         try:
             parsed = read_command(command)
         except UNREADABLE:
-            return self._apply_later(index, command)
+            return self._apply_level2(index, command)
         key = parsed.key
         # A short command can break only one limit: its key may be empty.
         if (len(command) > KEY_BYTES_MAX or not key) and (reason := over_limit(parsed)):
@@ -195,8 +195,8 @@ class KvMachine:
         stored, old, previous = self._records.write(key, value, index)
         self._revision = index
         self._history.append(stored)
-        if self._past is not None and not self._past.append(index, key, old):
-            self._past = None
+        if self._undo_log is not None and not self._undo_log.append(index, key, old):
+            self._undo_log = None
         if self.times.count and old is not None and self.times.pages.get(key) is not None:
             self.times.restart(key)
         if type(parsed) is Increment:
@@ -209,12 +209,12 @@ class KvMachine:
         self._records.delete(key)
         self._revision = index
         self._history.append(deletion(key, index))
-        if self._past is not None and not self._past.append(index, key, old):
-            self._past = None
+        if self._undo_log is not None and not self._undo_log.append(index, key, old):
+            self._undo_log = None
         self.times.forget(key)
         return encode(DeleteResult(index, True))
 
-    def _apply_later(self, index: int, data: bytes) -> bytes:
+    def _apply_level2(self, index: int, data: bytes) -> bytes:
         """Apply a command that needs a feature level above 1."""
         if self.level < LATER_LEVEL:
             return _NOT_A_COMMAND
@@ -264,8 +264,8 @@ class KvMachine:
                 else:
                     self.times.restart(key)
             changed.append(stored)
-            if self._past is not None and not self._past.append(index, key, old):
-                self._past = None
+            if self._undo_log is not None and not self._undo_log.append(index, key, old):
+                self._undo_log = None
         self._revision = index
         self._history.extend(changed)
 
@@ -385,7 +385,7 @@ class KvMachine:
         self.level = loaded.level
         self.times = loaded.times
         self._history.restart(loaded.revision)
-        self._past = None
+        self._undo_log = None
 
     def digest(self) -> bytes:
         """Return a hash of the records and the revision, independent of their history. Reads the whole state."""
@@ -420,8 +420,8 @@ class KvMachine:
         size = 0
         start, revision = max(query.prefix, query.start), self._revision
         records = self._records.items_from(start)
-        if self._past is not None and query.revision is not None and 0 < query.revision < revision:
-            former = self._past.read(query.revision, start, query.prefix, records)
+        if self._undo_log is not None and query.revision is not None and 0 < query.revision < revision:
+            former = self._undo_log.read(query.revision, start, query.prefix, records)
             if former is not None:
                 records, revision = former, query.revision
         for key, packed in records:
@@ -432,8 +432,8 @@ class KvMachine:
                 record = KeyValue(key, b"", record.create_revision, record.mod_revision, record.version)
             size += len(key) + len(record.value) + RECORD_OVERHEAD_BYTES
             if items and (len(items) == limit or size > ANSWER_BYTES_MAX):
-                if query.revision is not None and self._past is None:
-                    self._past = Past(self._revision)
+                if query.revision is not None and self._undo_log is None:
+                    self._undo_log = UndoLog(self._revision)
                 return ListResult(items, True, revision)
             items.append(record)
         return ListResult(items, False, revision)

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from raftnode.machine.kv.effects import effect_of, key_over_limit, over_limit
 from raftnode.machine.kv.pages import Pages
 from raftnode.machine.kv.record import NUMBERS_AT, mod_revision, numbers_at, unpack, value_bytes
-from raftnode.machine.kv.times import Times
+from raftnode.machine.kv.ttl_table import TtlTable
 from raftnode.machine.protocol import CommandRefused
 from raftnode.wire.kv import (
     CHANGED_KEY_BYTES_MAX,
@@ -33,7 +33,7 @@ from raftnode.wire.kv import (
     Increment,
     IncrementResult,
     KvResult,
-    LaterCommand,
+    Level2Command,
     ModRevisionIs,
     Operation,
     PutExpiring,
@@ -67,11 +67,11 @@ class State(NamedTuple):
     """What a plan depends on."""
 
     records: Pages
-    times: Times
+    times: TtlTable
     revision: int
 
 
-def check_limits(command: LaterCommand, size: int) -> None:
+def check_limits(command: Level2Command, size: int) -> None:
     """Raise CommandRefused if a command of `size` bytes exceeds a limit. What a leader writes is always within them."""
     match command:
         case PutExpiring():
@@ -96,7 +96,7 @@ def check_limits(command: LaterCommand, size: int) -> None:
             _check_side(otherwise)
 
 
-def check_least_ttl(command: LaterCommand, least_ms: int) -> None:
+def check_least_ttl(command: Level2Command, least_ms: int) -> None:
     """Raise CommandRefused if `command` sets a TTL below `least_ms`, three of the longest election timeouts."""
     for operation in operations_of(command):
         if isinstance(operation, PutExpiring) and 0 < operation.ttl_ms < least_ms:

@@ -13,7 +13,7 @@ from raftnode.core.errors import SerializationError
 from raftnode.core.types import FEATURE_LEVEL, INDEX_MAX
 from raftnode.machine.kv.pages import Pages, PagesLeft
 from raftnode.machine.kv.record import fields_of, key_of, pack
-from raftnode.machine.kv.times import Times, pack_time, unpack_time
+from raftnode.machine.kv.ttl_table import TtlTable, pack_time, unpack_time
 from raftnode.machine.stream import CHUNK_BYTES, FrameLoader, frame_chunks
 from raftnode.wire.digests import KeyFields
 from raftnode.wire.kv import SHORT_TTL_MS_MAX, TTL_MS_MAX, KeyValue
@@ -31,15 +31,15 @@ class Loaded(NamedTuple):
     revision: int
     records: Pages
     level: int
-    times: Times
+    times: TtlTable
 
 
 class KvSnapshot:
     """The chunks of a snapshot of `records` and `times`, which may change while it is written."""
 
-    def __init__(self, revision: int, records: Pages, level: int = 1, times: Times | None = None) -> None:
-        times = Times() if times is None else times
-        self._times = times.pages.read_all()
+    def __init__(self, revision: int, records: Pages, level: int = 1, times: TtlTable | None = None) -> None:
+        times = TtlTable() if times is None else times
+        self._ttl_table = times.pages.read_all()
         self.pages = records.read_all()
         """The pages that are not written yet. Records that were replaced in them stay in memory until then."""
         header = KvHeader(KV_FORMAT_LATER, revision, len(records), level, times.clock_ms, times.count)
@@ -57,7 +57,7 @@ class KvSnapshot:
     def close(self) -> None:
         """Give up the rest of the snapshot."""
         self.pages.clear()
-        self._times.clear()
+        self._ttl_table.clear()
         self._chunks.close()
 
     def _write(self, header: KvHeader) -> Generator[bytes, None, None]:
@@ -68,7 +68,7 @@ class KvSnapshot:
                 yield from frame_chunks(KvBatch(cast(list[KeyValue], batch)))
             else:
                 yield b""
-        for times in read_times(self._times):
+        for times in read_times(self._ttl_table):
             yield from frame_chunks(KvTimes(times))
 
 
@@ -120,7 +120,7 @@ class KvLoader(FrameLoader):
         self._last_key = b""
         self._last_expiring = b""
         self._records = Pages()
-        self._times = Pages()
+        self._ttl_table = Pages()
         self._expiring = 0
 
     def finish(self) -> None:
@@ -133,7 +133,7 @@ class KvLoader(FrameLoader):
             raise SerializationError(f"a key-value snapshot of {header.count} keys holds {self._count}")
         if self._expiring != header.expiring:
             raise SerializationError(f"a key-value snapshot of {header.expiring} keys with a TTL has {self._expiring}")
-        times = Times(header.clock_ms, self._times)
+        times = TtlTable(header.clock_ms, self._ttl_table)
         self._install(Loaded(header.revision, self._records, header.level, times))
 
     def _take(self, body: bytes) -> None:
@@ -163,7 +163,7 @@ class KvLoader(FrameLoader):
                 raise SerializationError(f"a key-value snapshot has an impossible TTL: {ttl_ms} ms until {deadline}")
             if self._records.get(key) is None:
                 raise SerializationError("a key-value snapshot has a TTL without its key")
-        self._times.extend(pack_time(*time) for time in times)
+        self._ttl_table.extend(pack_time(*time) for time in times)
         self._expiring += len(times)
 
 

@@ -1,4 +1,4 @@
-"""Measures the time by which a leader advances the cluster clock (see `raftnode.machine.kv.times`).
+"""Measures the time by which a leader advances the cluster clock (see `raftnode.machine.kv.ttl_table`).
 
 Every node counts the time since the last Clock entry, so that a new leader can continue. A node counts from its own
 proposal, or from when it applied the entry of another leader. No time is therefore counted twice, and no key expires

@@ -11,8 +11,8 @@ is applied. A renewal is confirmed only after that.
 The time of this module passes by half a second between two turns at most. After a pause, the waiting renewals are
 therefore read before keys end.
 
-A TTL above SHORT_TTL_MS_MAX ends by the cluster clock (see `raftnode.machine.kv.times`), which the leader advances in
-the log (see `cluster_clock`). Its renewal is an entry, too.
+A TTL above SHORT_TTL_MS_MAX ends by the cluster clock (see `raftnode.machine.kv.ttl_table`), which the leader advances
+in the log (see `cluster_clock`). Its renewal is an entry, too.
 """
 
 from collections import deque
@@ -39,7 +39,7 @@ from raftnode.wire.kv import (
     KEY_BYTES_MAX,
     Clock,
     Expire,
-    LaterCommand,
+    Level2Command,
     Renew,
     encode,
 )
@@ -364,7 +364,7 @@ class Expiry(Component):
                 size += len(key)
         return over
 
-    def _propose(self, command: LaterCommand) -> int:
+    def _propose(self, command: Level2Command) -> int:
         """Propose a command, and return its index. Raises ProposalRejected."""
         return self._node.propose_batch([encode_write(NO_SESSION, 0, 0, encode(command))])
 

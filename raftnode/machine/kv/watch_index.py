@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from typing import Final, Protocol
 
 
-class Sleeper(Protocol):
+class IndexedWatch(Protocol):
     """Waits for a change of a key that begins with `prefix`. The change of another key may wake it too."""
 
     prefix: bytes
@@ -18,17 +18,17 @@ PREFIX_BYTES_MAX: Final = 64
 """Longer prefixes are cut to this, which bounds the work of a write. A watch that is woken for nothing sleeps again."""
 
 
-class Waiting:
+class WatchIndex:
     """The sleepers by prefix. In practice the prefixes have few lengths, so a changed key is cut to each of these."""
 
     def __init__(self) -> None:
-        self._sleepers: dict[bytes, dict[Sleeper, None]] = {}
+        self._sleepers: dict[bytes, dict[IndexedWatch, None]] = {}
         self._counts: Counter[int] = Counter()
         """How many prefixes have each length."""
         self.lengths: list[int] = []
         """The lengths in their order; empty if nothing waits."""
 
-    def add(self, sleeper: Sleeper) -> None:
+    def add(self, sleeper: IndexedWatch) -> None:
         """Let `sleeper` wait."""
         prefix = sleeper.prefix[:PREFIX_BYTES_MAX]
         found = self._sleepers.get(prefix)
@@ -38,7 +38,7 @@ class Waiting:
         self._sleepers[prefix] = {sleeper: None}
         self._count(len(prefix), 1)
 
-    def remove(self, sleeper: Sleeper) -> None:
+    def remove(self, sleeper: IndexedWatch) -> None:
         """Do not let `sleeper` wait any more. Harmless if it does not wait."""
         prefix = sleeper.prefix[:PREFIX_BYTES_MAX]
         found = self._sleepers.get(prefix)
@@ -62,7 +62,7 @@ class Waiting:
             for sleeper in self._forget(prefix):
                 sleeper.wake(revision)
 
-    def _forget(self, prefix: bytes) -> Iterator[Sleeper]:
+    def _forget(self, prefix: bytes) -> Iterator[IndexedWatch]:
         sleepers = self._sleepers.pop(prefix)
         self._count(len(prefix), -1)
         return iter(sleepers)

@@ -18,7 +18,7 @@ CHANGE_OVERHEAD_BYTES: Final = 128
 """The approximate overhead of a change, without its key and record."""
 
 
-class Past:
+class UndoLog:
     """The latest changes after revision `since`: which key changed, and its record before that."""
 
     def __init__(self, since: int, changes_max: int = PAST_CHANGES_MAX, bytes_max: int = PAST_BYTES_MAX) -> None:

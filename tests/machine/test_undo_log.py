@@ -5,7 +5,7 @@ import random
 import pytest
 
 from raftnode.machine.kv.machine import KvMachine
-from raftnode.machine.kv.past import Past
+from raftnode.machine.kv.undo_log import UndoLog
 from raftnode.wire import kv
 from tests.machine.kv_calls import apply, query
 
@@ -67,7 +67,7 @@ def test_a_state_that_is_not_known_any_more_is_not_shown() -> None:
 @pytest.mark.parametrize("former", [None, b"x" * 100])
 def test_the_past_is_bounded_and_ends_when_no_list_needs_it(former: bytes | None) -> None:
     """The older half is forgotten, and everything if no list has asked for a part since then."""
-    past = Past(0, changes_max=10, bytes_max=2000)
+    past = UndoLog(0, changes_max=10, bytes_max=2000)
     answers = []
     for revision in range(1, 30):
         answers.append(past.append(revision, b"k", former))

@@ -21,16 +21,16 @@ _NUMBERS: Final = struct.Struct("<QQ")
 
 
 def pack_time(key: bytes, ttl_ms: int, deadline: int) -> bytes:
-    """Return a record of `Times.pages`: the name of a key, its TTL and its deadline."""
+    """Return a record of `TtlTable.pages`: the name of a key, its TTL and its deadline."""
     return name_of(key) + NAME_END + _NUMBERS.pack(ttl_ms, deadline)
 
 
 def unpack_time(packed: bytes) -> tuple[int, int]:
-    """Return the TTL and the deadline in a record of `Times.pages`."""
+    """Return the TTL and the deadline in a record of `TtlTable.pages`."""
     return _NUMBERS.unpack_from(packed, -_NUMBERS.size)
 
 
-class Times:
+class TtlTable:
     """The keys with a time to live (TTL). Each has a deadline on the cluster clock, which is 0 for a short TTL."""
 
     __slots__ = ("clock_ms", "count", "pages", "started")
