@@ -42,8 +42,8 @@ from raftnode.config.errors import CommandError, system_error
 from raftnode.config.text import quote
 from raftnode.config.tls_path import tls_dir_of
 from raftnode.config.values import parse_duration
+from raftnode.storage.address_overrides import read_moves
 from raftnode.storage.data_dir import DataDirError
-from raftnode.storage.moves import read_moves
 from raftnode.wire import legacy
 from raftnode.wire.address import cannot_connect, normal_address, parse_address, same_address
 from raftnode.wire.client import GetDetails, GetStatus, MemberState, MemberStatus, NodeStatus

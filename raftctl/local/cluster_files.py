@@ -21,11 +21,11 @@ from raftnode.config.lost_data import ASK_S, LostData, lost_data, no_data_advice
 from raftnode.config.paths import exists, is_directory
 from raftnode.config.settings import NodeSettings, SettingsError
 from raftnode.config.tls_path import tls_dir_of
+from raftnode.storage.address_overrides import read_moves
 from raftnode.storage.data_dir import DataDirError, read_identity
 from raftnode.storage.format import existing_identity
 from raftnode.storage.inspect import StorageError
-from raftnode.storage.moves import read_moves
-from raftnode.storage.witnesses import cluster_beside, is_without_data, witnesses_here
+from raftnode.storage.peer_records import cluster_beside, is_without_data, local_peer_records
 from raftnode.wire.address import parse_address, parse_member_address
 from raftnode.wire.client import GetStatus
 from raftnode.wire.files import expand_home
@@ -198,7 +198,7 @@ def find_lost_data(cluster: ClusterFile, node: ClusterNode, path: Path | None = 
     asked = ask_all([voter.address for voter in cluster.voters], GetStatus(0), Deadline(ASK_S), trust=trust)
     path = path or node.data_dir
     assert path is not None, "the cluster file was read with its data directories"
-    return lost_data(cluster, node, path, witnesses_here(cluster, node), asked.answers.values())
+    return lost_data(cluster, node, path, local_peer_records(cluster, node), asked.answers.values())
 
 
 def _usable_credentials(file: ClusterFile) -> TlsConfig | None:

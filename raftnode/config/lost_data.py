@@ -24,7 +24,7 @@ MOUNT: Final = "if its disk is not mounted, mount it"
 AS_NEW_MEMBER: Final = "it must come back as a new member: see RECOVER FROM A DEAD DISK in raft-operations(7)"
 
 
-class Witness(NamedTuple):
+class PeerRecord(NamedTuple):
     """Information from another node of the cluster: from its answer or from its data directory."""
 
     node_id: int
@@ -45,12 +45,12 @@ def format_command(cluster: ClusterFile, node: ClusterNode) -> str:
     return f"raftnode format --cluster-file {quote(str(cluster.path))} --name {quote(node.name)}"
 
 
-def witness_of(status: NodeStatus) -> Witness:
+def peer_record_of(status: NodeStatus) -> PeerRecord:
     """Return the information from a running node's status."""
     known = {member.id: member.instance_id for member in status.members}
     # Only a node of 0.1.0 reports no TLS status. It reports its instance id, not a digest.
     instance = "" if status.tls is None else status.instance_id
-    return Witness(status.node_id, instance, known, status.last_log_index > 0, True)
+    return PeerRecord(status.node_id, instance, known, status.last_log_index > 0, True)
 
 
 @dataclass(frozen=True)
@@ -60,7 +60,7 @@ class LostData:
     cluster: ClusterFile
     node: ClusterNode
     path: Path
-    witnesses: Mapping[int, Witness]
+    peer_records: Mapping[int, PeerRecord]
     members: Sequence[ClusterNode] = ()
     """The members according to the running nodes, because the file may be older; empty: none with data answered."""
     needs_tls: bool = False
@@ -74,13 +74,15 @@ class LostData:
     @property
     def is_certain(self) -> bool:
         """Whether the node certainly had data. If not, its cluster may never have run."""
-        return any(witness.has_lost(self.node.id) for witness in self.witnesses.values())
+        return any(peer_record.has_lost(self.node.id) for peer_record in self.peer_records.values())
 
     @property
     def reason(self) -> str:
         """Why the node must not be formatted, if `is_certain`."""
         known = {node.id: node.name for node in (*self.cluster.nodes, *self.members)}
-        names = [name for i, name in known.items() if i in self.witnesses and self.witnesses[i].has_lost(self.node.id)]
+        names = [
+            name for i, name in known.items() if i in self.peer_records and self.peer_records[i].has_lost(self.node.id)
+        ]
         return (
             f"{name_list(names)} {'has' if len(names) == 1 else 'have'} the data of its cluster, which refuses "
             f"{self.node.name} with an empty directory"
@@ -91,9 +93,9 @@ class LostData:
         """Advice with commands that can be pasted."""
         holders = self._holders
         quorum = (len(self.others) + 1) // 2 + 1
-        running = [node for node in holders if self.witnesses[node.id].runs]
-        stopped = [node for node in holders if not self.witnesses[node.id].runs]
-        silent = [node for node in self.others if node.id not in self.witnesses]
+        running = [node for node in holders if self.peer_records[node.id].runs]
+        stopped = [node for node in holders if not self.peer_records[node.id].runs]
+        silent = [node for node in self.others if node.id not in self.peer_records]
         # If all nodes are on one machine, their directories were already checked.
         unknown = [node for node in silent if not self.cluster.is_on_one_machine or node.data_dir is None]
         asked = {voter.address for voter in self.cluster.voters}
@@ -114,12 +116,12 @@ class LostData:
     @property
     def _holders(self) -> list[ClusterNode]:
         """The other voters that have data."""
-        return [n for n in self.others if n.id in self.witnesses and self.witnesses[n.id].has_data]
+        return [n for n in self.others if n.id in self.peer_records and self.peer_records[n.id].has_data]
 
     @property
     def _is_disputed(self) -> bool:
         """Whether nodes with data were formatted again. Only their directories show which of them has the old data."""
-        holders = [self.witnesses[node.id] for node in self._holders]
+        holders = [self.peer_records[node.id] for node in self._holders]
         return any(
             other.instance_id and one.known.get(other.node_id) not in (None, "", other.instance_id)
             for one in holders
@@ -130,7 +132,7 @@ class LostData:
     def _recover(self) -> str:
         if self.cluster.is_on_one_machine:
             # Include nodes that were formatted again: they use their addresses, and must be stopped.
-            where, directories = "", [node.data_dir for node in self.others if node.id in self.witnesses]
+            where, directories = "", [node.data_dir for node in self.others if node.id in self.peer_records]
         else:
             where = f"on the machine of {_names(self._holders)}: "
             directories = [self.cluster.data_dir_there(node) for node in self._holders]
@@ -148,7 +150,7 @@ class LostData:
         node = next((member for member in self.members if member.name == self.node.name), self.node)
         steps = [join_command([member.address for member in members], node.name, node.address, self.path)]
         # It may have been removed before.
-        if all(node.id in witness.known for witness in self.witnesses.values()):
+        if all(node.id in peer_record.known for peer_record in self.peer_records.values()):
             steps.insert(0, f"raftctl member remove {quote(node.name)} --yes {self._options(members)}")
         if self.needs_tls and not os.path.exists(tls := self.path / data_files.TLS):
             make = f"where the authority is: raftctl tls node {quote(node.name)}"
@@ -166,12 +168,12 @@ def lost_data(
     cluster: ClusterFile,
     node: ClusterNode,
     path: Path,
-    directories: Mapping[int, Witness],
+    directories: Mapping[int, PeerRecord],
     answers: Iterable[StatusResult],
 ) -> LostData:
     """Combine information from `directories` on this machine and from `answers` of running nodes."""
     answering = [answer.status for answer in answers if answer.status.cluster_id == cluster.id]
-    running = {status.node_id: witness_of(status) for status in answering}
+    running = {status.node_id: peer_record_of(status) for status in answering}
     with_data = (status for status in answering if status.last_log_index > 0)
     newest = max(with_data, key=lambda status: status.configuration_index, default=None)
     members = [] if newest is None else [_as_node(cluster, member) for member in newest.members]
@@ -212,7 +214,7 @@ def no_data_advice(path: Path, lost: LostData | None, *, ran: bool = False) -> t
     name = "NAME" if lost is None else lost.node.name
     make = f"raftnode format --cluster-file cluster.toml --name {quote(name)} --data-dir {quote(str(path))}"
     way = f"the cluster has never run, so format it: {make}"
-    if lost is None or not lost.witnesses:
+    if lost is None or not lost.peer_records:
         # No other node says whether the cluster has run.
         way = f"{MOUNT}; if the node had data there, {AS_NEW_MEMBER}"
         way += f"; only for a cluster that has never run, format it: {make}"

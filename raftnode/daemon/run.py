@@ -26,9 +26,9 @@ from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.replica import Replica
 from raftnode.storage.data_dir import DataDir
+from raftnode.storage.data_dir_check import DataDirLost
 from raftnode.storage.filesystem import NoSpaceError
 from raftnode.storage.ownership import denials_explained
-from raftnode.storage.presence import DataDirLost
 from raftnode.wire.calls import MachineId
 
 

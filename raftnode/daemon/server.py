@@ -39,10 +39,10 @@ from raftnode.daemon.tls.watch import TlsWatch
 from raftnode.replica.process import Process
 from raftnode.replica.replica import Replica
 from raftnode.replica.reporting.events import EventValue
+from raftnode.storage.address_overrides import read_moves
 from raftnode.storage.data_dir import DataDir, DataDirError
+from raftnode.storage.data_dir_check import DataDirCheck, DataDirLost
 from raftnode.storage.format import data_dir_problem
-from raftnode.storage.moves import read_moves
-from raftnode.storage.presence import DataDirLost, Presence
 from raftnode.storage.wal import Wal
 from raftnode.wire.address import parse_address
 from raftnode.wire.client import TlsStatus
@@ -182,7 +182,7 @@ class Server(Process):
         """Load the data and serve. Return why the node failed; None: it was stopped. Raises DataDirLost."""
         runtime, replica = self._runtime, self._replica
         self._host.before_loading()
-        presence = Presence(self._data_dir, self._wal)
+        presence = DataDirCheck(self._data_dir, self._wal)
         runtime.cause_of = presence.cause_of
         tasks = [
             self._start_task(self._follow_address),
@@ -234,7 +234,7 @@ class Server(Process):
         directory = self._replica.directory
         await check_own_address(directory.address_of(self._identity.node_id), directory.others().values(), self._log)
 
-    async def _watch_data(self, presence: Presence) -> None:
+    async def _watch_data(self, presence: DataDirCheck) -> None:
         while True:
             try:
                 presence.check()

@@ -16,11 +16,11 @@ from raftnode.config.tls_path import recorded_tls_dir, tls_dir_of
 from raftnode.daemon.network.listener import check_free, check_ports, listen_addresses, listen_problem
 from raftnode.daemon.tls.files import TlsFiles, is_inherited
 from raftnode.daemon.tls.security import OFF, Security
+from raftnode.storage.address_overrides import Moves, read_moves
 from raftnode.storage.data_dir import DataDirError, NodeIdentity, read_identity
+from raftnode.storage.data_dir_check import DataDirLost
 from raftnode.storage.format import data_dir_problem
-from raftnode.storage.moves import Moves, read_moves
-from raftnode.storage.presence import DataDirLost
-from raftnode.storage.witnesses import cluster_beside, cluster_of, is_without_data, witnesses_here
+from raftnode.storage.peer_records import cluster_beside, cluster_of, is_without_data, local_peer_records
 from raftnode.wire.client import GetStatus
 from raftnode.wire.tls import CredentialsError
 
@@ -97,7 +97,7 @@ def find_lost_data(cluster: ClusterFile, node: ClusterNode, path: Path, tls: Seq
     if tls is None:
         tls = [tls_dir_of(directory) for directory in (path, *_directories(others))]
     asked = ask_all([other.address for other in others], GetStatus(0), Deadline(ASK_S), trust=_find_trust(tls))
-    return lost_data(cluster, node, path, witnesses_here(cluster, node), asked.answers.values())
+    return lost_data(cluster, node, path, local_peer_records(cluster, node), asked.answers.values())
 
 
 def check_first_start(cluster: ClusterFile, node: ClusterNode, path: Path, tls: Sequence[Path] | None = None) -> None:

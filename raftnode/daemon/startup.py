@@ -16,11 +16,11 @@ from raftnode.storage.data_dir import DataDir, DataDirError
 from raftnode.storage.event_files import EventFiles
 from raftnode.storage.filesystem import RealFilesystem
 from raftnode.storage.format import data_dir_problem
+from raftnode.storage.legacy_plaintext import LegacyPlaintext
 from raftnode.storage.mount_options import unsafe_options
-from raftnode.storage.plain_past import PlainPast
+from raftnode.storage.peer_records import is_without_data
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.storage.wal import Wal
-from raftnode.storage.witnesses import is_without_data
 from raftnode.wire.calls import MachineId, conflict
 
 
@@ -50,7 +50,7 @@ def check_machine(data_dir: DataDir, own: MachineId | None) -> None:
         raise ConflictError(f"cannot use the data directory {data_dir.path}", reason, advice, code="E_MACHINE")
 
 
-def keep_past(past: PlainPast, listen: str, log: LogWriter) -> None:
+def keep_past(past: LegacyPlaintext, listen: str, log: LogWriter) -> None:
     """Let the node start without TLS next time as well, and warn."""
     log.line(
         "warn",

@@ -42,8 +42,8 @@ from raftnode.replica.snapshots.scrubbing import Scrubber
 from raftnode.replica.stalls import Heartbeats, StallDetector
 from raftnode.replica.timers import Timers
 from raftnode.replica.transitions import Transitions
+from raftnode.storage.address_overrides import Moves, save_moves_if_room
 from raftnode.storage.data_dir import DataDir, NodeIdentity
-from raftnode.storage.moves import Moves, save_moves_if_room
 from raftnode.storage.snapshot_file import StoredSnapshot
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.storage.wal import Wal

@@ -5,55 +5,55 @@ from pathlib import Path
 import pytest
 
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
-from raftnode.config.lost_data import LostData, Witness, lost_data
+from raftnode.config.lost_data import LostData, PeerRecord, lost_data
 from raftnode.wire.client import MemberStatus, StatusResult, TlsStatus
 from tests.support.fake_node import make_status
 
 MET = {1: "a", 2: "b", 3: "c"}
 
 
-def lost(*witnesses: Witness, is_on_one_machine: bool = True) -> LostData:
+def lost(*peer_records: PeerRecord, is_on_one_machine: bool = True) -> LostData:
     hosts = ["127.0.0.1"] * 3 if is_on_one_machine else ["h1", "h2", "h3"]
     nodes = tuple(ClusterNode(n, f"n{n}", f"{host}:{n}", Path(f"data/n{n}")) for n, host in enumerate(hosts, 1))
     cluster = ClusterFile(Path("cluster.toml"), "demo", "id", "id", nodes)
-    return LostData(cluster, nodes[2], Path("data/n3"), {w.node_id: w for w in witnesses})
+    return LostData(cluster, nodes[2], Path("data/n3"), {w.node_id: w for w in peer_records})
 
 
-def witness(node: int, *, has_data: bool = True, runs: bool = True, known: dict[int, str] = MET) -> Witness:
-    return Witness(node, MET[node], known, has_data, runs)
+def peer_record(node: int, *, has_data: bool = True, runs: bool = True, known: dict[int, str] = MET) -> PeerRecord:
+    return PeerRecord(node, MET[node], known, has_data, runs)
 
 
 def test_with_a_quorum_the_node_comes_back_as_a_new_member() -> None:
     """The commands keep its name, address and directory."""
-    found = lost(witness(1), witness(2))
+    found = lost(peer_record(1), peer_record(2))
     join = "raftnode join --cluster 127.0.0.1:1,127.0.0.1:2 --name n3 --address 127.0.0.1:3 --data-dir data/n3"
     assert found.is_certain
     assert found.way_back == (
         f"bring it back as a new member: raftctl member remove n3 --yes -e 127.0.0.1:1,127.0.0.1:2; then: {join}"
     )
     removed = {1: "a", 2: "b"}
-    found = lost(witness(1, known=removed), witness(2, known=removed))
+    found = lost(peer_record(1, known=removed), peer_record(2, known=removed))
     assert (found.is_certain, found.way_back) == (True, f"bring it back as a new member: {join}")
 
 
 def test_a_stopped_node_is_started_first() -> None:
     """Its data is on this machine, so a quorum is left."""
-    found = lost(witness(1), witness(2, runs=False))
+    found = lost(peer_record(1), peer_record(2, runs=False))
     assert found.way_back.startswith("first start n2: raftctl cluster up -f cluster.toml --node n2; ")
 
 
 def test_without_a_majority_the_rest_is_saved_first() -> None:
     """Another node without data counts for nothing, whether it is missing or was formatted again."""
     save = "the data of a majority is lost: save the rest, and form a new cluster from it: raftctl recover data/n1"
-    assert lost(witness(1)).way_back == save
-    assert lost(witness(1), witness(2, has_data=False)).way_back == f"{save} data/n2"
-    again = Witness(2, "new", MET, True, True)
-    assert lost(witness(1), again).way_back == f"{save} data/n2"
+    assert lost(peer_record(1)).way_back == save
+    assert lost(peer_record(1), peer_record(2, has_data=False)).way_back == f"{save} data/n2"
+    again = PeerRecord(2, "new", MET, True, True)
+    assert lost(peer_record(1), again).way_back == f"{save} data/n2"
 
 
 def test_a_silent_node_on_another_machine_may_have_its_data() -> None:
     """Nobody can tell from here."""
-    assert lost(witness(1), is_on_one_machine=False).way_back == (
+    assert lost(peer_record(1), is_on_one_machine=False).way_back == (
         "first start n2, and repeat this command; if their data is lost too, save the rest: on the machine of n1: "
         "raftctl recover DIR"
     )
@@ -96,7 +96,7 @@ def test_the_commands_have_the_credentials_of_the_node(tmp_path: Path) -> None:
     assert f"machine: raftctl member remove n3 --yes -e h1:1,h2:2 --credentials {tmp_path}/tls; " in found.way_back
 
 
-@pytest.mark.parametrize("witnesses", [[], [witness(1, has_data=False)], [witness(1, known={**MET, 3: ""})]])
-def test_a_first_start_is_no_loss(witnesses: list[Witness]) -> None:
+@pytest.mark.parametrize("peer_records", [[], [peer_record(1, has_data=False)], [peer_record(1, known={**MET, 3: ""})]])
+def test_a_first_start_is_no_loss(peer_records: list[PeerRecord]) -> None:
     """Nothing answers, nothing was written, or the others elected a leader before the last machine was formatted."""
-    assert not lost(*witnesses).is_certain
+    assert not lost(*peer_records).is_certain

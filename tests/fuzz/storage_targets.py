@@ -15,9 +15,9 @@ from raftnode.core.membership import decode_configuration
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.reporting.events import EventLog
+from raftnode.storage.address_overrides import FILE_NAME, AddressOverride, read_moves
 from raftnode.storage.data_dir import DataDirError, format_data_dir
 from raftnode.storage.event_files import EventFiles
-from raftnode.storage.moves import FILE_NAME, Move, read_moves
 from raftnode.storage.snapshots import SnapshotRejected, SnapshotStore
 from raftnode.storage.watermark import FILE_BYTES, Watermark
 from raftnode.wire.client import EventsResult
@@ -58,7 +58,9 @@ def storage_targets() -> list[Target]:
         *(_document(f"{DATA}/{name}") for name in DOCUMENTS),
         Target("events", [_events()], _go_on_after_events),
         Target("events, sealed", [re.sub(rb',"crc32":\d+', b"", _events())], _go_on_after_sealed_events),
-        Target("moves of members", [msgspec.json.encode({2: Move("127.0.0.1:1", "127.0.0.1:2")})], _read_moves),
+        Target(
+            "moves of members", [msgspec.json.encode({2: AddressOverride("127.0.0.1:1", "127.0.0.1:2")})], _read_moves
+        ),
         Target("a directory to be formatted", [files[segments[0]]], _format_over),
     ]
 

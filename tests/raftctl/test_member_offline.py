@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
+from raftnode.storage.address_overrides import FILE_NAME, AddressOverride, read_moves
 from raftnode.storage.data_dir import DataDir
-from raftnode.storage.moves import FILE_NAME, Move, read_moves
 from raftnode.testing.nodes import NodeProcesses
 from tests.raftctl.conftest import Cli
 
@@ -21,7 +21,7 @@ def test_a_new_address_is_told_once_and_can_be_corrected(data_dir: str, cli: Cli
     for address, changed in (("10.0.0.2:7001", True), ("10.0.0.2:7001", False), ("10.0.0.3:7001", True)):
         got = cli(f"member update n2 -o json --address {address} --data-dir", data_dir).json
         assert [directory["changed"] for directory in got["directories"]] == [changed]
-    assert read_moves(data_dir) == {2: Move("127.0.0.1:7002", "10.0.0.3:7001")}
+    assert read_moves(data_dir) == {2: AddressOverride("127.0.0.1:7002", "10.0.0.3:7001")}
 
 
 def test_a_dry_run_tells_nothing(data_dir: str, cli: Cli) -> None:

@@ -9,7 +9,7 @@ from raftnode.config.settings import NodeSettings
 from raftnode.core.membership import ConfChange, decode_configuration
 from raftnode.core.messages import AppendEntriesRequest, TimeoutNowRequest
 from raftnode.core.types import EntryKind, NodeRole
-from raftnode.storage.moves import Move
+from raftnode.storage.address_overrides import AddressOverride
 from raftnode.wire import client as wire
 from raftnode.wire.client import NOT_DONE, UNKNOWN, ErrorCode, MemberAction, MemberOperation, MembersChanged
 from raftnode.wire.codes import Refusal
@@ -783,7 +783,7 @@ def test_a_member_that_returns_to_its_old_address_is_found_there() -> None:
     old, kept = address_of(2), []
     for node in (1, 2, 3):
         directory = cluster.replica(node).directory
-        directory._moves, directory._keep_moves = {2: Move(old, "new:7000")}, kept.append
+        directory._moves, directory._keep_moves = {2: AddressOverride(old, "new:7000")}, kept.append
     for address in ("new:7000", old):
         leader = cluster.leader()
         context = encode_member_context("n2", address, drained=False)

@@ -58,7 +58,7 @@ from raftnode.config.lost_data import AS_NEW_MEMBER, MOUNT, format_command
 from raftnode.config.paths import exists
 from raftnode.config.text import quote
 from raftnode.storage.ownership import denials_explained
-from raftnode.storage.witnesses import is_without_data
+from raftnode.storage.peer_records import is_without_data
 from raftnode.wire.address import same_address
 from raftnode.wire.files import expand_home
 
@@ -202,11 +202,11 @@ def _if_it_is_here(file: ClusterFile, node: ClusterNode) -> str:
     if node.kind != "voter":
         return f"{here}, first: {file.join_command(node)}"
     lost = find_lost_data(file, node)
-    if node.id in lost.witnesses:
+    if node.id in lost.peer_records:
         return f"; {node.name} runs at {node.address}"
     if lost.is_certain:
         return f"{here}, mount its disk; if that is impossible, {lost.way_back}"
-    if lost.witnesses:
+    if lost.peer_records:
         return f"{here}, first: {format_command(file, node)}"
     return (
         f"{here} and the cluster has never run, first: {format_command(file, node)}; if it had data there, {MOUNT}, or "
@@ -224,7 +224,7 @@ def _check_data(file: ClusterFile, nodes: Sequence[ClusterNode]) -> None:
     what = f"{node.name} cannot start: there is no data in {node.data_path}"
     if lost.is_certain:
         raise NotFound(what, lost.reason, f"{MOUNT}; if that is impossible, {lost.way_back}", code="E_NO_DATA_DIR")
-    if lost.witnesses:
+    if lost.peer_records:
         reason, way = "no other node has met it in a cluster with data", ""
     else:
         reason = "no other node shows whether it had data"

@@ -23,9 +23,9 @@ from raftctl.output.text import escape_text
 from raftctl.view.cluster_view import find_one_member
 from raftctl.view.take import as_leader_sees
 from raftnode.config.errors import NotFound, RefusedError
+from raftnode.storage.address_overrides import AddressOverride, current_address, read_moves, save_moves
 from raftnode.storage.data_dir import DataDir
 from raftnode.storage.inspect import DataDirReader
-from raftnode.storage.moves import Move, current_address, read_moves, save_moves
 from raftnode.wire.address import same_address
 
 
@@ -57,7 +57,7 @@ def _write_address(
                 )
         changed = now[member["id"]] != address
         if changed and not dry_run:
-            save_moves(opened, {**moves, member["id"]: Move(member["address"], address)})
+            save_moves(opened, {**moves, member["id"]: AddressOverride(member["address"], address)})
     text = escape_text(f"{data_dir}: the address of {member['name']} is {address}")
     record, line = ctx.changed(changed, text, text)
     known = {"data_dir": data_dir, "member": member["name"], "id": member["id"]}

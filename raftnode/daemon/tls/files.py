@@ -14,7 +14,7 @@ from raftnode.config.text import quote
 from raftnode.config.tls_path import recorded_tls_dir
 from raftnode.daemon.tls.security import OFF, REQUIRED
 from raftnode.storage.filesystem import NoSpaceError, RealFilesystem, write_atomically
-from raftnode.storage.plain_past import PlainPast
+from raftnode.storage.legacy_plaintext import LegacyPlaintext
 from raftnode.wire.address import is_loopback
 from raftnode.wire.identity import NODE
 from raftnode.wire.tls import CA_FILE, Credentials, CredentialsError
@@ -49,7 +49,7 @@ class TlsFiles:
         """
         self.directory = directory or Path(data_dir) / data_files.TLS
         self.data_dir = Path(data_dir)
-        self.past = PlainPast(data_dir)
+        self.past = LegacyPlaintext(data_dir)
         self._settings_file = settings_file or Path(data_dir) / data_files.SETTINGS
         self.cluster, self.node = cluster, node
 

@@ -12,8 +12,8 @@ from raftnode.core.errors import SerializationError
 from raftnode.core.membership import Configuration
 from raftnode.core.node import RaftNode
 from raftnode.core.types import NodeId
+from raftnode.storage.address_overrides import AddressOverride, Moves, current_address
 from raftnode.storage.data_dir import NodeIdentity
-from raftnode.storage.moves import Move, Moves, current_address
 from raftnode.wire.peer import MemberContext, decode_member_context
 
 DRAINED_PRIORITY: Final = 0.2
@@ -139,8 +139,8 @@ class AddressBook:
     def keep_own_address(self, address: str) -> None:
         """Make this node listen at `address` after its next start, until the configuration gives it another address."""
         own = self.identity.node_id
-        if self._moves.get(own, Move("", self.identity.address)).new != address:
-            self._moves = {**self._moves, own: Move("", address)}
+        if self._moves.get(own, AddressOverride("", self.identity.address)).new != address:
+            self._moves = {**self._moves, own: AddressOverride("", address)}
             self._keep_moves(self._moves)
 
     def _now(self, node: NodeId, address: str) -> str:

@@ -20,7 +20,7 @@ from raftnode.storage.filesystem import NoSpaceError, RealFilesystem, read_whole
 FILE_NAME: Final = data_files.ADDRESSES
 
 
-class Move(msgspec.Struct, frozen=True):
+class AddressOverride(msgspec.Struct, frozen=True):
     """A member's old address, as in the cluster's configuration, and its new one.
 
     `old` is empty once the configuration has the new address. The member itself still listens on `new` then.
@@ -29,14 +29,14 @@ class Move(msgspec.Struct, frozen=True):
     old: str
     new: str
 
-    def after(self, known: str) -> "Move | None":
+    def after(self, known: str) -> "AddressOverride | None":
         """Return the move to keep if the configuration has the address `known`; None: it no longer applies."""
         if known == self.new:
-            return Move("", self.new)
+            return AddressOverride("", self.new)
         return self if known in (self.old, "") else None
 
 
-Moves = Mapping[int, Move]
+Moves = Mapping[int, AddressOverride]
 """The moves of members, by their ids."""
 
 
@@ -46,13 +46,13 @@ def current_address(moves: Moves, node: int, known: str) -> str:
     return move.new if move is not None and move.old == known else known
 
 
-def read_moves(data_dir: str) -> dict[int, Move]:
+def read_moves(data_dir: str) -> dict[int, AddressOverride]:
     """Return the moves that a data directory has. Raises DataDirError."""
     fs, path = RealFilesystem(), posixpath.join(data_dir, FILE_NAME)
     if not fs.exists(path):
         return {}
     try:
-        return msgspec.json.decode(read_whole(fs, path), type=dict[int, Move])
+        return msgspec.json.decode(read_whole(fs, path), type=dict[int, AddressOverride])
     except (StorageError, msgspec.MsgspecError, UnicodeDecodeError) as error:
         update = f"raftctl member update NAME --address HOST:PORT --data-dir {quote(data_dir)}"
         advice = f"delete {FILE_NAME}, and say again where the members are: {update}"

@@ -20,7 +20,7 @@ class DataDirLost(StorageError):
         super().__init__(f"the data directory {path} was emptied or replaced while the node ran: {reason}")
 
 
-class Presence:
+class DataDirCheck:
     """Checks that the paths in a running node's data directory still name its files.
 
     A missing snapshot is not a loss, because the node can take another one: see `Snapshots.replace_missing()`.

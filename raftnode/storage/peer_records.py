@@ -6,7 +6,7 @@ from pathlib import Path
 
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, founders
-from raftnode.config.lost_data import Witness
+from raftnode.config.lost_data import PeerRecord
 from raftnode.config.paths import exists
 from raftnode.core.errors import StorageError
 from raftnode.storage.data_dir import (
@@ -19,14 +19,14 @@ from raftnode.storage.data_dir import (
 from raftnode.storage.inspect import DataDirReader
 
 
-def witnesses_here(cluster: ClusterFile, node: ClusterNode) -> dict[int, Witness]:
+def local_peer_records(cluster: ClusterFile, node: ClusterNode) -> dict[int, PeerRecord]:
     """Return what the other nodes' directories show, for those that are on this machine and can be read."""
     found = {}
     for other in cluster.voters:
         if other.id != node.id and other.data_dir is not None:
             identity = _identity_in(other.data_dir)
             if identity is not None and (identity.cluster_id, identity.node_id) == (cluster.id, other.id):
-                found[other.id] = _witness(other.data_dir, identity)
+                found[other.id] = _peer_record(other.data_dir, identity)
     return found
 
 
@@ -81,7 +81,7 @@ def _identity_in(path: Path) -> NodeIdentity | None:
         return None
 
 
-def _witness(path: Path, identity: NodeIdentity) -> Witness:
+def _peer_record(path: Path, identity: NodeIdentity) -> PeerRecord:
     known = dict.fromkeys(identity.configuration.contexts, "")
     try:
         known |= {node: public_instance(instance) for node, instance in read_instances(path).items()}
@@ -90,4 +90,4 @@ def _witness(path: Path, identity: NodeIdentity) -> Witness:
     except (DataDirError, StorageError):
         # It was used, so some data can probably be saved.
         has_data = True
-    return Witness(identity.node_id, public_instance(identity.instance_id), known, has_data, runs=False)
+    return PeerRecord(identity.node_id, public_instance(identity.instance_id), known, has_data, runs=False)

@@ -17,7 +17,7 @@ _LATER: Final = (join(data_files.WAL, WATERMARK), data_files.EVENTS)
 """Names that every version after 0.1.0 leaves in a data directory, but 0.1.0 does not."""
 
 
-class PlainPast:
+class LegacyPlaintext:
     """Finds out whether a data directory's node has ever used TLS. Each call reads the directory again."""
 
     def __init__(self, data_dir: str | PathLike[str]) -> None:

@@ -16,7 +16,7 @@ from raftnode.daemon.startup import keep_past
 from raftnode.daemon.tls.files import TlsFiles
 from raftnode.daemon.tls.security import Security
 from raftnode.storage.data_dir import DataDir
-from raftnode.storage.plain_past import PlainPast
+from raftnode.storage.legacy_plaintext import LegacyPlaintext
 from raftnode.storage.wal import Wal
 from tests.daemon.tls_helpers import Running
 from tests.support.certificates import authority
@@ -43,7 +43,7 @@ def log_to(stream: io.StringIO) -> LogWriter:
 def run_once(directory: Path) -> None:
     """Leave what a start leaves."""
     if security(directory).inherited:
-        keep_past(PlainPast(directory), "0.0.0.0:7001", log_to(io.StringIO()))
+        keep_past(LegacyPlaintext(directory), "0.0.0.0:7001", log_to(io.StringIO()))
     data_dir = DataDir.open(directory)
     Wal.open(data_dir.wal_path).close()
     data_dir.close()
@@ -92,8 +92,8 @@ def test_a_running_node_that_is_told_a_mode_inherits_none(old: Path) -> None:
 def test_the_log_says_why_and_what_to_do(old: Path) -> None:
     """And if the mark cannot be left, what the next start will need."""
     lines = io.StringIO()
-    keep_past(PlainPast(old), "0.0.0.0:7001", log_to(lines))
-    keep_past(PlainPast(old / "missing"), "0.0.0.0:7001", log_to(lines))
+    keep_past(LegacyPlaintext(old), "0.0.0.0:7001", log_to(lines))
+    keep_past(LegacyPlaintext(old / "missing"), "0.0.0.0:7001", log_to(lines))
     first, _, last = map(json.loads, lines.getvalue().splitlines())
     assert (first["event"], first["level"], first["listen"]) == ("tls.missing", "warn", "0.0.0.0:7001")
     assert "MOVE A RUNNING CLUSTER TO TLS" in first["advice"]

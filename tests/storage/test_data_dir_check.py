@@ -10,8 +10,8 @@ import pytest
 from raftnode.core.membership import make_configuration
 from raftnode.core.types import EntryKind, LogEntry
 from raftnode.storage.data_dir import DataDir
+from raftnode.storage.data_dir_check import DataDirCheck, DataDirLost
 from raftnode.storage.filesystem import RealFilesystem, write_atomically
-from raftnode.storage.presence import DataDirLost, Presence
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.storage.wal import Wal
 from tests.storage.directories import DIRECTORY, make
@@ -31,7 +31,7 @@ class Running:
         snapshots.writer(2, 1, make_configuration([1])).finish()
         self.wal.compact(2, 1)
         self.wal.sync()
-        self.presence = Presence(data_dir, self.wal, self.fs)
+        self.presence = DataDirCheck(data_dir, self.wal, self.fs)
         self.presence.check()
 
     def remove(self, part: str) -> None:
@@ -64,7 +64,7 @@ def test_deleted_snapshots_are_no_loss_but_their_directory_is(tmp_path: Path) ->
     with closing(DataDir.open(tmp_path / "n1")) as data_dir, closing(Wal.open(data_dir.wal_path)) as wal:
         wal.compact(2, 1)
         wal.sync()
-        presence = Presence(data_dir, wal)
+        presence = DataDirCheck(data_dir, wal)
         presence.check()
         (tmp_path / "n1" / "snapshots").rmdir()
         with pytest.raises(DataDirLost, match="its directory snapshots is missing"):
