@@ -34,7 +34,7 @@ def update_commit(state: RaftState) -> None:
         advance_commit(state, index)
         if state.config.spare_batch_delay:
             for member in progress.values():
-                member.is_spare = member.match_index < index and member.state is _REPLICATE
+                member.outside_commit_quorum = member.match_index < index and member.state is _REPLICATE
         if state.commit_broadcast_deadline is None:
             state.commit_broadcast_deadline = state.clock() + state.config.commit_broadcast_delay
         reads.confirm(state)
@@ -89,7 +89,7 @@ def on_changed(state: RaftState) -> None:
         sync_progress(state)
         for member in state.progress.values():
             # The new quorum may need it.
-            member.is_spare = False
+            member.outside_commit_quorum = False
         update_commit(state)
     else:
         settle_passive_role(state)

@@ -2,7 +2,6 @@
 
 from raftnode.core import commit
 from raftnode.core.causes import RoleCause, RoleReason
-from raftnode.core.claims import follows_live_leader, may_depose, may_lead
 from raftnode.core.errors import InvalidRequest
 from raftnode.core.messages import (
     PreVoteRequest,
@@ -20,6 +19,7 @@ from raftnode.core.roles import (
     higher_term,
 )
 from raftnode.core.state import RaftState
+from raftnode.core.stickiness import follows_live_leader, may_depose, may_lead
 from raftnode.core.types import EntryKind, LogEntry, NodeId, NodeRole
 
 _A = {NodeRole.LEARNER: "a learner", NodeRole.OBSERVER: "an observer"}
@@ -38,7 +38,7 @@ def tick(state: RaftState, now: float) -> None:
         _ask(state)
 
 
-def excuse_silence(state: RaftState, seconds: float) -> None:
+def discount_stall(state: RaftState, seconds: float) -> None:
     """Campaign `seconds` later, but wait no longer from now on than a new timeout could last."""
     latest = state.clock() + state.config.election_timeout_max / (state.priority or 1.0)
     state.election_deadline = max(state.election_deadline, min(state.election_deadline + seconds, latest))

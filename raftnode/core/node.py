@@ -431,9 +431,9 @@ class RaftNode:
         if check_seconds("the delay", seconds) < 0:
             raise InvalidArgument(f"the delay is {seconds} s; it cannot be negative")
         if self._state.role is _LEADER:
-            replication.excuse_silence(self._state, seconds)
+            replication.discount_stall(self._state, seconds)
         else:
-            election.excuse_silence(self._state, seconds)
+            election.discount_stall(self._state, seconds)
 
     @_guarded
     def on_leader_unreachable(self) -> None:

@@ -41,13 +41,13 @@ class Progress:
         "inflight_bytes",
         "inflight_bytes_max",
         "inflight_messages_max",
-        "is_spare",
         "last_contact",
         "log_end",
         "match_index",
         "match_round",
         "must_send",
         "next_index",
+        "outside_commit_quorum",
         "peer",
         "probe",
         "sent_commit",
@@ -77,7 +77,7 @@ class Progress:
         self.must_send = True
         """Send a request even if it is empty: a heartbeat, a read's round, a commit index."""
         self.sent_commit = 0
-        self.is_spare = False
+        self.outside_commit_quorum = False
         """It is in REPLICATE, and the latest commit did not need its answer."""
         self.batch_due = now
         """As a spare, it gets no further entries before this time, except with a request that must be sent."""
@@ -225,7 +225,7 @@ class Progress:
             self.catch_up_target, self.catch_up_started = last_index, now
 
     def _clear_window(self) -> None:
-        self.is_spare = self.unanswered = False
+        self.outside_commit_quorum = self.unanswered = False
         self.inflight.clear()
         self.inflight_bytes = 0
 

@@ -5,7 +5,6 @@ from operator import attrgetter
 
 from raftnode.core import commit, promotion, reads, transfer
 from raftnode.core.causes import RoleCause, RoleReason
-from raftnode.core.claims import may_lead
 from raftnode.core.errors import InvalidRequest, InvariantError, SerializationError, StorageError
 from raftnode.core.membership import Configuration, decode_configuration
 from raftnode.core.messages import ENTRIES_MAX, AppendEntriesRequest, AppendEntriesResponse
@@ -14,6 +13,7 @@ from raftnode.core.quorum import quorum_value
 from raftnode.core.ready import Ready
 from raftnode.core.roles import become_follower, higher_term
 from raftnode.core.state import RaftState
+from raftnode.core.stickiness import may_lead
 from raftnode.core.storage import data_bytes
 from raftnode.core.types import EntryKind, LogEntry, NodeId, NodeRole
 
@@ -50,7 +50,7 @@ def tick(state: RaftState, now: float) -> None:
             progress.probe = None
 
 
-def excuse_silence(state: RaftState, seconds: float) -> None:
+def discount_stall(state: RaftState, seconds: float) -> None:
     """Subtract `seconds` from the time without an answer from a majority."""
     now = state.clock()
     state.excused_until = min(now, _silent_since(state, now) + seconds)
@@ -77,7 +77,7 @@ def collect(state: RaftState, ready: Ready) -> None:
         if progress.must_send or progress.state is _SNAPSHOT:
             _collect_for(state, progress, now, ready)
         elif progress.next_index <= last:
-            if progress.is_spare and now < progress.batch_due and state.transfer_target is None:
+            if progress.outside_commit_quorum and now < progress.batch_due and state.transfer_target is None:
                 if state.spare_deadline is None or progress.batch_due < state.spare_deadline:
                     state.spare_deadline = progress.batch_due
                 # Its batch will carry the commit index.
@@ -199,7 +199,10 @@ def can_wait(state: RaftState, peer: NodeId, response: AppendEntriesResponse) ->
         progress is not None
         and response.success
         and response.last_log_index <= state.commit_index
-        and (progress.next_index > state.log.last_index or (progress.is_spare and state.spare_deadline is not None))
+        and (
+            progress.next_index > state.log.last_index
+            or (progress.outside_commit_quorum and state.spare_deadline is not None)
+        )
         and not state.reads
         and progress.acked_round >= state.probed_round
         and progress.state is ProgressState.REPLICATE

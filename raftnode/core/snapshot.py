@@ -2,12 +2,12 @@
 
 from raftnode.core import commit, replication
 from raftnode.core.arguments import InvalidArgument
-from raftnode.core.claims import may_lead
 from raftnode.core.errors import InvalidRequest, NotLeader, SerializationError
 from raftnode.core.membership import SnapshotMeta, check_configuration
 from raftnode.core.messages import InstallSnapshotRequest, InstallSnapshotResponse
 from raftnode.core.roles import become_follower, higher_term, reachable_term
 from raftnode.core.state import RaftState
+from raftnode.core.stickiness import may_lead
 from raftnode.core.types import NodeId, NodeRole
 
 

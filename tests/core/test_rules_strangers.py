@@ -5,10 +5,10 @@ from collections.abc import Callable
 import pytest
 
 from raftnode import InstallSnapshotRequest, InvariantError, NodeRole, RequestVoteResponse, TimeoutNowRequest
-from raftnode.core.claims import TERM_LEAP_MAX
 from raftnode.core.membership import make_configuration
 from raftnode.core.messages import AppendEntriesRequest
 from raftnode.core.roles import TERM_AT_ONCE_MAX, TERM_STEP_MAX
+from raftnode.core.stickiness import TERM_LEAP_MAX
 from tests.support.bench import Bench, configuration_entry, entries
 
 STRANGER = 99

@@ -99,7 +99,9 @@ def test_a_spare_gets_its_entries_in_time_also_just_after_a_delay_of_the_leader(
     cluster.run_for(0.003)
     for _ in range(2):
         client.ask(leader, put(client, b"a"))
-    (needed,) = (member.peer for member in node.replica.node._state.progress.values() if not member.is_spare)
+    (needed,) = (
+        member.peer for member in node.replica.node._state.progress.values() if not member.outside_commit_quorum
+    )
     cluster.nodes[needed].paused = True
     began = cluster.clock.now
     assert isinstance(client.ask(leader, put(client, b"b")), Written)

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Sequence
 
-from raftnode.core import claims, election, quorum, roles
+from raftnode.core import election, quorum, roles, stickiness
 from raftnode.core.causes import RoleCause, RoleReason
 from raftnode.core.messages import PreVoteRequest, PreVoteResponse, RequestVoteRequest, RequestVoteResponse
 from raftnode.core.quorum import VoteResult
@@ -152,7 +152,7 @@ def a_pre_vote_against_a_leader_that_is_alive(patch: Patch) -> None:
     "rules_votes::test_a_removed_node_cannot_disturb_the_cluster",
 )
 def a_leader_that_is_alive_is_not_protected(patch: Patch) -> None:
-    replace(patch, claims.may_depose, lambda state, candidate, term, *, transfer: True)
+    replace(patch, stickiness.may_depose, lambda state, candidate, term, *, transfer: True)
 
 
 @noticed_by(

@@ -1,6 +1,6 @@
 """Bugs in what a node believes of those that it does not know."""
 
-from raftnode.core import claims, replication, roles
+from raftnode.core import replication, roles, stickiness
 from raftnode.core.messages import AppendEntriesRequest
 from raftnode.core.state import RaftState
 from raftnode.core.types import NodeId
@@ -10,7 +10,7 @@ from tests.support.planted import Patch, replace
 
 @noticed_by("rules_strangers::test_a_stranger_does_not_move_a_node_with_a_live_leader")
 def anybody_may_lead(patch: Patch) -> None:
-    replace(patch, claims.may_lead, lambda state, leader, term: True)
+    replace(patch, stickiness.may_lead, lambda state, leader, term: True)
 
 
 @noticed_by("rules_strangers::test_a_node_that_lags_follows_a_leader_it_has_not_heard_of_once_its_own_is_silent")
@@ -18,7 +18,7 @@ def only_members_may_lead(patch: Patch) -> None:
     def may_lead(state: RaftState, leader: NodeId, term: int) -> bool:
         return state.configuration.holds(leader)
 
-    replace(patch, claims.may_lead, may_lead)
+    replace(patch, stickiness.may_lead, may_lead)
 
 
 @noticed_by("rules_strangers::test_no_message_uses_up_the_terms")
