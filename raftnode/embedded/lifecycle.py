@@ -12,7 +12,7 @@ from raftnode.config.text import quote
 from raftnode.daemon.loop import DRAIN_TIMEOUT
 from raftnode.embedded.adapter import Adapter
 from raftnode.embedded.network import NodeNetwork
-from raftnode.embedded.opening import Opening
+from raftnode.embedded.options import NodeOptions
 from raftnode.embedded.thread import NodeFailed, NodeThread, way_back
 from raftnode.wire.client import NodeStatus
 from raftnode.wire.codes import dial_refusal
@@ -24,7 +24,7 @@ T = TypeVar("T")
 class Lifecycle:
     """The running part of a `Node`, which it shares with the results of its `with_timeout()`."""
 
-    def __init__(self, opening: Opening, adapter: Adapter[Any]) -> None:
+    def __init__(self, opening: NodeOptions, adapter: Adapter[Any]) -> None:
         self.name = opening.name
         self._opening = opening
         self._adapter = adapter

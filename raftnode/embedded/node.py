@@ -19,7 +19,7 @@ from raftnode.config.text import quote
 from raftnode.embedded.adapter import Adapter
 from raftnode.embedded.lifecycle import Lifecycle
 from raftnode.embedded.machine import Machine
-from raftnode.embedded.opening import Opening
+from raftnode.embedded.options import NodeOptions
 from raftnode.embedded.transition import call_in_transition
 from raftnode.machine.protocol import CommandRefused
 from raftnode.wire.client import (
@@ -100,7 +100,7 @@ class Node(Generic[M]):
         Only a new directory needs `members` or `join`. Afterwards, the log says who is a member.
         """
         self._adapter = Adapter(machine)
-        opening = Opening.of(
+        opening = NodeOptions.of(
             data_dir,
             self._adapter.id,
             name=name,

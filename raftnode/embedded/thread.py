@@ -40,7 +40,7 @@ from raftnode.embedded.adapter import Adapter
 from raftnode.embedded.applying import ProgramMachine
 from raftnode.embedded.errors import LOGGER, MachineFailed
 from raftnode.embedded.local import LocalCall, LocalCalls, LocalRuntime
-from raftnode.embedded.opening import Opening
+from raftnode.embedded.options import NodeOptions
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.replica import Replica
 from raftnode.storage.data_dir import DataDir
@@ -53,7 +53,7 @@ from raftnode.wire.client import NodeStatus
 STATUS_SECONDS: Final = 0.05
 """How old the figures of the status may be. A change of the leader or of the members shows at once."""
 
-LOOK_SECONDS: Final = 0.25
+LOOP_CHECK_SECONDS: Final = 0.25
 """How often a waiting node checks whether the program has closed its loop."""
 
 _LEVELS: Final = {"debug": logging.DEBUG, "info": logging.INFO, "warn": logging.WARNING, "error": logging.ERROR}
@@ -85,7 +85,7 @@ class NodeThread:
     """The node's latest status. It exists once `started` is done."""
 
     def __init__(
-        self, opening: Opening, adapter: Adapter[Any], changing: Callable[[], AbstractContextManager[object]]
+        self, opening: NodeOptions, adapter: Adapter[Any], changing: Callable[[], AbstractContextManager[object]]
     ) -> None:
         """The node's thread is in a `changing()` block while the machine changes."""
         self._opening = opening
@@ -327,7 +327,7 @@ class NodeThread:
         # This thread waits for readers, not the program's loop, so that calls still end at their deadlines.
         with self._changing():
             _soon(self._program, run)
-            while not done.acquire(timeout=LOOK_SECONDS):
+            while not done.acquire(timeout=LOOP_CHECK_SECONDS):
                 if self._program.is_closed():
                     raise MachineFailed("the program closed its event loop before it stopped the node")
             if not results:

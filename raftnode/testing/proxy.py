@@ -21,7 +21,7 @@ from raftnode.wire.hello import decode_hello
 from raftnode.wire.tls import HANDSHAKE_BYTE
 
 PIECE_BYTES: Final = 64 * 1024
-LOOK_S: Final = 0.02
+STALL_POLL_S: Final = 0.02
 """How often to check whether a stalled connection may go on."""
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
@@ -78,7 +78,7 @@ class Proxy:
         """Wait until data may go from `source` to `target`."""
         # Polled, because another thread may end the stall.
         while self.stalled(source, target):
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(STALL_POLL_S)
 
     def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         # If the server made the task, some versions of Python would print a traceback when it is cancelled.

@@ -187,7 +187,7 @@ NO_READERS = {
     "raftctl.cli.options:confirm": "reads a person's yes or no",
     "raftctl.output.screen:Screen.key": "reads the keys that a person presses",
     "raftnode.embedded.node:Node.apply": "hands a result to Adapter.decode",
-    "raftnode.embedded.opening:Opening._may_adopt": "hands a snapshot to StateLoader.feed",
+    "raftnode.embedded.options:NodeOptions._may_adopt": "hands a snapshot to StateLoader.feed",
     "raftnode.embedded.transition:call_in_transition": "hands a result to Adapter.decode",
     "raftnode.embedded.values:Codec.pack": "reads what it has just written",
     "raftnode.embedded.values:Codec._pack_compared": "reads what it has just written",

@@ -32,7 +32,7 @@ CLUSTER_NAME: Final = "embedded"
 
 
 @dataclass(frozen=True)
-class Opening:
+class NodeOptions:
     """The arguments of a Node. The methods that read the disk raise CommandError."""
 
     path: Path
