@@ -25,7 +25,7 @@ from raftnode.wire import legacy
 from raftnode.wire.client import ErrorCode
 from raftnode.wire.codes import Refusal
 
-LOOK: Final = "check whether it took effect before trying again"
+CHECK_EFFECT: Final = "check whether it took effect before trying again"
 WHO_IS_UP: Final = advise("see who is up", "status") + advise("; wait for a leader", "wait --leader")
 WHICH: Final = advise("see which nodes do", "status")
 MEMBERS: Final = advise("see the members", "member list")
@@ -75,10 +75,10 @@ def explain(error: client.ClientError, address: str = "") -> CommandError:
                 advise("see its log, and how it is", "status"),
             )
         case client.SessionLost(reason=reason):
-            return UnknownOutcomeError(reason, "an earlier try may have been applied", LOOK)
+            return UnknownOutcomeError(reason, "an earlier try may have been applied", CHECK_EFFECT)
         case client.OutcomeUnknown(reason=reason):
             return UnknownOutcomeError(
-                "the outcome is unknown: the change may have been made, or may still be", reason, LOOK
+                "the outcome is unknown: the change may have been made, or may still be", reason, CHECK_EFFECT
             )
         case client.WrongCluster():
             return _wrong_cluster(error)

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from raftctl.bundle.recording import Recording
     from raftnode.client.connections.tls import TlsConfig
 
-LOOK_S: Final = 0.2
+FOLLOWER_ANSWER_S: Final = 0.2
 """The least time for a follower to say whether it still hears from a leader that does not answer us."""
 
 T = TypeVar("T")
@@ -131,7 +131,7 @@ class Cluster:
 
         leader = followed_leader([answer.status for answer in found.answers.values()])
         followers = [address for address, answer in found.answers.items() if answer.status.leader_id == leader]
-        patience = Deadline(max(LOOK_S, min(deadline.remaining(), 2 * CONTACT_MS / 1000)))
+        patience = Deadline(max(FOLLOWER_ANSWER_S, min(deadline.remaining(), 2 * CONTACT_MS / 1000)))
         while leader is not None:
             asked = time.monotonic()
             answer = self.ask(followers[:1], GetStatus(0), patience).answers.get(followers[0])

@@ -218,7 +218,7 @@ def report(error: CommandError, *, as_json: bool) -> int:
     else:
         lines = error.lines()
         if sys.stderr.isatty():
-            from raftctl.output.pasting import terminal_width, wrap_indented
+            from raftctl.output.shell_commands import terminal_width, wrap_indented
 
             width = terminal_width(sys.stderr)
             lines = [part for line in lines for part in wrap_indented(line, width)]

@@ -140,13 +140,13 @@ RULES = (
     ),
     # It says why a node would not start, in the node's own words.
     Rule(
-        "raftctl.inspect.node_directory",
+        "raftctl.offline.node_directory",
         _own("wire", "config", "storage") | {"raftctl"},
         lazily=_own("daemon"),
         forbidden=EVENT_LOOP | {"cryptography"},
     ),
     # It alone makes certificates, and needs a package that is installed on request only.
-    Rule("raftctl.authority.certificates", _own("wire")),
+    Rule("raftctl.pki.certificates", _own("wire")),
 )
 
 # Of the clock and the generator the core may name only these, and call none but the generator's class.
@@ -357,7 +357,7 @@ def test_every_module_imports_only_what_its_room_may() -> None:
         ("raftnode/daemon/loop.py", "import raftctl.output.output", "imports raftctl"),
         ("raftnode/__init__.py", "from raftnode.replica import replica", "imports raftnode.replica"),
         ("raftctl/cluster.py", "from raftnode.core.types import LogEntry", "imports raftnode.core"),
-        ("raftctl/inspect/node_directory.py", "from raftnode.daemon import run", "imports raftnode.daemon"),
+        ("raftctl/offline/node_directory.py", "from raftnode.daemon import run", "imports raftnode.daemon"),
         ("raftctl/cluster.py", "async def f():\n    import asyncio", "imports asyncio"),
         ("raftctl/commands/kv.py", "class C:\n    from raftnode.replica import x", "imports raftnode.replica"),
     ],
@@ -376,7 +376,7 @@ def test_the_checker_catches_a_planted_violation(tmp_path: Path, file: str, sour
         ("raftnode/core/node.py", "import random\ndef f(): return random.Random()"),
         ("raftnode/core/clock.py", "import time\nf = time.clock_gettime"),
         ("raftnode/core/log.py", "from bisect import bisect\nfrom raftnode.core import types"),
-        ("raftctl/inspect/node_directory.py", "def f():\n    from raftnode.daemon import run"),
+        ("raftctl/offline/node_directory.py", "def f():\n    from raftnode.daemon import run"),
         ("raftctl/commands/version.py", "from raftnode import __version__\nfrom raftnode.wire import hello"),
         ("raftnode/daemon/loop.py", "import asyncio, time\nfrom raftnode.machine import kv"),
     ],

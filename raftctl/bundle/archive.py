@@ -27,8 +27,8 @@ from raftctl.bundle.format import (
     Manifest,
     read_json,
 )
-from raftctl.inspect.altered import Passage, compressed, copied_as_text, unused
-from raftctl.local.whole_file import Write, cannot_read
+from raftctl.local.atomic_write import Write, cannot_read
+from raftctl.offline.corruption_hints import ByteStats, compressed, copied_as_text, unused
 from raftnode.config.advice import advise
 from raftnode.config.errors import ConditionFalse
 from raftnode.config.text import quote_path
@@ -238,8 +238,8 @@ class BundleReader:
         )
         return copied_as_text(error, self.path) if self._passage().is_text else error
 
-    def _passage(self) -> Passage:
-        passage = Passage()
+    def _passage(self) -> ByteStats:
+        passage = ByteStats()
         passage.feed(self._bytes)
         return passage
 

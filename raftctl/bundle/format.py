@@ -12,7 +12,7 @@ from typing import Any, Final, TypeVar, Union, get_args, get_origin
 
 import msgspec
 
-from raftctl.inspect.log_entries import KINDS, EntryWithoutData, KindName
+from raftctl.offline.log_entries import KINDS, EntryWithoutData, KindName
 from raftnode.wire.client import EventRecord, LogEntryView, SnapshotInfo
 
 SCHEMA: Final = "raftctl.bundle/"

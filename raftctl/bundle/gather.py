@@ -31,7 +31,7 @@ from raftctl.bundle.format import (
     to_json,
 )
 from raftctl.cluster import Cluster
-from raftctl.inspect.log_entries import EntryWithoutData, Statistics, operation_of
+from raftctl.offline.log_entries import EntryWithoutData, Statistics, operation_of
 from raftnode.client.deadline import Deadline
 from raftnode.config.text import printable
 from raftnode.wire.client import (

@@ -185,7 +185,7 @@ class CommandContext:
         name = self.place.context
         if not name:
             return
-        from raftctl.view.take import former_members
+        from raftctl.view.fetch import former_members
 
         former, members = former_members(self.source.endpoints, self._cluster.asked)
         if former:

@@ -1,0 +1,1 @@
+"""The commands, grouped by subject. Begin with whoami.py, a short model."""

@@ -9,7 +9,7 @@ from raftctl.bundle.gather import ANSWER_S, Gatherer
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
-from raftctl.local.whole_file import FORCE, STANDARD_OUTPUT, check_target, destination, refuse_terminal
+from raftctl.local.atomic_write import FORCE, STANDARD_OUTPUT, check_target, destination, refuse_terminal
 from raftctl.output.report import Report
 from raftctl.output.table import plain_lines
 from raftctl.output.text import escape_text, format_bytes

@@ -21,7 +21,7 @@ from raftctl.local.contexts import (
 from raftctl.output.report import Column, Json, Report, list_report
 from raftctl.output.text import escape_text
 from raftctl.view.cluster_view import find_one_member
-from raftctl.view.take import ROUND_S, take_details, take_view
+from raftctl.view.fetch import ROUND_S, fetch_view, take_details
 from raftnode.config.advice import advise, raftctl
 from raftnode.config.errors import CommandError, NotFound, UsageError
 
@@ -297,7 +297,7 @@ def effective(
     Example: raftctl config effective n1
     """
     with ctx.cluster() as cluster:
-        view = take_view(cluster, ROUND_S)
+        view = fetch_view(cluster, ROUND_S)
         answering = sorted((m for m in view.members if m.status is not None), key=lambda m: m.role != "leader")
         chosen = answering[0] if node is None else find_one_member(view, node)
         details = take_details(cluster, answering)

@@ -13,14 +13,14 @@ from raftctl.diagnosis.diagnose import ask_cluster, diagnose, run_check
 from raftctl.diagnosis.directories import diagnose_directories
 from raftctl.diagnosis.findings import Facts, Finding, Severity, count_findings, findings_report, worst
 from raftctl.diagnosis.gather import gather
-from raftctl.diagnosis.running import ask_occupant, ask_running_node
-from raftctl.inspect.node_directory import read_node_directory
+from raftctl.diagnosis.local_node import ask_occupant, ask_running_node
 from raftctl.local.cluster_files import load_compared_file
+from raftctl.offline.node_directory import read_node_directory
 from raftctl.output.output import note
-from raftctl.output.pasting import terminal_width, wrap
+from raftctl.output.shell_commands import terminal_width, wrap
 from raftctl.view.certificates import present_access
 from raftctl.view.cluster_view import HEALTHY, View, headline
-from raftctl.view.take import UNKNOWN_DIR
+from raftctl.view.fetch import UNKNOWN_DIR
 from raftnode.config.advice import advise
 from raftnode.config.errors import ConditionFalse, NoLeaderError, Unreachable, UsageError
 from raftnode.config.text import printable

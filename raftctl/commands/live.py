@@ -15,7 +15,7 @@ from raftctl.commands.events.routine import Routine
 from raftctl.commands.events.sentences import sentence, type_and_fields
 from raftctl.commands.events.stream import EventStream, StreamedEvent
 from raftctl.commands.events.table import LEVEL_STYLES, day_and_time, level_of
-from raftctl.commands.events.when import Range
+from raftctl.commands.events.time_range import Range
 from raftctl.output.report import Report
 from raftctl.output.screen import LogLine, Page, Screen
 from raftctl.output.table import column_widths

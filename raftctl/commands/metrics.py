@@ -6,7 +6,7 @@ from raftctl.cli.command import Arg, command
 from raftctl.cli.context import CommandContext
 from raftctl.output.report import Report
 from raftctl.view.cluster_view import find_one_member
-from raftctl.view.take import ROUND_S, take_details, take_view
+from raftctl.view.fetch import ROUND_S, fetch_view, take_details
 from raftnode.metrics import NodeFigures, NodeMetrics, metrics_text
 
 
@@ -19,7 +19,7 @@ def metrics(ctx: CommandContext, node: Annotated[str | None, Arg("MEMBER", "Only
     Example: raftctl metrics n1
     """
     with ctx.cluster() as cluster:
-        view = take_view(cluster, ROUND_S)
+        view = fetch_view(cluster, ROUND_S)
         members = view.members if node is None else (find_one_member(view, node),)
         details = take_details(cluster, members)
     found = [NodeFigures(m.status, details[m.id]) for m in members if m.status is not None and m.id in details]

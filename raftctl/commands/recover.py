@@ -10,10 +10,14 @@ from typing import Annotated, Any, Final
 
 from raftctl.cli.command import Arg, command
 from raftctl.cli.context import CommandContext
-from raftctl.inspect.data_dir import of_later_version, storage_errors
-from raftctl.inspect.node_directory import read_settings
-from raftctl.inspect.rescue import HOST, OldNodes, RescueStep, rescue_steps
-from raftctl.inspect.survivors import (
+from raftctl.local.cluster_files import is_surely_here
+from raftctl.local.processes import locked_by
+from raftctl.offline.data_dir import of_later_version, storage_errors
+from raftctl.offline.node_directory import read_settings
+from raftctl.output.report import Column, Report, table_rows
+from raftctl.output.text import escape_text
+from raftctl.recovery.rescue import HOST, OldNodes, RescueStep, rescue_steps
+from raftctl.recovery.survivors import (
     Survivor,
     Voters,
     count_voters,
@@ -23,10 +27,6 @@ from raftctl.inspect.survivors import (
     remarks,
     voters_of,
 )
-from raftctl.local.cluster_files import is_surely_here
-from raftctl.local.processes import locked_by
-from raftctl.output.report import Column, Report, table_rows
-from raftctl.output.text import escape_text
 from raftnode.config.advice import advise, raftctl
 from raftnode.config.errors import NotFound, RefusedError
 from raftnode.config.settings import SettingsError

@@ -5,7 +5,7 @@ from typing import Annotated
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.commands.patience import repeat
+from raftctl.commands.reconnect import repeat
 from raftctl.output.output import note
 from raftctl.output.report import Report
 from raftctl.output.text import positive_duration

@@ -5,7 +5,7 @@ from typing import Annotated
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.commands.live import draw_live
-from raftctl.commands.patience import repeat
+from raftctl.commands.reconnect import repeat
 from raftctl.output.text import positive_duration
 from raftctl.view.top import Sampler, top_report
 

@@ -11,8 +11,8 @@ from raftctl.cli.context import CommandContext
 from raftctl.output.report import Report
 from raftctl.output.text import human_duration
 from raftctl.view.cluster_view import View, count_up, find_member
+from raftctl.view.fetch import ROUND_S, fetch_view
 from raftctl.view.problems import LEADER_UNREACHABLE
-from raftctl.view.take import ROUND_S, take_view
 from raftnode.config.advice import advise
 from raftnode.config.errors import CommandError, ConditionFalse, NoLeaderError, Unreachable, UsageError
 from raftnode.config.values import parse_whole
@@ -77,7 +77,7 @@ def wait(
         at_least = ROUND_S
         while True:
             try:
-                view = take_view(cluster, ROUND_S, at_least=at_least)
+                view = fetch_view(cluster, ROUND_S, at_least=at_least)
             except Unreachable as error:
                 if missing is None or not cluster.deadline.passed:
                     missing = error

@@ -9,10 +9,10 @@ from typing import Final, NoReturn
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
-from raftctl.diagnosis import damage, members, nodes, record, settings, votes
+from raftctl.diagnosis import damage, event_checks, members, nodes, settings, votes
 from raftctl.diagnosis.findings import Facts, Finding, Severity, by_urgency, count_findings, worst
 from raftctl.view.cluster_view import HEALTHY, View
-from raftctl.view.take import UNKNOWN_DIR, UNKNOWN_TLS_DIR
+from raftctl.view.fetch import UNKNOWN_DIR, UNKNOWN_TLS_DIR
 from raftnode.client.errors import ConnectionDenied, NotAllowed, WrongCluster
 from raftnode.config.errors import (
     PLUGIN_CRITICAL,
@@ -49,14 +49,14 @@ CHECKS: Final[tuple[Check, ...]] = (
     settings.find_plain_connections,
     settings.find_ending_clients,
     votes.find_removed_nodes,
-    record.find_refused_nodes,
-    record.find_flapping,
-    record.find_failed_snapshots,
+    event_checks.find_refused_nodes,
+    event_checks.find_flapping,
+    event_checks.find_failed_snapshots,
     votes.find_missing_votes,
     votes.find_shared_machines,
     votes.find_forgotten_learners,
     votes.find_drained_members,
-    record.find_old_backups,
+    event_checks.find_old_backups,
     nodes.find_undescribed,
 )
 """All checks. Equally urgent findings are shown in this order, so that causes come before their effects."""

@@ -24,12 +24,12 @@ from raftctl.diagnosis.findings import (
     start_step,
 )
 from raftctl.diagnosis.healing import KEEP_RUNNING, advise_healing
+from raftctl.diagnosis.local_node import RunningNode, address_taken, diagnose_running
 from raftctl.diagnosis.nodes import is_small_disk
-from raftctl.diagnosis.running import RunningNode, address_taken, diagnose_running
-from raftctl.inspect.node_directory import REVOKED, NodeDirectory, NodeProcess
-from raftctl.inspect.survivors import DAMAGED, EMPTY, UNUSABLE, voters_of
 from raftctl.local.processes import locked_by
+from raftctl.offline.node_directory import REVOKED, NodeDirectory, NodeProcess
 from raftctl.output.text import format_bytes
+from raftctl.recovery.survivors import DAMAGED, EMPTY, UNUSABLE, voters_of
 from raftnode.config import data_files
 from raftnode.config.advice import raftctl
 from raftnode.config.cluster_file import join_command, move_away

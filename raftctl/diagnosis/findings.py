@@ -7,12 +7,12 @@ from dataclasses import dataclass, field
 from itertools import chain
 from typing import Any, Final, NamedTuple
 
-from raftctl.inspect.node_directory import NodeProcess
 from raftctl.local.cluster_files import data_dir_of
-from raftctl.output.pasting import wrap
+from raftctl.offline.node_directory import NodeProcess
 from raftctl.output.report import Report
+from raftctl.output.shell_commands import wrap
 from raftctl.view.cluster_view import Member, View
-from raftctl.view.take import UNKNOWN_DIR, UNKNOWN_TLS_DIR, Described, known_directories, known_tls_directories
+from raftctl.view.fetch import UNKNOWN_DIR, UNKNOWN_TLS_DIR, NodeReport, known_directories, known_tls_directories
 from raftnode.config import data_files
 from raftnode.config.advice import raftctl
 from raftnode.config.cluster_file import ClusterFile
@@ -61,7 +61,7 @@ def edit_settings(data_dir: str) -> str:
     return f'"${{EDITOR:-vi}}" {quote_path(os.path.join(data_dir, data_files.SETTINGS))}'
 
 
-def usual_clock(nodes: Iterable[Described]) -> float:
+def usual_clock(nodes: Iterable[NodeReport]) -> float:
     """Return how far most clocks are ahead of ours. If only one or two nodes answer, our clock counts too."""
     ahead = sorted(node.ahead_s for node in nodes)
     if len(ahead) < 3:
@@ -76,7 +76,7 @@ class Facts:
     now: float
     """Seconds since the epoch by the nodes' clocks, like the times of events."""
     view: View
-    nodes: Mapping[str, Described] = field(default_factory=dict)
+    nodes: Mapping[str, NodeReport] = field(default_factory=dict)
     """The nodes that gave their details."""
     failures: Mapping[str, str] = field(default_factory=dict)
     """Why there was no status from an address."""
@@ -106,7 +106,7 @@ class Facts:
     """When the leader gave its status, by the same clocks as `now`; None: `now`."""
     refusing_clocks: Mapping[str, str] = field(default_factory=dict)
     """Members that refuse our certificate because of its dates, although others accept it, with the reason."""
-    removed: Mapping[str, tuple[NodeStatus, Described | None]] = field(default_factory=dict)
+    removed: Mapping[str, tuple[NodeStatus, NodeReport | None]] = field(default_factory=dict)
     """Removed nodes that still answer, by their addresses, with their details."""
     gone: Collection[str] = ()
     """The ids of removed nodes that were refused a moment ago but no longer run."""

@@ -7,14 +7,14 @@ from itertools import chain
 from typing import Final
 
 from raftctl.cluster import Cluster
+from raftctl.diagnosis.event_checks import REFUSED_S
 from raftctl.diagnosis.findings import Facts, usual_clock
-from raftctl.diagnosis.record import REFUSED_S
 from raftctl.incidents.clocks import clock_offsets, with_right_times
 from raftctl.incidents.ordering import in_order
-from raftctl.inspect.node_directory import NodeProcess, find_process
 from raftctl.local.cluster_files import holder_of, is_surely_here
+from raftctl.offline.node_directory import NodeProcess, find_process
 from raftctl.view.cluster_view import Member, View, view_of
-from raftctl.view.take import ROUND_S, Described, ahead_by_id, ask_details
+from raftctl.view.fetch import ROUND_S, NodeReport, ahead_by_id, ask_details
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.client.errors import ConnectionDenied
 from raftnode.config.cluster_file import ClusterFile
@@ -201,7 +201,7 @@ def _find_twins(asked: Answers[StatusResult]) -> dict[str, list[str]]:
 
 
 def _find_processes(
-    view: View, nodes: Mapping[str, Described], machine: str, file: ClusterFile | None
+    view: View, nodes: Mapping[str, NodeReport], machine: str, file: ClusterFile | None
 ) -> Iterator[tuple[str, NodeProcess]]:
     """Give the silent members whose data directories are on this machine."""
     beside = [(name, node.details.data_dir) for name, node in nodes.items() if node.details.machine == machine]

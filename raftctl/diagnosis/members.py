@@ -24,8 +24,8 @@ from raftctl.diagnosis.findings import (
 from raftctl.output.text import human_duration
 from raftctl.view.certificates import ROTATE
 from raftctl.view.cluster_view import CUT_OFF, DOWN, FOREIGN, FULL, SAVE_FIRST, Member, foreign_options
+from raftctl.view.fetch import UNKNOWN_DIR
 from raftctl.view.problems import COPIED, DAMAGED, REPLACED, SETTLED_MS, Problem, reach_table, replaced_data
-from raftctl.view.take import UNKNOWN_DIR
 from raftnode.config.advice import advise, raftctl
 from raftnode.config.cluster_file import join_command, move_away
 from raftnode.config.text import quote

@@ -244,8 +244,8 @@ def changing_contexts(path: str, *, dry_run: bool) -> Iterator[Contexts]:
         yield load_contexts(path)
         return
     # tomlkit is slow to import, and most commands only read contexts.
+    from raftctl.local.atomic_write import locked, whole_file
     from raftctl.local.toml_edit import change_toml
-    from raftctl.local.whole_file import locked, whole_file
 
     with locked(path):
         contexts = load_contexts(path)

@@ -25,7 +25,7 @@ PASSED_ON: Final = frozenset(
 )
 """The signals that raftctl passes on to the command."""
 
-LOOK_S: Final = 0.25
+CLOCK_POLL_S: Final = 0.25
 """The longest single wait. Waits do not count the time in which the machine is suspended, so the clock decides."""
 
 _TRIES_MAX: Final = 5
@@ -153,7 +153,7 @@ class ProcessTree:
         """
         self._reap()
         if self.exit_code is None:
-            got = _take_signal(_WATCHED, max(0.0, min(seconds, LOOK_S)))
+            got = _take_signal(_WATCHED, max(0.0, min(seconds, CLOCK_POLL_S)))
             if got is not None and got.number in PASSED_ON:
                 self.passed_on.add(got.number)
                 if not _also_reached(self._shared.pid, got):
@@ -199,17 +199,17 @@ class ProcessTree:
         return [pid for pid in _descendants(self._others) if pid != self._guard]
 
     def wait_for_survivors(self) -> int | None:
-        """Wait up to LOOK_S for the processes that `end()` has left. Return the signal that arrived, if any."""
-        got = _take_signal(_WATCHED, LOOK_S)
+        """Wait up to CLOCK_POLL_S for the processes that `end()` has left. Return the signal that arrived, if any."""
+        got = _take_signal(_WATCHED, CLOCK_POLL_S)
         if got is None or got.number not in PASSED_ON:
             return None
         self.passed_on.add(got.number)
         return int(got.number)
 
     def _wait_for_guard(self) -> None:
-        """Wake the guard, even if it was stopped, and wait up to LOOK_S for its SIGCHLD."""
+        """Wake the guard, even if it was stopped, and wait up to CLOCK_POLL_S for its SIGCHLD."""
         _send([self._guard], signal.SIGCONT)
-        _take_signal({signal.SIGCHLD}, LOOK_S)
+        _take_signal({signal.SIGCHLD}, CLOCK_POLL_S)
         self._reap()
 
     def _reap(self) -> bool:
@@ -272,7 +272,7 @@ def _guard(parent: int, shared: _Shared, start: Callable[[], int]) -> None:
     while os.getppid() == parent and (wait_s := shared.kill_at - now()) > 0:
         if not reap():
             return
-        _take_signal({signal.SIGCHLD, signal.SIGCONT}, min(wait_s, LOOK_S))
+        _take_signal({signal.SIGCHLD, signal.SIGCONT}, min(wait_s, CLOCK_POLL_S))
     if shared.exit_code < 0:
         shared.was_killed = True
         # Kill the command first, because finding the others takes time.
@@ -291,7 +291,7 @@ def _kill_all(reap: Callable[[], bool], without: Iterable[int]) -> bool:
         tries = 0 if _send(_descendants(without), signal.SIGKILL) else tries + 1
         if tries == _TRIES_MAX:
             return False
-        _take_signal({signal.SIGCHLD}, LOOK_S / _TRIES_MAX)
+        _take_signal({signal.SIGCHLD}, CLOCK_POLL_S / _TRIES_MAX)
     return True
 
 

@@ -18,7 +18,7 @@ from raftctl.cluster import Cluster, command_error
 from raftctl.output.output import note
 from raftctl.output.report import Report
 from raftctl.view.cluster_view import REJECTED, count_up, status_report, view_of
-from raftctl.view.take import ROUND_S
+from raftctl.view.fetch import ROUND_S
 from raftnode.client.connections.tls import TlsConfig
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import ask_all

@@ -1,0 +1,1 @@
+"""Prints results as tables, JSON or names. Begin with output.py."""

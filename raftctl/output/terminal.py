@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from itertools import zip_longest
 from typing import Final, NamedTuple
 
-from raftctl.output.pasting import has_command
+from raftctl.output.shell_commands import has_command
 from raftctl.output.table import (
     CELL_WHOLE,
     GAP,

@@ -1,1 +1,1 @@
-"""The state of a cluster, put together from the answers of its nodes."""
+"""The state of a cluster, put together from the answers of its nodes. Begin with fetch.py."""

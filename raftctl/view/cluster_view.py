@@ -253,7 +253,7 @@ def _each_once(problems: Sequence[Problem]) -> Iterator[str]:
             yield text
 
 
-class Silent(NamedTuple):
+class FailedProbes(NamedTuple):
     """The addresses that gave no status for a known reason: no program listens, or another cluster answers."""
 
     refused: Collection[str] = ()
@@ -286,7 +286,7 @@ def build_view(
     machine. `failures` has the reason for each address without a status. The nodes in `heard` run, although they did
     not answer. `now` is the time of the answers; None: they are new. `foreign_ids` has the other clusters' ids.
     """
-    silent = Silent(refused, foreign or {}, failures or {}, unreached, denied, foreign_ids or {})
+    silent = FailedProbes(refused, foreign or {}, failures or {}, unreached, denied, foreign_ids or {})
     leader = find_leader(statuses)
     source = leader or max(statuses, key=lambda s: (s.configuration_index, s.term))
     own = {s.node_id: s for s in statuses}
@@ -367,7 +367,7 @@ def _member(
     own: NodeStatus | None,
     leader: NodeStatus | None,
     commit: int,
-    silent: Silent,
+    silent: FailedProbes,
     useless: Collection[str],
     met: Collection[int],
 ) -> Member:
@@ -477,7 +477,7 @@ def _judge(
     members: Sequence[Member],
     up: int,
     quorum: int,
-    silent: Silent,
+    silent: FailedProbes,
     found: Sequence[Problem],
 ) -> tuple[str, tuple[Problem, ...]]:
     foreign = [m for m in members if m.kind == "voter" and m.state == FOREIGN]
@@ -522,7 +522,7 @@ def _lone_node(members: Sequence[Member], leader: int | None, unreached: Collect
 
 
 def _cut_off_problems(
-    alone: str, members: Sequence[Member], quorum: int, silent: Silent, found: Sequence[Problem]
+    alone: str, members: Sequence[Member], quorum: int, silent: FailedProbes, found: Sequence[Problem]
 ) -> Iterator[Problem]:
     """If only one node answers and cannot reach the others, give the reason: its own network, not the other members."""
     yield Problem(CUT_OFF, alone, f"{alone}: this node reaches no other member: check its network first")
@@ -565,7 +565,7 @@ def _has_data(status: NodeStatus) -> bool:
     return status.last_log_index > 0 or status.term > 0
 
 
-def _member_problem(member: Member, silent: Silent, found: Sequence[Problem], *, has_quorum: bool) -> Problem:
+def _member_problem(member: Member, silent: FailedProbes, found: Sequence[Problem], *, has_quorum: bool) -> Problem:
     """Return a member's problem, with its kind and state as the code: "voter.down".
 
     `found` has the problems of connections. Only a cluster that has a quorum can remove a member.

@@ -8,7 +8,7 @@ from raftctl.cluster import Cluster
 from raftctl.output.report import Column, Report
 from raftctl.output.text import format_bytes, human_duration
 from raftctl.view.cluster_view import HEALTHY, Member, View, status_report
-from raftctl.view.take import take_details, take_view
+from raftctl.view.fetch import fetch_view, take_details
 from raftnode.client.deadline import Deadline
 from raftnode.config.errors import Unreachable
 from raftnode.config.values import rfc3339
@@ -163,7 +163,7 @@ class Sampler:
         """Return the cluster as it is now. Raises CommandError."""
         begun = time.monotonic()
         self.cluster.deadline = Deadline(self._timeout)
-        view = take_view(self.cluster)
+        view = fetch_view(self.cluster)
         self.limit_more()
         try:
             details = take_details(self.cluster, view.members)

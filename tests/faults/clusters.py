@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from raftctl.cluster import Cluster
-from raftctl.inspect.verification import verify_members
+from raftctl.offline.verification import verify_members
 from raftnode.client.deadline import Deadline
 from raftnode.testing.nodes import NodeProcesses
 from tests.support import processes, proxy, target

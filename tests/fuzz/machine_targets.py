@@ -4,7 +4,7 @@ import contextlib
 from datetime import datetime
 from zoneinfo import ZoneInfo
 
-from raftctl.inspect.snapshot_contents import read_contents
+from raftctl.offline.snapshot_contents import read_contents
 from raftnode.core.errors import SerializationError
 from raftnode.embedded import CommandFailed, Machine, MachineFailed, command
 from raftnode.embedded.adapter import Adapter

@@ -5,8 +5,8 @@ import zlib
 import msgspec
 import pytest
 
-from raftctl.inspect.data_dir import members_record
 from raftctl.local.contexts import split_address
+from raftctl.offline.data_dir import members_record
 from raftnode.client.connections.connection import Connection
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.deadline import Deadline

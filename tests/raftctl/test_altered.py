@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from raftctl.inspect.altered import PACKINGS, Passage
+from raftctl.offline.corruption_hints import PACKINGS, ByteStats
 from raftnode.core.types import LogEntry
 from raftnode.machine.sessions.machine import encode_write
 from raftnode.wire.kv import Put, encode
@@ -62,7 +62,7 @@ def test_a_compressed_snapshot_is_unpacked_by_the_printed_command(
 def test_the_other_formats_are_known_by_their_first_bytes() -> None:
     """zstd and lz4 are not in every Python."""
     for packing in PACKINGS:
-        passage = Passage()
+        passage = ByteStats()
         passage.feed(packing.begin + bytes(100))
         assert passage.packing is packing
 

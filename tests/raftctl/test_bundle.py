@@ -20,7 +20,7 @@ from raftctl.bundle.format import LogLine, log_entry, log_line, read_json
 from raftctl.bundle.gather import leave_out
 from raftctl.cli import registry
 from raftctl.cli.context import CommandContext
-from raftctl.inspect.log_entries import same_entry
+from raftctl.offline.log_entries import same_entry
 from raftnode.config.advice import raftctl
 from raftnode.config.errors import ConditionFalse
 from raftnode.config.values import rfc3339

@@ -9,8 +9,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from raftctl.inspect import comparison
-from raftctl.inspect.comparison import KeyPage, first_surplus, is_written_by
+from raftctl.view import comparison
+from raftctl.view.comparison import KeyPage, first_surplus, is_written_by
 from raftnode.client.deadline import Deadline
 from raftnode.config.errors import NoLeaderError
 from raftnode.core.types import EntryKind, LogEntry

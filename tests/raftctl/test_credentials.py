@@ -15,10 +15,10 @@ from unittest.mock import Mock
 import msgspec
 import pytest
 
-from raftctl.authority.pki import Pki
 from raftctl.cli import registry
 from raftctl.cli.context import CommandContext
 from raftctl.commands.kv.export_file import Item
+from raftctl.pki.directory import Pki
 from raftnode.config.advice import raftctl
 from raftnode.config.cluster_file import ClusterNode, render
 from raftnode.config.errors import EXIT_NOT_RUN

@@ -1,6 +1,6 @@
 """raftctl metrics and config effective, and data directories: what nodes say about how they run."""
 
-from raftctl.view.take import known_directories
+from raftctl.view.fetch import known_directories
 from raftnode.wire import client as wire
 from raftnode.wire.details import NodeDetails
 from tests.raftctl.conftest import Cli

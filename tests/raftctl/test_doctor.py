@@ -19,18 +19,18 @@ from typing import Any
 import msgspec
 import pytest
 
-from raftctl.diagnosis import record
+from raftctl.diagnosis import event_checks as record
 from raftctl.diagnosis.diagnose import CHECKS, HEALTH, diagnose
+from raftctl.diagnosis.event_checks import find_failed_snapshots
 from raftctl.diagnosis.findings import Facts
 from raftctl.diagnosis.gather import _find_processes
-from raftctl.diagnosis.record import find_failed_snapshots
 from raftctl.incidents.fields import seconds_of
 from raftctl.incidents.grouping import find_incidents
-from raftctl.inspect import node_directory
-from raftctl.inspect.node_directory import NodeProcess
+from raftctl.offline import node_directory
+from raftctl.offline.node_directory import NodeProcess
 from raftctl.view.cluster_view import build_view
+from raftctl.view.fetch import NodeReport
 from raftctl.view.problems import replaced_problems
-from raftctl.view.take import Described
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.errors import CommandError, NotFound
 from raftnode.config.values import rfc3339
@@ -113,7 +113,7 @@ def healthy() -> Facts:
     return Facts(
         now=NOW,
         view=make_view(),
-        nodes={name: Described(describe(name)) for name in NAMES},
+        nodes={name: NodeReport(describe(name)) for name in NAMES},
         events=[event("snapshot.saved", 3600.0)],
         machine="the operator's",
     )
@@ -122,7 +122,7 @@ def healthy() -> Facts:
 def with_n2(**fields: Any) -> Facts:
     """Return healthy facts, except for what n2 says of itself."""
     facts = healthy()
-    return replace(facts, nodes={**facts.nodes, "n2": Described(describe("n2", **fields))})
+    return replace(facts, nodes={**facts.nodes, "n2": NodeReport(describe("n2", **fields))})
 
 
 def slow() -> Durations:
@@ -151,12 +151,12 @@ MEMBERS = [(i, f"n{i}", f"10.0.0.{i}:1") for i in (1, 2, 3)]
 
 CASES: dict[str, tuple[Callable[[], Facts], str, str]] = {
     "clock.wrong": (
-        lambda: replace(healthy(), nodes={**healthy().nodes, "n2": Described(describe("n2"), -7200.0)}),
+        lambda: replace(healthy(), nodes={**healthy().nodes, "n2": NodeReport(describe("n2"), -7200.0)}),
         "the clock of n2 is 2h0m behind",
         "timedatectl set-ntp true",
     ),
     "clock.wrong here": (
-        lambda: replace(healthy(), nodes={name: Described(describe(name), 3600.0) for name in NAMES}),
+        lambda: replace(healthy(), nodes={name: NodeReport(describe(name), 3600.0) for name in NAMES}),
         "the clock of this machine is 1h0m behind, compared with the nodes",
         "timedatectl set-ntp true",
     ),
@@ -282,7 +282,7 @@ CASES: dict[str, tuple[Callable[[], Facts], str, str]] = {
         lambda: replace(
             healthy(),
             events=[*healthy().events, event("node.refused", 9.0, peer="7", reason="node 7 was removed")],
-            removed={"10.0.0.7:1": (make_status(7, []), Described(describe("n7")))},
+            removed={"10.0.0.7:1": (make_status(7, []), NodeReport(describe("n7")))},
         ),
         "n7 still runs at 10.0.0.7:1, although it was removed from the cluster",
         "systemctl stop raftnode",
@@ -370,7 +370,7 @@ def with_timeouts(
     """Return the findings about nodes with these timeouts, by their codes and nodes. `files`: changed, not in force."""
     waiting = files or {}
     nodes = {
-        f"n{i}": Described(
+        f"n{i}": NodeReport(
             describe(
                 f"n{i}",
                 settings={**SETTINGS, TIMEOUT: value},
@@ -565,7 +565,7 @@ def test_what_to_do_with_a_silent_node_depends_on_its_process(
     facts = replace(
         healthy(),
         view=view,
-        nodes={name: Described(describe(name)) for name in NAMES[:2]},
+        nodes={name: NodeReport(describe(name)) for name in NAMES[:2]},
         failures={"10.0.0.3:1": "connection refused"},
         not_listening=["10.0.0.3:1"],
         processes={} if process is None else {"n3": process},
@@ -658,7 +658,7 @@ def test_slow_disks_come_before_what_follows_from_them() -> None:
     """Without a leader they are as urgent as that, and one finding for all."""
     statuses = [m.status for m in make_view().members if m.status is not None]
     view = build_view([msgspec.structs.replace(s, role="follower", leader_id=None) for s in statuses])
-    nodes = {name: Described(describe(name, recent_sync=slow())) for name in NAMES}
+    nodes = {name: NodeReport(describe(name, recent_sync=slow())) for name in NAMES}
     first, second = diagnose(replace(healthy(), view=view, nodes=nodes))[:2]
     assert (first.severity, first.code, first.subject, second.code) == ("critical", "disk.slow", "", "leader.none")
     assert ("n1, n2, n3" in first.text, first.on) == (True, "n1")
@@ -717,7 +717,7 @@ def test_a_data_directory_that_nobody_knows_is_not_guessed() -> None:
     """Though all others have theirs in the same place."""
     statuses = [m.status for m in make_view().members if m.status is not None][:2]
     refused = {"10.0.0.3:1": "connection refused"}
-    nodes = {name: Described(describe(name, peer_data_dirs={})) for name in NAMES[:2]}
+    nodes = {name: NodeReport(describe(name, peer_data_dirs={})) for name in NAMES[:2]}
     facts = replace(healthy(), view=build_view(statuses, refused, failures=refused), nodes=nodes, not_listening=refused)
     found = diagnose(facts)[0]
     assert found.next == "raftctl doctor --data-dir DATA_DIR"
@@ -832,7 +832,7 @@ def test_members_that_see_two_processes_as_one_tell_which_is_the_copy(copy: tupl
     assert "2 processes run as n2, on 10.0.0.2" in view.reasons[0]
     home = healthy().nodes["n2"].details.data_dir
     details = describe("n3", copies={2: [Place("10.0.0.2", home), Place(*copy)]})
-    facts = replace(healthy(), view=view, nodes={**healthy().nodes, "n3": Described(details)})
+    facts = replace(healthy(), view=view, nodes={**healthy().nodes, "n3": NodeReport(details)})
     (found,) = diagnose(replace(facts, twins={"n2": ["10.0.0.2:1", "10.0.0.9:1"]}))
     assert (found.severity, found.code, found.subject) == ("critical", "identity.twice", "n2")
     assert found.next == command
@@ -1066,7 +1066,7 @@ def test_a_copy_of_a_silent_members_directory_is_not_the_member(tmp_path: Path, 
     format_alone(tmp_path / "n1")
     silent = wire.MemberStatus(1, "n1", f"{host}:7001", "voter", 9, 10, "replicate", 50, False, None)
     view = build_view([make_status(2, [silent])])
-    beside = {"n2": Described(describe("n2", machine="this", data_dir=str(tmp_path / "n2")))}
+    beside = {"n2": NodeReport(describe("n2", machine="this", data_dir=str(tmp_path / "n2")))}
     assert ("n1" in dict(_find_processes(view, beside, "this", None))) == is_here
 
 
@@ -1200,7 +1200,8 @@ def test_doctor_breaks_its_lines_between_words(well: FakeCluster, columns: int) 
 
 def test_every_check_is_in_the_table() -> None:
     """A function that looks for something and is not called finds nothing."""
-    from raftctl.diagnosis import damage, members, nodes, record, settings, votes
+    from raftctl.diagnosis import damage, members, nodes, settings, votes
+    from raftctl.diagnosis import event_checks as record
 
     modules = (damage, members, nodes, record, settings, votes)
     written = {
@@ -1215,8 +1216,8 @@ def test_every_check_is_in_the_table() -> None:
 
 def test_an_answer_that_took_long_makes_no_clock_wrong() -> None:
     """Two busy nodes answer after 3 s, and the quick one is compared with them."""
-    slow = {name: Described(describe(name), -1.5, 1.5) for name in NAMES[:2]}
-    facts = replace(healthy(), nodes={**slow, NAMES[2]: Described(describe(NAMES[2]))})
+    slow = {name: NodeReport(describe(name), -1.5, 1.5) for name in NAMES[:2]}
+    facts = replace(healthy(), nodes={**slow, NAMES[2]: NodeReport(describe(NAMES[2]))})
     assert "clock.wrong" not in [finding.code for finding in diagnose(facts)]
 
 
@@ -1253,7 +1254,7 @@ def test_a_path_beside_the_cluster_file_is_not_that_of_another_machine(tmp_path:
 def test_a_removed_node_may_need_a_certificate_to_join_again(until: str) -> None:
     """`member remove` advises to revoke the certificate, and `raftnode join` is refused with a revoked one."""
     status = make_status(7, [], tls=wire.TlsStatus("required" if until else "off", until))
-    facts = replace(healthy(), removed={"10.0.0.7:1": (status, Described(describe("n7")))})
+    facts = replace(healthy(), removed={"10.0.0.7:1": (status, NodeReport(describe("n7")))})
     (finding,) = (found for found in diagnose(facts) if found.code == "node.removed")
     assert any(line.endswith("raftctl tls renew n7") for line in finding.evidence) == bool(until)
 
@@ -1333,7 +1334,7 @@ def test_a_refusal_is_settled_by_a_later_start_of_the_member() -> None:
 def test_a_new_certificate_of_an_embedded_node_goes_to_its_credentials(reported: str, shown: str) -> None:
     """A node of 0.2.0 does not report the directory."""
     view = make_view(machine=("Counters", 1, (7,)), tls=wire.TlsStatus("required", "2020-01-01T00:00:00.000Z"))
-    facts = replace(healthy(), view=view, nodes={"n3": Described(describe("n3", tls_dir=reported))})
+    facts = replace(healthy(), view=view, nodes={"n3": NodeReport(describe("n3", tls_dir=reported))})
     (finding,) = (f for f in diagnose(facts) if f.code == "certificate.ended")
     assert f" to {shown} on the machine of n3" in finding.evidence[0]
     assert ("in place of TLS_DIR" in finding.evidence[-1]) == (not reported)

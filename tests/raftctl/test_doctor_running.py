@@ -11,9 +11,9 @@ from typing import Any
 import msgspec
 import pytest
 
-from raftctl.diagnosis import running
+from raftctl.diagnosis import local_node
 from raftctl.diagnosis.gather import _is_apart
-from raftctl.inspect.node_directory import read_node_directory
+from raftctl.offline.node_directory import read_node_directory
 from raftnode.config import data_files
 from raftnode.storage.data_dir import read_identity
 from raftnode.wire import client as wire
@@ -51,7 +51,7 @@ class Here:
 @pytest.fixture
 def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Here]:
     """Give a node that runs: this process has the lock of its directory."""
-    monkeypatch.setattr(running, "ELECTION_S", 0.0)
+    monkeypatch.setattr(local_node, "ELECTION_S", 0.0)
     found = Here(tmp_path)
     with found.node, open(found.directory / data_files.LOCK, "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -203,8 +203,10 @@ def test_every_command_that_connects_has_the_credentials(here: Here, status: Any
     members = [wire.MemberStatus(i, f"n{i}", place, "voter") for i, place in enumerate((here.node.address, GONE), 1)]
     asked = None if status is None else make_status(1, members, **status)
     address = "127.0.0.1:2" if "unreachable" in fields else here.node.address
-    node = running.RunningNode(here.node.address, address, asked, credentials="/data/tls", others=members[1:], **fields)
-    (found,) = running.diagnose_running(read_node_directory(str(here.directory)), node)
+    node = local_node.RunningNode(
+        here.node.address, address, asked, credentials="/data/tls", others=members[1:], **fields
+    )
+    (found,) = local_node.diagnose_running(read_node_directory(str(here.directory)), node)
     assert found.next.startswith("raftctl ")
     assert found.next.endswith(" --credentials /data/tls")
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from raftctl.inspect.comparison import is_written_by
+from raftctl.view.comparison import is_written_by
 from raftnode.core.types import EntryKind, LogEntry
 from raftnode.machine.sessions.machine import encode_write
 from raftnode.wire import kv

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from raftctl.inspect.log_entries import Statistics, operation_of, rates
 from raftctl.main import run
+from raftctl.offline.log_entries import Statistics, operation_of, rates
 from raftnode.core.types import EntryKind, LogEntry
 from raftnode.storage.wal import Wal
 from raftnode.wire import client as wire

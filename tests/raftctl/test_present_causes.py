@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from raftctl.cluster import Cluster
-from raftctl.view.take import view_with_leader
+from raftctl.view.fetch import view_with_leader
 from raftnode.client import Client, NoLeader
 from raftnode.client.deadline import Deadline
 from raftnode.config.errors import Unreachable

@@ -11,10 +11,10 @@ from typing import Any
 
 import pytest
 
-from raftctl.inspect.data_dir import rebuild
-from raftctl.inspect.rescue import read_protection
-from raftctl.inspect.survivors import Survivor, rank, read_survivor
 from raftctl.local.cluster_files import load_cluster_file
+from raftctl.offline.data_dir import rebuild
+from raftctl.recovery.rescue import read_protection
+from raftctl.recovery.survivors import Survivor, rank, read_survivor
 from raftnode.core.membership import make_configuration
 from raftnode.storage.data_dir import DataDir, read_identity
 from raftnode.storage.filesystem import MissingFileError, RealFilesystem
@@ -166,7 +166,7 @@ def test_a_file_that_the_node_removes_meanwhile_makes_no_directory_unusable(
             raise MissingFileError("cannot open a segment: No such file or directory")
         return None
 
-    monkeypatch.setattr("raftctl.inspect.survivors.find_extent", find_late)
+    monkeypatch.setattr("raftctl.recovery.survivors.find_extent", find_late)
     (found,) = recover(cli, data_dir)["directories"]
     assert (found["state"], len(looks)) == ("whole", 2)
 

@@ -11,8 +11,8 @@ from msgspec.structs import replace
 
 from raftctl.commands.snapshot import rehearse
 from raftctl.commands.snapshot.rehearse import Rehearsal
-from raftctl.inspect.comparison import KeyPage
 from raftctl.local.processes import Child
+from raftctl.view.comparison import KeyPage
 from raftnode.wire.client import ErrorCode, Failed, GetStatus, LogEntryView, Read, StatusResult
 from raftnode.wire.kv import KeyValue
 from tests.raftctl.conftest import Cli

@@ -8,7 +8,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from raftctl.inspect.dated_id import index_of
+from raftctl.recovery.dated_id import index_of
 from raftnode.config.cluster_file import ClusterNode, render
 from raftnode.core.types import EntryKind, LogEntry
 from raftnode.machine.sessions.machine import encode_write

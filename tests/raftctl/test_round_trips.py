@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 from raftctl.cli import registry
 from raftctl.cli.context import CommandContext
 from raftctl.cli.parser import parse
-from raftctl.commands.events.when import format_cursor, parse_range
-from raftctl.commands.kv.earlier import in_the_log
+from raftctl.commands.events.time_range import format_cursor, parse_range
+from raftctl.commands.kv.revisions import in_the_log
 from raftctl.commands.kv.values import decode_key, get_command
 from raftctl.output.text import duration, human_duration, key_shown_as, with_local_times
 from raftnode.config.settings import SETTINGS, Setting

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from raftctl.local import contexts
+from raftctl.local.atomic_write import locked
 from raftctl.local.contexts import config_path, load_contexts, parse_endpoints, split_address
-from raftctl.local.whole_file import locked
 from raftnode.config.errors import UsageError
 from tests.raftctl.conftest import Cli
 from tests.support.fake_node import FakeCluster

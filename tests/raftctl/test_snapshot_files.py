@@ -18,8 +18,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from raftctl.inspect.snapshot_contents import prefix_of
 from raftctl.local.processes import raftnode_command
+from raftctl.offline.snapshot_contents import prefix_of
 from raftctl.output.progress import progress_line, progress_text
 from raftnode.core.errors import StorageError
 from raftnode.core.types import LogEntry

@@ -13,7 +13,7 @@ import pytest
 
 from raftctl.cluster import Cluster
 from raftctl.commands.events.stream import EventStream
-from raftctl.commands.events.when import Range, parse_range
+from raftctl.commands.events.time_range import Range, parse_range
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.dispatcher import Dispatcher
 from raftnode.config.errors import NoLeaderError, RefusedError, Unreachable, UsageError
@@ -315,7 +315,7 @@ def test_a_stream_outlives_the_clusters_absence(
         return call_any(self, *arguments, **options)
 
     cli("kv put", "a b", "1")
-    monkeypatch.setattr("raftctl.commands.patience.PAUSE_S", 0.0)
+    monkeypatch.setattr("raftctl.commands.reconnect.PAUSE_S", 0.0)
     monkeypatch.setattr(Dispatcher, "call_any", call)
     got = cli(line)
     assert (got.code, len(got.out.splitlines())) == (6, 1)
@@ -338,7 +338,7 @@ def test_a_narrow_terminal_breaks_no_time(cluster: FakeCluster, cli: Cli, monkey
 
 def patch_waits(patch: pytest.MonkeyPatch) -> None:
     """Let `events tail -f` look for members often: a scripted node is silent where a real one answers in the end."""
-    patch.setattr("raftctl.commands.events.recorded.POLL_S", 0.1)
+    patch.setattr("raftctl.commands.events.commands.POLL_S", 0.1)
     patch.setattr("raftctl.commands.events.stream.GRACE_S", 0.1)
 
 
@@ -465,7 +465,7 @@ def tokyo(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
         def now(cls, tz: Any = None) -> Any:
             return now
 
-    monkeypatch.setattr("raftctl.commands.events.when.datetime", Clock)
+    monkeypatch.setattr("raftctl.commands.events.time_range.datetime", Clock)
     monkeypatch.setattr(time, "time", now.timestamp)
     yield
     monkeypatch.undo()

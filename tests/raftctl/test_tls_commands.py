@@ -18,12 +18,12 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.x509.oid import NameOID
 
-from raftctl.authority import certificates
-from raftctl.authority import pki as pki_module
-from raftctl.authority.pki import Pki
 from raftctl.commands.tls import status
 from raftctl.local.cluster_files import local_credentials
 from raftctl.output.report import Report
+from raftctl.pki import certificates
+from raftctl.pki import directory as pki_module
+from raftctl.pki.directory import Pki
 from raftctl.view.cluster_view import build_view
 from raftnode.client.errors import ConnectionDenied
 from raftnode.config.access_file import AccessList
@@ -370,7 +370,7 @@ def test_an_authority_that_has_ended_can_still_be_replaced(
     where = str(tmp_path / "pki")
     with monkeypatch.context() as then:
         clock = SimpleNamespace(datetime=Mock(now=lambda _: begin), timedelta=timedelta, UTC=UTC)
-        then.setattr("raftctl.authority.certificates.datetime", clock)
+        then.setattr("raftctl.pki.certificates.datetime", clock)
         then.setattr(pki_module, "time", Mock(time=begin.timestamp))
         assert cli("tls init --name demo --pki", where).code == 0
         assert cli("tls node n1 --days 3650 --pki", where).code == 0
@@ -445,7 +445,7 @@ def test_without_the_package_a_command_says_how_to_install_it(
     cli: Cli, pki: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """In three lines; the second command is one that can be pasted."""
-    for name in [name for name in sys.modules if name.startswith(("raftctl.authority.", "cryptography"))]:
+    for name in [name for name in sys.modules if name.startswith(("raftctl.pki.", "cryptography"))]:
         monkeypatch.delitem(sys.modules, name)
     monkeypatch.setitem(sys.modules, "cryptography", None)
     got = cli("tls node n1 --pki", str(pki))

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from raftctl.local.whole_file import whole_directory, whole_file
+from raftctl.local.atomic_write import whole_directory, whole_file
 from raftnode.config.errors import RefusedError, UsageError
 from tests.raftctl.conftest import Cli
 from tests.raftctl.data_dirs import make_data_dir

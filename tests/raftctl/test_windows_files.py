@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from raftctl.authority.pki import Pki
 from raftctl.local.contexts import load_contexts
 from raftctl.local.credentials import load_credentials
+from raftctl.pki.directory import Pki
 from raftnode.config.access_file import AccessList
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.errors import UsageError

@@ -1,0 +1,1 @@
+"""raftctl cluster: creates, checks and measures a cluster. Begin with init.py."""

@@ -7,8 +7,9 @@ from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import YES, require_yes
 from raftctl.cluster import Cluster
+from raftctl.commands.member.apply import effect_text, say_how_to_revoke, say_if_access_differs
 from raftctl.commands.member.catch_up import certificate_hint, change_when_caught_up
-from raftctl.commands.member.changes import (
+from raftctl.commands.member.operations import (
     change_of,
     hand_over,
     listen_lines,
@@ -16,16 +17,15 @@ from raftctl.commands.member.changes import (
     moving,
     removal_question,
     silent_members,
-    wait_for_heir,
     wait_for_move,
+    wait_for_new_leader,
 )
-from raftctl.commands.member.membership import effect_text, say_how_to_revoke, say_if_access_differs
 from raftctl.local.cluster_files import CLUSTER_FILE, data_dir_of, load_compared_file, local_credentials
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text
 from raftctl.view.cluster_view import DOWN, Member, View, find_one_member
+from raftctl.view.fetch import POLL_S, view_with_leader
 from raftctl.view.plan import Action, Step, by_member_name, plan_steps, wrong_names_and_ids
-from raftctl.view.take import POLL_S, view_with_leader
 from raftnode.config.advice import advise, raftctl
 from raftnode.config.cluster_file import ClusterFile, join_command
 from raftnode.config.errors import CommandError, RefusedError, UnknownOutcomeError, UsageError
@@ -276,7 +276,7 @@ def _take(ctx: CommandContext, cluster: Cluster, file: ClusterFile, view: View, 
     if step.action is Action.TRANSFER:
         assert view.leader is not None, "the view is the leader's"
         leader_id, term, _ = hand_over(cluster, view.leader, member.id)
-        wait_for_heir(ctx, cluster, leader_id, term, member.name)
+        wait_for_new_leader(ctx, cluster, leader_id, term, member.name)
     elif step.action is Action.UPDATE:
         _move(ctx, cluster, view, member, step.address)
     else:

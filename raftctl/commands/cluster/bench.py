@@ -20,7 +20,7 @@ from raftctl.commands.cluster.load import (
 from raftctl.commands.kv.store import CONSISTENCY, read
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_text, positive_duration
-from raftctl.view.take import view_with_leader
+from raftctl.view.fetch import view_with_leader
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.config.errors import CommandError, NotAllowedError
 from raftnode.config.interrupts import tell_if_interrupted

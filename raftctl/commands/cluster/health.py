@@ -9,7 +9,7 @@ from raftctl.diagnosis.diagnose import HEALTH, run_check
 from raftctl.diagnosis.gather import look
 from raftctl.output.report import Report
 from raftctl.view.cluster_view import HEALTHY
-from raftctl.view.take import take_view
+from raftctl.view.fetch import fetch_view
 from raftnode.config.advice import advise
 from raftnode.config.errors import ConditionFalse, NoLeaderError
 
@@ -36,7 +36,7 @@ def health(ctx: CommandContext, *, check: Annotated[bool, CHECK] = False) -> Non
     if check:
         run_check(ctx, look, HEALTH)
     with ctx.cluster() as cluster:
-        view = take_view(cluster)
+        view = fetch_view(cluster)
     data = {
         "health": view.health,
         "voters": view.voters,

@@ -10,9 +10,9 @@ from uuid import uuid4
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.commands.cluster.securing import issue_all, new_pki, save_context, turn_off
+from raftctl.commands.cluster.init_tls import issue_all, new_pki, save_context, turn_off
+from raftctl.local.atomic_write import PUBLIC, locked, whole_file
 from raftctl.local.cluster_files import load_cluster_file
-from raftctl.local.whole_file import PUBLIC, locked, whole_file
 from raftctl.output.report import Column, Report
 from raftnode.config import paths
 from raftnode.config.advice import advise
@@ -22,7 +22,7 @@ from raftnode.storage.format import format_node
 from raftnode.wire.address import is_loopback, parse_member_address, parse_node_name
 
 if TYPE_CHECKING:
-    from raftctl.authority.pki import Pki
+    from raftctl.pki.directory import Pki
 
 
 @command("cluster init")

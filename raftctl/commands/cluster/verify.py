@@ -4,11 +4,11 @@ from typing import Any, Final
 
 from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
-from raftctl.inspect.comparison import Difference
-from raftctl.inspect.verification import DIFFERS, EQUAL, UNCHECKED, Verification, verify_members
+from raftctl.offline.verification import DIFFERS, EQUAL, UNCHECKED, Verification, verify_members
 from raftctl.output.report import Column, Report, table_rows
 from raftctl.output.text import escape_text
 from raftctl.view.cluster_view import Member, View
+from raftctl.view.comparison import Difference
 from raftctl.view.problems import replaced_problems
 from raftnode.config.advice import advise, join, raftctl
 from raftnode.config.errors import ConditionFalse, NoLeaderError, Unreachable

@@ -1,0 +1,1 @@
+"""raftctl kv: reads, writes, watches, imports and exports keys. Begin with get.py and writes.py."""

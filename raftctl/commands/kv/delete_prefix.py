@@ -3,7 +3,7 @@
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import confirm, require_yes
 from raftctl.cluster import Cluster
-from raftctl.commands.kv.parts import count_keys
+from raftctl.commands.kv.paging import count_keys
 from raftctl.commands.kv.store import resolve_prefix, stopped_halfway
 from raftctl.commands.kv.values import decode_key, kv_result
 from raftctl.output.report import Report

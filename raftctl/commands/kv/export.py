@@ -9,11 +9,11 @@ from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
 from raftctl.commands.kv.export_file import ExportWriter, Item
 from raftctl.commands.kv.input_file import Copy
-from raftctl.commands.kv.parts import read_with_ttls
+from raftctl.commands.kv.paging import read_with_ttls
 from raftctl.commands.kv.store import resolve_prefix
 from raftctl.commands.kv.values import decode_key
 from raftctl.commands.snapshot.files import opened, read_snapshot, read_standard_input
-from raftctl.inspect.snapshot_contents import keys_needed, read_ttls, store_parts
+from raftctl.offline.snapshot_contents import keys_needed, read_ttls, store_parts
 from raftctl.output.text import escape_key
 from raftnode.client.deadline import Deadline
 from raftnode.config.advice import advise

@@ -17,7 +17,7 @@ from zlib import crc32
 import msgspec
 
 from raftctl.commands.kv.input_file import CHUNK_BYTES, InputFile
-from raftctl.inspect.data_dir import of_later_version
+from raftctl.offline.data_dir import of_later_version
 from raftctl.output.formats import json_text
 from raftctl.output.text import bytes_field
 from raftnode.config.advice import advise

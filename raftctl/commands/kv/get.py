@@ -47,7 +47,7 @@ def get(
     if revision is None:
         item, time = _present(ctx, key, consistency, hex_=hex_, with_time=shows_time)
     else:
-        from raftctl.commands.kv.earlier import earlier_write
+        from raftctl.commands.kv.revisions import earlier_write
 
         item = earlier_write(ctx, key, revision, consistency, hex_=hex_)
         time = _time_of(ctx, item) if shows_time else None

@@ -4,7 +4,7 @@ from typing import Annotated
 
 from raftctl.cli.command import Arg, command
 from raftctl.cli.context import CommandContext
-from raftctl.commands.kv.earlier import forgotten, in_the_log, key_history
+from raftctl.commands.kv.revisions import forgotten, in_the_log, key_history
 from raftctl.commands.kv.store import no_such_key
 from raftctl.commands.kv.values import HEX, ValueCells, change_record, key_record
 from raftctl.output.report import Column, Report

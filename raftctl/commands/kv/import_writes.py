@@ -21,7 +21,7 @@ from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
 from raftctl.commands.kv.export_file import Item
 from raftctl.commands.kv.import_selection import Selection
-from raftctl.commands.kv.parts import read_with_ttls
+from raftctl.commands.kv.paging import read_with_ttls
 from raftctl.commands.kv.pipeline import Pipeline
 from raftctl.commands.kv.store import evaluate, stopped_halfway
 from raftctl.commands.kv.values import kv_result

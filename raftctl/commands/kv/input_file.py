@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, Final
 
-from raftctl.inspect.altered import PACKINGS, compressed, unused
-from raftctl.local.whole_file import cannot_read, cannot_write
+from raftctl.local.atomic_write import cannot_read, cannot_write
+from raftctl.offline.corruption_hints import PACKINGS, compressed, unused
 from raftnode.config.errors import ConditionFalse, UsageError
 from raftnode.config.streams import write_all
 from raftnode.config.text import quote_path

@@ -5,7 +5,7 @@ from typing import Annotated, Any
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.commands.kv.parts import count_keys, read_parts
+from raftctl.commands.kv.paging import count_keys, read_parts
 from raftctl.commands.kv.store import CONSISTENCY, resolve_prefix, same_looking_key, similar_key
 from raftctl.commands.kv.values import HEX, ValueCells, decode_key, pair_record
 from raftctl.output.report import Column, Report, StreamedList

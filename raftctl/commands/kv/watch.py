@@ -13,11 +13,11 @@ from raftctl.commands.kv.store import read, resolve_prefix
 from raftctl.commands.kv.values import HEX, ValueCells, change_record, decode_key, kv_result
 from raftctl.commands.kv.watch_program import Program
 from raftctl.commands.kv.watch_state import StateFile
-from raftctl.commands.patience import Patience
 from raftctl.commands.programs import tell_systemd
+from raftctl.commands.reconnect import Reconnector
 from raftctl.output.output import note
 from raftctl.output.text import escape_key
-from raftctl.view.take import ROUND_S, take_view
+from raftctl.view.fetch import ROUND_S, fetch_view
 from raftnode.client.deadline import Deadline
 from raftnode.client.keys.reading import SILENCE_S, Gap
 from raftnode.client.watches.lag import LagMonitor
@@ -86,7 +86,7 @@ def watch(
         after, save = _begin(cluster, wanted, after, state)
         save(after)
         tell_systemd("READY=1", f"STATUS=watches '{escape_key(wanted)[:200]}'")
-        changes, patience = _Changes(ctx, cluster, wanted, latest=latest), Patience(ctx, cluster)
+        changes, patience = _Changes(ctx, cluster, wanted, latest=latest), Reconnector(ctx, cluster)
         end = changes.newest() if once else math.inf
         while after < end:
             page = changes.read(after) if once else patience.ask(partial(changes.wait, after), after=after)
@@ -123,7 +123,7 @@ def _begin(cluster: Cluster, prefix: bytes, after: int | None, state: str | None
     This fails if the endpoints are wrong. Only a cluster that has answered before is waited for.
     """
     if after is not None and state is None:
-        take_view(cluster, ROUND_S)
+        fetch_view(cluster, ROUND_S)
         return after, lambda _: None
     answer = cluster.call(Read(0, kv.encode(kv.List(prefix, limit=1, keys_only=True))))
     now = kv_result(answer.result, kv.ListResult).revision

@@ -11,7 +11,7 @@ from typing import BinaryIO, Final
 from raftctl.cli.context import CommandContext
 from raftctl.commands.lock.environment import KEY, TOKEN, environment_for, member_variables
 from raftctl.commands.programs import explained
-from raftctl.local.process_tree import LOOK_S, ProcessTree, check_program
+from raftctl.local.process_tree import CLOCK_POLL_S, ProcessTree, check_program
 from raftctl.output.output import note
 from raftctl.output.text import escape_key
 from raftnode.client.locks.lease import GRACE_S, now
@@ -60,7 +60,7 @@ class Program:
         with explained(self._words[0], exists=True), _as_standard_input(value):
             tree = ProcessTree(self._words, environment, kill_at=math.inf)
         with tree:
-            while (code := tree.wait(LOOK_S)) is None:
+            while (code := tree.wait(CLOCK_POLL_S)) is None:
                 pass
             tree.end(now() + GRACE_S)
         for number in sorted(tree.passed_on):

@@ -7,7 +7,7 @@ from typing import Annotated, Final
 import msgspec
 
 from raftctl.commands.kv.values import read_file
-from raftctl.local.whole_file import PUBLIC, is_special, whole_file
+from raftctl.local.atomic_write import PUBLIC, is_special, whole_file
 from raftctl.output.formats import json_text
 from raftctl.output.text import bytes_field, escape_key
 from raftnode.config.errors import ConflictError, UsageError

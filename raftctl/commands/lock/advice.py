@@ -4,7 +4,7 @@ from contextlib import suppress
 from typing import Final
 
 from raftctl.cluster import Cluster
-from raftctl.commands.kv.parts import read_with_ttls
+from raftctl.commands.kv.paging import read_with_ttls
 from raftctl.commands.kv.store import read
 from raftctl.output.text import escape_key
 from raftnode.client.deadline import Deadline
@@ -13,7 +13,7 @@ from raftnode.config.errors import CommandError, NoLeaderError, Unreachable
 from raftnode.wire import kv
 from raftnode.wire.slots import slot_keys
 
-LOOK_S: Final = 1.0
+EXPLANATION_S: Final = 1.0
 """How long to look for an explanation. If that fails, the message does without it."""
 
 
@@ -33,7 +33,7 @@ def permanence(cluster: Cluster, key: bytes) -> tuple[str, str] | None:
 
 def outage(cluster: Cluster, key: bytes) -> CommandError | None:
     """Return why this key cannot be read now, if there is no leader. The last known holder may then be out of date."""
-    cluster.deadline = Deadline(LOOK_S)
+    cluster.deadline = Deadline(EXPLANATION_S)
     try:
         read(cluster, kv.Get(key), kv.GetResult, "linearizable")
     except (NoLeaderError, Unreachable) as error:
@@ -49,7 +49,7 @@ def highest_slot(cluster: Cluster, key: bytes, slots_max: int) -> int:
 
 def _keys(cluster: Cluster, query: kv.List) -> dict[bytes, bool]:
     """Return the keys that a query finds, each with whether it expires."""
-    cluster.deadline = Deadline(LOOK_S)
+    cluster.deadline = Deadline(EXPLANATION_S)
     with suppress(CommandError):
         part, ttls_ms, _ = read_with_ttls(cluster, query, kv.ListResult)
         return {item.key: ttl_ms > 0 for item, ttl_ms in zip(part.items, ttls_ms, strict=True)}

@@ -1,0 +1,1 @@
+"""raftctl log: shows and compares the Raft log. Begin with entries.py."""

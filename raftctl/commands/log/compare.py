@@ -17,7 +17,7 @@ from typing import Annotated, Final, NamedTuple
 from raftctl.cli.command import Arg, command
 from raftctl.cli.context import CommandContext
 from raftctl.commands.log.source import LogSource, entry_row, from_first, log_sources
-from raftctl.inspect.log_entries import data_of, left_out, same_entry
+from raftctl.offline.log_entries import data_of, left_out, same_entry
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_text
 from raftnode.config.advice import advise, raftctl

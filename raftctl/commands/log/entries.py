@@ -36,10 +36,10 @@ from raftctl.commands.log.source import (
     log_source,
 )
 from raftctl.commands.log.table import entry_table
-from raftctl.commands.patience import LONG_POLL_S, Patience
-from raftctl.inspect.data_dir import DATA_DIR
-from raftctl.inspect.log_entries import data_of
-from raftctl.local.whole_file import FORCE, MODE, STANDARD_OUTPUT, Write, check_target, destination
+from raftctl.commands.reconnect import LONG_POLL_S, Reconnector
+from raftctl.local.atomic_write import FORCE, MODE, STANDARD_OUTPUT, Write, check_target, destination
+from raftctl.offline.data_dir import DATA_DIR
+from raftctl.offline.log_entries import data_of
 from raftctl.output.formats import json_text, with_schema
 from raftctl.output.report import Report, StreamedList
 from raftctl.output.text import escape_text
@@ -186,7 +186,7 @@ def tail(
         log = MemberLog(ctx, cluster, address_to_ask(cluster, node))
         if from_ is None:
             from_ = chosen.first_of_last(log.read, lines, *log.extent())
-        ask = Patience(ctx, cluster).ask if follow else _ask_once
+        ask = Reconnector(ctx, cluster).ask if follow else _ask_once
         shown = 0
         for record in _follow(log, from_, ask, follow=follow):
             if isinstance(record, dict):

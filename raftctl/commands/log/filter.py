@@ -7,7 +7,7 @@ from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.commands.kv.values import decode_key, key_record
 from raftctl.commands.log.source import discarded
-from raftctl.inspect.log_entries import KINDS, data_of
+from raftctl.offline.log_entries import KINDS, data_of
 from raftctl.output.text import key_shown_as
 from raftnode.config.errors import NotFound, UsageError
 from raftnode.config.values import WHOLE_MAX, parse_whole

@@ -9,13 +9,13 @@ from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.commands.log.source import NODE, LogSource, from_first, log_source
 from raftctl.diagnosis.healing import KEEP_RUNNING, advise_healing
-from raftctl.inspect.data_dir import DATA_DIR, members_record, of_later_version, open_log, storage_errors
-from raftctl.inspect.log_entries import Rate, Statistics, Tally, rates
 from raftctl.local.processes import locked_by
+from raftctl.offline.data_dir import DATA_DIR, members_record, of_later_version, open_log, storage_errors
+from raftctl.offline.log_entries import Rate, Statistics, Tally, rates
 from raftctl.output.report import Column, Report, list_report
 from raftctl.output.text import escape_text, format_bytes
 from raftctl.view.cluster_view import Member
-from raftctl.view.take import take_view
+from raftctl.view.fetch import fetch_view
 from raftnode.config.errors import ConditionFalse
 from raftnode.config.text import printable
 from raftnode.storage.inspect import DataDirReader
@@ -42,7 +42,7 @@ def info(ctx: CommandContext, *, data_dir: Annotated[str | None, DATA_DIR] = Non
         _show_directory(ctx, data_dir)
         return
     with ctx.cluster() as cluster:
-        view = take_view(cluster)
+        view = fetch_view(cluster)
     logs = [{"node": m.name, "id": m.id, "state": m.state} | _log_state(m) for m in view.members]
     ctx.output.emit(list_report("log.info", {"logs": logs}, "logs", "log.state", INFO_COLUMNS, name="node"))
 

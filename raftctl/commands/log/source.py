@@ -10,12 +10,12 @@ from raftctl.bundle.recording import Recording
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
-from raftctl.inspect.data_dir import OfflineLog, open_log
-from raftctl.inspect.log_entries import author, data_field, data_length
-from raftctl.local.whole_file import cannot_read
+from raftctl.local.atomic_write import cannot_read
+from raftctl.offline.data_dir import OfflineLog, open_log
+from raftctl.offline.log_entries import author, data_field, data_length
 from raftctl.output.report import Column
 from raftctl.view.cluster_view import Member, View, find_one_member
-from raftctl.view.take import ROUND_S, take_view
+from raftctl.view.fetch import ROUND_S, fetch_view
 from raftnode.client.deadline import Deadline
 from raftnode.config import data_files
 from raftnode.config.advice import advise, raftctl
@@ -122,7 +122,7 @@ def log_source(ctx: CommandContext, node: str | None, data_dir: str | None) -> I
             yield source
         return
     with ctx.cluster() as cluster:
-        view = take_view(cluster, ROUND_S)
+        view = fetch_view(cluster, ROUND_S)
         yield _online(ctx, cluster, view, _chosen(view, node), only=node is not None)
 
 
@@ -145,7 +145,7 @@ def log_sources(ctx: CommandContext, places: Sequence[str]) -> Iterator[list[Log
                 continue
             if cluster is None:
                 cluster = stack.enter_context(ctx.cluster())
-                view = take_view(cluster, ROUND_S)
+                view = fetch_view(cluster, ROUND_S)
             sources.append(_online(ctx, cluster, view, _named(view, place)))
         yield sources
 
@@ -184,7 +184,7 @@ def _bundled(ctx: CommandContext, file: str, node: str) -> Iterator[LogSource]:
     """Give the log of a node in a bundle."""
     recording = Recording(file)
     with Cluster(recording.endpoints, Deadline(ctx.timeout), recording=recording) as cluster:
-        view = take_view(cluster, ROUND_S)
+        view = fetch_view(cluster, ROUND_S)
         yield _online(ctx, cluster, view, find_one_member(view, node))
 
 
@@ -343,7 +343,7 @@ NODE: Final = Opt("--node", "Ask this member.", "MEMBER", default_text="the lead
 
 def address_to_ask(cluster: Cluster, node: str | None) -> str:
     """Return the address of the member to ask; "" for any node that answers, the leader first."""
-    view = take_view(cluster, ROUND_S)
+    view = fetch_view(cluster, ROUND_S)
     if node is not None:
         return find_one_member(view, node).address
     if view.leader is not None:

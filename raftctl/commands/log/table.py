@@ -8,7 +8,7 @@ from typing import Final
 from raftctl.cli.context import CommandContext
 from raftctl.commands.log.outcomes import APPLIED, UNKNOWN, RecentChanges, is_conditional, outcome
 from raftctl.commands.log.source import COLUMNS, LogSource, entry_row
-from raftctl.inspect.log_entries import OPERATIONS, left_out, operation
+from raftctl.offline.log_entries import OPERATIONS, left_out, operation
 from raftctl.output.output import Output, note_wrapped
 from raftctl.output.terminal import Row
 from raftctl.output.text import escape_key

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Final
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
-from raftctl.commands.member.membership import MemberChange
+from raftctl.commands.member.apply import MemberChange
 from raftctl.output.text import format_bytes
 from raftctl.view.cluster_view import Member, View
-from raftctl.view.take import POLL_S, as_leader_sees
+from raftctl.view.fetch import POLL_S, as_leader_sees
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.dispatcher import EXPLAIN_S
 from raftnode.client.dispatch.fanout import ask_all

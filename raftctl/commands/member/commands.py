@@ -6,16 +6,7 @@ from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import YES, require_yes
 from raftctl.cluster import Cluster
-from raftctl.commands.member.changes import (
-    KIND_AFTER,
-    MEMBER,
-    change_of,
-    evaluate_stop,
-    hand_over,
-    removal_question,
-    wait_for_heir,
-)
-from raftctl.commands.member.membership import (
+from raftctl.commands.member.apply import (
     ACCEPT,
     DRY_RUN,
     FORCE,
@@ -25,10 +16,19 @@ from raftctl.commands.member.membership import (
     say_how_to_revoke,
     wait_everywhere,
 )
+from raftctl.commands.member.operations import (
+    KIND_AFTER,
+    MEMBER,
+    change_of,
+    evaluate_stop,
+    hand_over,
+    removal_question,
+    wait_for_new_leader,
+)
 from raftctl.output.report import Column, Report, list_report, table_rows
 from raftctl.output.text import with_article
 from raftctl.view.cluster_view import FULL, Member, View, build_view, find_member, find_one_member
-from raftctl.view.take import ROUND_S, as_leader_sees, take_view, view_with_leader
+from raftctl.view.fetch import ROUND_S, as_leader_sees, fetch_view, view_with_leader
 from raftnode.config.advice import advise, raftctl
 from raftnode.config.errors import NotCaughtUpError, RefusedError
 from raftnode.config.text import printable
@@ -48,7 +48,7 @@ def list_members(ctx: CommandContext) -> None:
     Example: raftctl member list -o json
     """
     with ctx.cluster() as cluster:
-        view = take_view(cluster)
+        view = fetch_view(cluster)
     members = [m.record() for m in view.members]
     data = {"cluster": {"id": view.cluster_id, "name": view.name}, "joint": view.joint, "members": members}
     shown = [
@@ -205,7 +205,7 @@ def transfer(
             emit_change(ctx, "member.transfer", name, changed=changed, text=text, leader_id=leader_id, term=term)
             return
         if wait and changed:
-            seen = wait_for_heir(ctx, cluster, leader_id, term, name)
+            seen = wait_for_new_leader(ctx, cluster, leader_id, term, name)
             leader_id, term, name = seen.node_id, seen.term, seen.node_name
     if target is not None and leader_id != target.id:
         raise RefusedError(
@@ -310,7 +310,7 @@ def can_stop(ctx: CommandContext, member: Annotated[str, MEMBER]) -> None:
     Example: raftctl member can-stop n2 && echo "n2 can be stopped"
     """
     with ctx.cluster() as cluster:
-        view = take_view(cluster, ROUND_S)
+        view = fetch_view(cluster, ROUND_S)
         stop = evaluate_stop(view, find_one_member(view, member))
         if stop.votes and not stop.damage and view.leader is None:
             view = view_with_leader(cluster)

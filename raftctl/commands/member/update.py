@@ -6,7 +6,8 @@ from typing import Annotated, Any, Final
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.commands.member.changes import (
+from raftctl.commands.member.apply import DRY_RUN, WAIT
+from raftctl.commands.member.operations import (
     MEMBER,
     answers_at,
     listen_lines,
@@ -15,13 +16,12 @@ from raftctl.commands.member.changes import (
     moving,
     wait_for_move,
 )
-from raftctl.commands.member.membership import DRY_RUN, WAIT
-from raftctl.inspect.data_dir import members_record, storage_errors
 from raftctl.local.contexts import check_member_address
+from raftctl.offline.data_dir import members_record, storage_errors
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text
 from raftctl.view.cluster_view import find_one_member
-from raftctl.view.take import as_leader_sees
+from raftctl.view.fetch import as_leader_sees
 from raftnode.config.errors import NotFound, RefusedError
 from raftnode.storage.address_overrides import AddressOverride, current_address, read_moves, save_moves
 from raftnode.storage.data_dir import DataDir

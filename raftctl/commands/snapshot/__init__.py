@@ -1,0 +1,1 @@
+"""raftctl snapshot: saves, checks and restores snapshots. Begin with commands.py."""

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from raftctl.cluster import Cluster
 from raftctl.commands.snapshot.nodes import CannotGive, ask_member, view_with_time_left
 from raftctl.view.cluster_view import REJECTED, Member, View
-from raftctl.view.take import LEADER_S, ROUND_S, take_view
+from raftctl.view.fetch import LEADER_S, ROUND_S, fetch_view
 from raftnode.config.advice import advise
 from raftnode.config.errors import Unreachable
 from raftnode.wire.client import MemberState, SnapshotInfo, SnapshotTaken, TriggerSnapshot
@@ -67,7 +67,7 @@ def _majority_answers(view: View) -> bool:
 
 def view_after_election(cluster: Cluster) -> View:
     """Return the view. Without a leader, wait for one only if enough voters answer to elect it."""
-    view = take_view(cluster, ROUND_S)
+    view = fetch_view(cluster, ROUND_S)
     return view_with_time_left(cluster) if view.leader is None and _majority_answers(view) else view
 
 
@@ -104,7 +104,7 @@ def _await_applied(cluster: Cluster, member: Member, index: int) -> bool:
     patience = cluster.deadline.for_one_try(LEADER_S)
     now: Member | None = member
     while cluster.deadline.pause():
-        view = take_view(cluster, ROUND_S, at_least=ROUND_S)
+        view = fetch_view(cluster, ROUND_S, at_least=ROUND_S)
         now = next((m for m in view.members if m.id == member.id), None)
         # If the member is silent, the next request reports why.
         if now is not None and (now.applied_index is None or now.applied_index >= index):

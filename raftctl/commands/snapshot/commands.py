@@ -29,13 +29,13 @@ from raftctl.commands.snapshot.nodes import (
     snapshot_record,
     view_with_time_left,
 )
-from raftctl.inspect.data_dir import DATA_DIR, members_record
-from raftctl.inspect.snapshot_contents import Contents, Weight
+from raftctl.offline.data_dir import DATA_DIR, members_record
+from raftctl.offline.snapshot_contents import Contents, Weight
 from raftctl.output.progress import reported
 from raftctl.output.report import Column, Report, table_rows
 from raftctl.output.text import bytes_field, escape_key, escape_text, format_bytes
 from raftctl.view.cluster_view import Member, View
-from raftctl.view.take import ROUND_S, take_view
+from raftctl.view.fetch import ROUND_S, fetch_view
 from raftnode.config.advice import advise, raftctl
 from raftnode.config.errors import CommandError, UnknownOutcomeError, Unreachable, UsageError
 from raftnode.config.interrupts import tell_if_interrupted
@@ -54,7 +54,7 @@ def list_snapshots(
     Example: raftctl snapshot list -o wide
     """
     with ctx.cluster() as cluster:
-        view = take_view(cluster, ROUND_S)
+        view = fetch_view(cluster, ROUND_S)
         chosen = choose(view, node, all_=not node)
         asked = cluster.ask([m.address for m in chosen], ListSnapshots(0), cluster.deadline)
         reasons = {m.id: m.absence for m in view.members if m not in chosen}

@@ -17,10 +17,10 @@ from typing import Any, Final, NamedTuple
 
 from raftctl.cli.command import Arg
 from raftctl.cli.context import CommandContext
-from raftctl.inspect.altered import Passage, explained, name_alteration
-from raftctl.inspect.data_dir import chunks_of, damaged, of_later_version, storage_errors
-from raftctl.inspect.snapshot_contents import Contents, UnknownPartFormat, read_contents, read_level, read_machine
-from raftctl.local.whole_file import cannot_read
+from raftctl.local.atomic_write import cannot_read
+from raftctl.offline.corruption_hints import ByteStats, explained, name_alteration
+from raftctl.offline.data_dir import chunks_of, damaged, of_later_version, storage_errors
+from raftctl.offline.snapshot_contents import Contents, UnknownPartFormat, read_contents, read_level, read_machine
 from raftctl.output.progress import ProgressDisplay
 from raftctl.view.cluster_view import View
 from raftnode.config.advice import advise
@@ -126,7 +126,7 @@ def read_standard_input(
             "it is closed" if sys.stdin is None else "it is a terminal",
             "redirect it, or name a file",
         )
-    reader, digest, passage, stream = BlockReader(), hashlib.sha256(), Passage(), sys.stdin.buffer
+    reader, digest, passage, stream = BlockReader(), hashlib.sha256(), ByteStats(), sys.stdin.buffer
 
     def chunks() -> Iterator[bytes]:
         while data := stream.read(READ_BYTES):

@@ -13,12 +13,12 @@ from typing import Any, Final, TypeVar
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster, command_error
-from raftctl.inspect.data_dir import Rebuilt, rebuild
-from raftctl.local.whole_file import STANDARD_OUTPUT, Writer, destination
+from raftctl.local.atomic_write import STANDARD_OUTPUT, Writer, destination
+from raftctl.offline.data_dir import Rebuilt, rebuild
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_text, format_bytes
 from raftctl.view.cluster_view import REJECTED, Member, View, find_one_member
-from raftctl.view.take import LEADER_S, view_when_led
+from raftctl.view.fetch import LEADER_S, view_when_led
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.discovery import SILENT_S
 from raftnode.client.dispatch.fanout import Answers

@@ -21,19 +21,19 @@ from uuid import uuid4
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
-from raftctl.commands.cluster.securing import issue_all, new_pki
+from raftctl.commands.cluster.init_tls import issue_all, new_pki
 from raftctl.commands.snapshot.files import head_record, level_of, machine_of, opened, restore_node, sha256_of
-from raftctl.inspect.comparison import KeyPage, KeysFound, first_surplus, item_text, page_query, read_page
-from raftctl.inspect.snapshot_contents import keys_needed, read_ttls
+from raftctl.local.atomic_write import whole_file
 from raftctl.local.cluster_files import local_credentials
 from raftctl.local.credentials import load_credentials
 from raftctl.local.processes import Child, raftnode_command, start_node, wait_for_answers, wait_for_leader
-from raftctl.local.whole_file import whole_file
+from raftctl.offline.snapshot_contents import keys_needed, read_ttls
 from raftctl.output.progress import reported
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_key, escape_text
 from raftctl.view.cluster_view import View
-from raftctl.view.take import view_with_leader
+from raftctl.view.comparison import KeyPage, KeysFound, first_surplus, item_text, page_query, read_page
+from raftctl.view.fetch import view_with_leader
 from raftnode.client.deadline import Deadline
 from raftnode.config import data_files
 from raftnode.config.advice import advise

@@ -32,8 +32,7 @@ from raftctl.commands.snapshot.nodes import (
     save_offline,
     view_with_time_left,
 )
-from raftctl.inspect.data_dir import damaged
-from raftctl.local.whole_file import (
+from raftctl.local.atomic_write import (
     FORCE,
     MODE,
     STANDARD_OUTPUT,
@@ -43,11 +42,12 @@ from raftctl.local.whole_file import (
     is_special,
     refuse_terminal,
 )
+from raftctl.offline.data_dir import damaged
 from raftctl.output.progress import ProgressDisplay, reported
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text, format_bytes
 from raftctl.view.cluster_view import Member, View, find_one_member
-from raftctl.view.take import ROUND_S, take_view
+from raftctl.view.fetch import ROUND_S, fetch_view
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.discovery import SILENT_S
 from raftnode.config.advice import advise
@@ -249,7 +249,7 @@ def _view_after(ctx: CommandContext, cluster: Cluster) -> View | None:
     """
     cluster.deadline = Deadline(min(ctx.timeout, CONFIRM_S))
     try:
-        return take_view(cluster, ROUND_S)
+        return fetch_view(cluster, ROUND_S)
     except CommandError:
         return None
 

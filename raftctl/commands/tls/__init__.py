@@ -1,1 +1,1 @@
-"""raftctl tls: certificates, tokens and revocations."""
+"""raftctl tls: certificates, tokens and revocations. Begin with commands.py."""

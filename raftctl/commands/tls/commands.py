@@ -9,7 +9,6 @@ from contextlib import nullcontext, suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated, Final
 
-from raftctl.authority import CLIENT_DAYS, DAY_S, NODE_DAYS
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.commands.tls.issued import (
@@ -25,9 +24,10 @@ from raftctl.commands.tls.issued import (
     say_if_literal,
 )
 from raftctl.commands.tls.places import NodeMachine, NodeMachines, find_places, own_caller, own_cluster_file
+from raftctl.local.atomic_write import STANDARD_OUTPUT, destination
 from raftctl.local.cluster_files import CLUSTER_FILE
-from raftctl.local.whole_file import STANDARD_OUTPUT, destination
 from raftctl.output.report import Report
+from raftctl.pki import CLIENT_DAYS, DAY_S, NODE_DAYS
 from raftnode.client.deadline import Deadline
 from raftnode.config.access_file import Token, render_revoked, render_token
 from raftnode.config.advice import advise, raftctl
@@ -40,7 +40,7 @@ from raftnode.wire.identity import NODE, Caller, Identity, parse_serial
 from raftnode.wire.tls import Certificate
 
 if TYPE_CHECKING:
-    from raftctl.authority.pki import Pki
+    from raftctl.pki.directory import Pki
 
 
 @command("tls node", connects=True)
@@ -247,7 +247,7 @@ def _without_member(
     return [] if places is None or places.silent else [name for name in nodes if name not in places.found]
 
 
-LOOK_S: Final = 0.5
+TLS_POLL_S: Final = 0.5
 
 
 @command("tls revoke", connects=True, from_file=True, timeout=15.0)
@@ -357,7 +357,7 @@ def _look(ctx: CommandContext, authority: "Pki", file: ClusterFile | None, diges
     places = find_places(ctx, authority, file)
     if digest and (late := [name for name, place in places.found.items() if is_late(place)]) and ctx.timeout > 1:
         ctx.note(f"waiting up to {ctx.timeout:g} s for the new access.toml on {', '.join(late)}")
-    while digest and any(map(is_late, places.found.values())) and deadline.pause(LOOK_S):
+    while digest and any(map(is_late, places.found.values())) and deadline.pause(TLS_POLL_S):
         places = find_places(ctx, authority, file)
     return places
 

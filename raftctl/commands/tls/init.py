@@ -15,7 +15,7 @@ from raftnode.config.values import rfc3339
 from raftnode.wire.address import parse_node_name
 
 if TYPE_CHECKING:
-    from raftctl.authority.pki import Pki
+    from raftctl.pki.directory import Pki
 
 STEPS = ("trust", "sign", "forget")
 
@@ -87,7 +87,7 @@ def _cluster_name(ctx: CommandContext, cluster_file: str, name: str | None, auth
 
 def _rotate(ctx: CommandContext, authority: "Pki", step: str, *, dry_run: bool) -> None:
     # This import needs the package `cryptography`, which is there if the authority was found.
-    from raftctl.authority.pki import forget, sign, trust
+    from raftctl.pki.directory import forget, sign, trust
 
     authority.check_exists()
     option = authority.option

@@ -5,12 +5,12 @@ from collections.abc import Sequence
 from contextlib import nullcontext
 from typing import TYPE_CHECKING, Final
 
-from raftctl.authority import open_pki, open_pki_beside
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.commands.tls.places import find_places, own_cluster_file
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_key
+from raftctl.pki import open_pki, open_pki_beside
 from raftnode.config.advice import raftctl
 from raftnode.config.errors import RefusedError, UsageError
 from raftnode.config.text import quote
@@ -20,7 +20,7 @@ from raftnode.wire.identity import CLIENT, NODE, ROLES, Identity, Right, check_p
 from raftnode.wire.tls import Certificate
 
 if TYPE_CHECKING:
-    from raftctl.authority.pki import Pki
+    from raftctl.pki.directory import Pki
 
 DIRECTORY: Final = Opt(
     "--pki", "The directory of the authority.", "DIR", default_text="the directory pki beside the cluster file"

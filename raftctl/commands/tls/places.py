@@ -9,16 +9,16 @@ from typing import TYPE_CHECKING, Any
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
-from raftctl.inspect.rescue import HOST
 from raftctl.local.cluster_files import NOBODY, holder_of, is_of_this_machine, is_surely_here, load_cluster_file
-from raftctl.view.take import (
+from raftctl.recovery.rescue import HOST
+from raftctl.view.fetch import (
     ROUND_S,
     UNKNOWN_DIR,
     UNKNOWN_TLS_DIR,
     ask_details,
+    fetch_view,
     known_directories,
     known_tls_directories,
-    take_view,
 )
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.client.errors import ConnectionDenied
@@ -38,7 +38,7 @@ from raftnode.wire.identity import CLIENT, Caller, Right
 from raftnode.wire.tls import CredentialsError
 
 if TYPE_CHECKING:
-    from raftctl.authority.pki import Pki
+    from raftctl.pki.directory import Pki
 
 
 @dataclass(frozen=True)
@@ -252,7 +252,7 @@ def _refusing(asked: Answers[Any]) -> set[str]:
 
 def _ask(cluster: Cluster, pki: "Pki", file: ClusterFile | None) -> dict[str, NodeMachine]:
     """Return the places of the members, as far as they are known. Raises CommandError."""
-    view = take_view(cluster, ROUND_S)
+    view = fetch_view(cluster, ROUND_S)
     if view.name != pki.cluster:
         raise CommandError(
             "the nodes that answer belong to another cluster",

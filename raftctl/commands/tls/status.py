@@ -5,11 +5,11 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Annotated, Any
 
-from raftctl.authority import DAY_S, open_pki
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.commands.tls.issued import certificate_record, grants
 from raftctl.output.report import Column, Report
+from raftctl.pki import DAY_S, open_pki
 from raftctl.view.certificates import (
     access_problem,
     certificate_problems,
@@ -18,13 +18,13 @@ from raftctl.view.certificates import (
     reload_problems,
 )
 from raftctl.view.cluster_view import View
-from raftctl.view.take import take_view
+from raftctl.view.fetch import fetch_view
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import TlsStatus
 from raftnode.wire.counted import counted
 
 if TYPE_CHECKING:
-    from raftctl.authority.pki import Pki
+    from raftctl.pki.directory import Pki
 
 COLUMNS = (
     *map(Column, ("NAME", "MODE", "UNTIL", "LINKS", "CLIENTS", "PLAIN")),
@@ -64,7 +64,7 @@ def status(
             raise damage
         return
     with ctx.cluster() as cluster:
-        view, now = take_view(cluster), cluster.now
+        view, now = fetch_view(cluster), cluster.now
     present = present_access(ctx.authority)
     ctx.output.emit(nodes_report(view, present))
     statuses = [member.status for member in view.members if member.status is not None]

@@ -7,11 +7,11 @@ from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import FOLLOW
 from raftctl.cluster import Cluster
-from raftctl.commands.events.records import COLUMNS, NODE, TYPE, check_type, event_record, event_row, gap_record
+from raftctl.commands.events.format import COLUMNS, NODE, TYPE, check_type, event_record, event_row, gap_record
 from raftctl.commands.events.stream import EventStream, LostEvents, StreamedEvent, or_offline, read_range
 from raftctl.commands.events.table import EventTable
-from raftctl.commands.events.when import SINCE, UNTIL, chosen_range
-from raftctl.inspect.data_dir import DATA_DIR
+from raftctl.commands.events.time_range import SINCE, UNTIL, chosen_range
+from raftctl.offline.data_dir import DATA_DIR
 from raftctl.output.output import note, note_wrapped
 from raftctl.output.report import Report, StreamedList
 from raftnode.client.deadline import Deadline

@@ -20,7 +20,7 @@ AWAY: Final = (Unreachable, NoLeaderError, UnknownOutcomeError)
 T = TypeVar("T")
 
 
-class Patience:
+class Reconnector:
     """Asks for the next part of a stream, and waits as long as necessary if the cluster stops answering."""
 
     def __init__(self, ctx: CommandContext, cluster: Cluster) -> None:

@@ -8,10 +8,10 @@ from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
 from raftctl.cluster import Cluster
-from raftctl.inspect.comparison import Comparison, Difference, Side
 from raftctl.output.progress import ProgressReporter
 from raftctl.view.cluster_view import FOREIGN, Member, View
-from raftctl.view.take import POLL_S, view_with_leader
+from raftctl.view.comparison import Comparison, Difference, Side
+from raftctl.view.fetch import POLL_S, view_with_leader
 from raftnode.config.advice import raftctl
 from raftnode.wire.client import MemberState, NodeStatus
 from raftnode.wire.counted import counted

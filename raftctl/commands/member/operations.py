@@ -6,11 +6,11 @@ from typing import Any, Final, NamedTuple
 from raftctl.cli.command import Arg
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
+from raftctl.commands.member.apply import ALL_CHECKS, Checks, MemberChange, wait_everywhere
 from raftctl.commands.member.catch_up import check_stranger
-from raftctl.commands.member.membership import ALL_CHECKS, Checks, MemberChange, wait_everywhere
 from raftctl.output.text import with_article
 from raftctl.view.cluster_view import DOWN, Member, View, build_view
-from raftctl.view.take import LEADER_S, POLL_S, as_leader_sees
+from raftctl.view.fetch import LEADER_S, POLL_S, as_leader_sees
 from raftnode.config.advice import advise
 from raftnode.config.errors import CommandError, NoLeaderError, RefusedError, UnknownOutcomeError
 from raftnode.config.interrupts import tell_if_interrupted
@@ -70,7 +70,7 @@ def removal_question(view: View, member: Member) -> str:
     return f"remove {member.name} (id {member.id}, {member.role}) from cluster {view.name}"
 
 
-LOOK: Final = advise("see who leads", "status")
+CHECK_LEADER: Final = advise("see who leads", "status")
 
 
 def hand_over(cluster: Cluster, before: NodeStatus, target: int, *, dry_run: bool = False) -> tuple[int, int, bool]:
@@ -79,7 +79,7 @@ def hand_over(cluster: Cluster, before: NodeStatus, target: int, *, dry_run: boo
     Return the new leader's id, the term, and whether the leader changed.
     """
     left = "nothing was changed" if dry_run else "the leadership may have moved, or may still"
-    with tell_if_interrupted(lambda: (f"interrupted: {left}", f"{before.node_name} led before", LOOK)):
+    with tell_if_interrupted(lambda: (f"interrupted: {left}", f"{before.node_name} led before", CHECK_LEADER)):
         try:
             answer = cluster.call_leader(TransferLeadership(0, target, dry_run), LEADER_S)
         except UnknownOutcomeError as error:
@@ -87,7 +87,7 @@ def hand_over(cluster: Cluster, before: NodeStatus, target: int, *, dry_run: boo
         return answer.leader_id, answer.term, answer.changed
 
 
-def wait_for_heir(ctx: CommandContext, cluster: Cluster, leader_id: int, term: int, name: str) -> NodeStatus:
+def wait_for_new_leader(ctx: CommandContext, cluster: Cluster, leader_id: int, term: int, name: str) -> NodeStatus:
     """Wait until every member that answers follows the new leader, `name`, or a later one. Return that leader."""
     what = f"the transfer of leadership to {name}"
     seen = wait_everywhere(ctx, cluster, lambda s: s.term > term or s.leader_id == leader_id, what).leader
@@ -114,7 +114,7 @@ def _successor(cluster: Cluster, before: NodeStatus, lost: UnknownOutcomeError) 
         if leader is not None and leader.term > before.term:
             return leader.node_id, leader.term
     raise UnknownOutcomeError(
-        "the leadership may have moved, or may still", f"last known: {known}; {lost.why}", LOOK
+        "the leadership may have moved, or may still", f"last known: {known}; {lost.why}", CHECK_LEADER
     ) from lost
 
 

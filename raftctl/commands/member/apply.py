@@ -13,7 +13,7 @@ from raftctl.cluster import Cluster
 from raftctl.output.report import Report
 from raftctl.view.certificates import access_problem, present_access
 from raftctl.view.cluster_view import View, build_view, view_of
-from raftctl.view.take import LEADER_S, POLL_S, ROUND_S, as_leader_sees
+from raftctl.view.fetch import LEADER_S, POLL_S, ROUND_S, as_leader_sees
 from raftnode.client.deadline import Deadline
 from raftnode.config.advice import advise, raftctl
 from raftnode.config.errors import (
@@ -37,7 +37,7 @@ ACCEPT: Final = Opt(
     "cluster's name. The command asks first on a terminal; without a terminal it needs --yes.",
     "NAME",
 )
-LOOK: Final = advise("see who is a member", "member list") + "; repeating the command is safe"
+CHECK_MEMBERS: Final = advise("see who is a member", "member list") + "; repeating the command is safe"
 FOLLOW: Final = advise("follow it", "status --watch")
 
 
@@ -114,7 +114,11 @@ class MemberChange(NamedTuple):
         lost: UnknownOutcomeError | None = None
 
         def left() -> tuple[str, str, str]:
-            return f"interrupted: {self.what} may have been made, or may still be", "the leader was asked for it", LOOK
+            return (
+                f"interrupted: {self.what} may have been made, or may still be",
+                "the leader was asked for it",
+                CHECK_MEMBERS,
+            )
 
         with tell_if_interrupted(left):
             while True:
@@ -137,7 +141,7 @@ class MemberChange(NamedTuple):
     def fail_unknown(self, lost: UnknownOutcomeError) -> NoReturn:
         """Raise UnknownOutcomeError: time ran out after an answer was `lost`."""
         raise UnknownOutcomeError(
-            f"{self.what} may have been made, or may still be", f"last known: {lost.why}", LOOK
+            f"{self.what} may have been made, or may still be", f"last known: {lost.why}", CHECK_MEMBERS
         ) from lost
 
     def emit(self, changed: bool, text: str, **more: Any) -> None:

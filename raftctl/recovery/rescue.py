@@ -7,9 +7,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from raftctl.inspect.dated_id import INDEXES_PER_S, dated_id
-from raftctl.inspect.survivors import DAMAGED, Survivor, voters_of
 from raftctl.local.contexts import config_path, load_contexts
+from raftctl.recovery.dated_id import INDEXES_PER_S, dated_id
+from raftctl.recovery.survivors import DAMAGED, Survivor, voters_of
 from raftnode.config import data_files
 from raftnode.config.access_file import ACCESS_FILE
 from raftnode.config.cluster_file import ClusterNode, render

@@ -26,13 +26,13 @@ from raftctl.diagnosis.findings import (
     find_large_files,
 )
 from raftctl.diagnosis.members import member_findings
-from raftctl.inspect.node_directory import NodeDirectory, NodeProcess, read_settings
-from raftctl.inspect.survivors import voters_of
 from raftctl.local.cluster_files import is_of_this_machine
 from raftctl.local.credentials import load_credentials
+from raftctl.offline.node_directory import NodeDirectory, NodeProcess, read_settings
+from raftctl.recovery.survivors import voters_of
 from raftctl.view.cluster_view import build_view
+from raftctl.view.fetch import NodeReport
 from raftctl.view.problems import COPIED, COPY_ADVICE, HEARD_MS, describe_copies, hosts_of
-from raftctl.view.take import Described
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import ask_all
 from raftnode.config import data_files
@@ -498,7 +498,7 @@ def _seen_by_leader(
 def _own_findings(directory: NodeDirectory, status: NodeStatus, details: NodeDetails) -> Iterator[Finding]:
     """Give the findings about a node's machine and settings that the doctor also has for a whole cluster."""
     view = build_view([status])
-    facts = Facts(time.time(), view, {status.node_name: Described(details)}, machine=details.machine)
+    facts = Facts(time.time(), view, {status.node_name: NodeReport(details)}, machine=details.machine)
     yield from nodes.find_slow_disks(facts)
     yield from settings.find_long_times(facts)
     if not directory.settings_problem:

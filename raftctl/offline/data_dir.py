@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any, Final, TypeVar
 
 from raftctl.cli.command import Opt
-from raftctl.inspect.log_entries import call_of
+from raftctl.offline.log_entries import call_of
 from raftnode import __version__
 from raftnode.config.advice import advise
 from raftnode.config.errors import CommandError, ConditionFalse, NotFound, RefusedError, UsageError

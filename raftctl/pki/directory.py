@@ -21,10 +21,10 @@ from functools import cached_property
 from pathlib import Path
 from typing import Final
 
-from raftctl.authority import certificates
-from raftctl.authority.certificates import Signer
+from raftctl.local.atomic_write import Write, locked, whole_directory, whole_file
 from raftctl.local.credentials import TOKEN_FILE
-from raftctl.local.whole_file import Write, locked, whole_directory, whole_file
+from raftctl.pki import certificates
+from raftctl.pki.certificates import Signer
 from raftnode.config import paths
 from raftnode.config.access_file import ACCESS_FILE, AccessList
 from raftnode.config.advice import advise, raftctl

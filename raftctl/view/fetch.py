@@ -20,7 +20,7 @@ from raftnode.wire.details import NodeDetails, decode_details
 from raftnode.wire.frame import FrameError
 
 
-class Described(NamedTuple):
+class NodeReport(NamedTuple):
     """A node's details, and its clock compared with ours."""
 
     details: NodeDetails
@@ -51,7 +51,7 @@ def clocks_ahead(cluster: Cluster, addresses: Mapping[int, str]) -> dict[int, fl
     return ahead_by_id({node: found[address] for node, address in addresses.items() if address in found})
 
 
-def ahead_by_id(nodes: Mapping[int, Described]) -> dict[int, float]:
+def ahead_by_id(nodes: Mapping[int, NodeReport]) -> dict[int, float]:
     """Return how many seconds each node's clock is ahead of this machine's, by node id.
 
     Two nodes have no majority, so this machine's clock is then the third, with the id HERE.
@@ -66,7 +66,7 @@ AHEAD_S_MAX: Final = 1e9
 
 def ask_details(
     cluster: Cluster, addresses: Iterable[str], deadline: Deadline, *, any_cluster: bool = False
-) -> tuple[dict[str, Described], dict[str, str], Failed | None]:
+) -> tuple[dict[str, NodeReport], dict[str, str], Failed | None]:
     """Return the nodes' details by address, the reasons for missing ones, and a denial if there was one."""
     sent: dict[str, float] = {}
     arrived: dict[str, float] = {}
@@ -86,7 +86,7 @@ def ask_details(
     failures = dict.fromkeys(wanted, "no answer in time")
     failures |= {address: failure.message for address, failure in asked.failed.items()}
     failures |= asked.reasons
-    found: dict[str, Described] = {}
+    found: dict[str, NodeReport] = {}
     for address, answer in asked.answers.items():
         try:
             details = decode_details(answer.details)
@@ -94,12 +94,12 @@ def ask_details(
             failures[address] = str(error)
             continue
         if cluster.is_recorded:
-            found[address] = Described(details)
+            found[address] = NodeReport(details)
             del failures[address]
             continue
         begun, ended = sent.get(address, arrived[address]), arrived[address]
         ahead = details.clock_ms / 1000 - (begun + ended) / 2 if details.clock_ms else 0.0
-        found[address] = Described(details, max(-AHEAD_S_MAX, min(ahead, AHEAD_S_MAX)), (ended - begun) / 2)
+        found[address] = NodeReport(details, max(-AHEAD_S_MAX, min(ahead, AHEAD_S_MAX)), (ended - begun) / 2)
         del failures[address]
     return found, failures, asked.not_allowed
 
@@ -128,7 +128,7 @@ LEADER_S: Final = 5.0
 """How long to wait for a cluster to elect a leader, as in other commands."""
 
 
-def take_view(cluster: Cluster, patience: float | None = None, *, at_least: float = 0.0) -> View:
+def fetch_view(cluster: Cluster, patience: float | None = None, *, at_least: float = 0.0) -> View:
     """Ask every node and return the cluster's view. Raises Unreachable if none answers in `patience` seconds."""
     return view_of(*cluster.statuses(patience, at_least=at_least), cluster.now)
 
@@ -139,12 +139,12 @@ def view_when_led(cluster: Cluster) -> View:
     Raises Unreachable if no node answers at the start, or in the end.
     """
     patience = cluster.deadline.capped(LEADER_S)
-    view = take_view(cluster, ROUND_S)
+    view = fetch_view(cluster, ROUND_S)
     silence: Unreachable | None = None
     while view.leader is None and patience.pause(POLL_S):
         try:
             # The last round gets some time too. Otherwise the nodes would seem silent.
-            view, silence = take_view(cluster, ROUND_S, at_least=EXPLAIN_S), None
+            view, silence = fetch_view(cluster, ROUND_S, at_least=EXPLAIN_S), None
         except Unreachable as error:
             silence = error
     if silence is not None:

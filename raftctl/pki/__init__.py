@@ -8,7 +8,7 @@ from raftnode.config.errors import UsageError
 from raftnode.config.text import quote
 
 if TYPE_CHECKING:
-    from raftctl.authority.pki import Pki
+    from raftctl.pki.directory import Pki
 
 NODE_DAYS: Final = 365
 CLIENT_DAYS: Final = 90
@@ -24,7 +24,7 @@ def open_pki_beside(cluster_file: str) -> "Pki":
 def open_pki(directory: str) -> "Pki":
     """Return the pki directory, which need not exist yet. Raises UsageError without the package `cryptography`."""
     try:
-        from raftctl.authority.pki import Pki
+        from raftctl.pki.directory import Pki
     except ModuleNotFoundError as error:
         if (error.name or "").partition(".")[0] != "cryptography":
             raise

@@ -5,10 +5,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from raftctl.inspect.data_dir import storage_errors
-from raftctl.inspect.survivors import UNUSABLE, Survivor, read_survivor
 from raftctl.local.cluster_files import explain_missing_data
 from raftctl.local.processes import lock_held, locked_by
+from raftctl.offline.data_dir import storage_errors
+from raftctl.recovery.survivors import UNUSABLE, Survivor, read_survivor
 from raftnode.config import data_files
 from raftnode.config.access_file import ACCESS_FILE, AccessList
 from raftnode.config.errors import CommandError, ConflictError, UsageError

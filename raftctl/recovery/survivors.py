@@ -9,8 +9,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, NamedTuple
 
-from raftctl.inspect.data_dir import chunks_of, members_record, read_again
-from raftctl.inspect.snapshot_contents import read_ttls
+from raftctl.offline.data_dir import chunks_of, members_record, read_again
+from raftctl.offline.snapshot_contents import read_ttls
 from raftnode.config.errors import UsageError, permission_denied
 from raftnode.storage.data_dir import origin_of, read_instances
 from raftnode.storage.inspect import DataDirError, DataDirReader, StorageError

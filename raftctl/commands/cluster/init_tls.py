@@ -4,10 +4,10 @@ import os
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from raftctl.authority import CLIENT_DAYS, NODE_DAYS, open_pki_beside
 from raftctl.cli.context import CommandContext
+from raftctl.local.atomic_write import whole_file
 from raftctl.local.contexts import EndpointSource, changing_contexts, config_path
-from raftctl.local.whole_file import whole_file
+from raftctl.pki import CLIENT_DAYS, NODE_DAYS, open_pki_beside
 from raftnode.config import data_files
 from raftnode.config.advice import advise, raftctl
 from raftnode.config.cluster_file import ClusterFile
@@ -17,7 +17,7 @@ from raftnode.config.settings import template
 from raftnode.wire.identity import CLIENT, NODE, Identity
 
 if TYPE_CHECKING:
-    from raftctl.authority.pki import Pki
+    from raftctl.pki.directory import Pki
 
 ADMIN: Final = "admin"
 

@@ -31,7 +31,7 @@ PACKINGS: Final = (
 )
 
 
-class Passage:
+class ByteStats:
     """Examines a file's bytes as they are read, to detect an alteration of the whole file."""
 
     def __init__(self) -> None:
@@ -71,7 +71,7 @@ def name_alteration(path: str, lacks_bytes: Callable[[], bool] = lambda: False) 
         # A device such as /dev/zero has no end.
         if error.code != "E_DAMAGED" or not os.path.isfile(path):
             raise
-        passage = Passage()
+        passage = ByteStats()
         with open(path, "rb") as file:
             while data := file.read(READ_BYTES):
                 passage.feed(data)
@@ -84,7 +84,7 @@ def name_alteration(path: str, lacks_bytes: Callable[[], bool] = lambda: False) 
 
 
 def explained(
-    error: ConditionFalse, path: str, passage: Passage, lacks_bytes: Callable[[], bool] = lambda: False
+    error: ConditionFalse, path: str, passage: ByteStats, lacks_bytes: Callable[[], bool] = lambda: False
 ) -> ConditionFalse | None:
     """Return the error with the cause, if it is known. `path` is empty for standard input."""
     if passage.packing is not None:
