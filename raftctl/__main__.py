@@ -15,7 +15,7 @@ def main() -> None:
         start()
     except KeyboardInterrupt:
         # Interrupted while modules were loaded, or a second time.
-        from raftnode.config.interrupts import die_by_sigint
+        from raftnode.cli_common.interrupts import die_by_sigint
 
         try:
             os.write(2, b"interrupted\n")

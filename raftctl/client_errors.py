@@ -4,11 +4,9 @@ from collections.abc import Mapping
 from typing import Final
 
 from raftnode import __version__
-from raftnode.client import errors as client
-from raftnode.client.dispatch.fanout import Answers
-from raftnode.config.advice import advise, raftctl
-from raftnode.config.denials import connection_denied
-from raftnode.config.errors import (
+from raftnode.cli_common.advice import advise, raftctl
+from raftnode.cli_common.denials import connection_denied
+from raftnode.cli_common.errors import (
     CommandError,
     ConflictError,
     InternalError,
@@ -21,6 +19,8 @@ from raftnode.config.errors import (
     Unreachable,
     UsageError,
 )
+from raftnode.client import errors as client
+from raftnode.client.dispatch.fanout import Answers
 from raftnode.wire import legacy
 from raftnode.wire.client import ErrorCode
 from raftnode.wire.codes import Refusal

@@ -7,13 +7,13 @@ from collections.abc import Callable, Coroutine, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from raftctl.output.output import note
+from raftnode.cli_common.errors import CommandError
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.blocking import BlockingNetwork, pause, run
 from raftnode.client.dispatch.dispatcher import Applied, Dispatcher
 from raftnode.client.dispatch.fanout import Answers, Round
 from raftnode.client.errors import ClientError, NoNodeAnswers
-from raftnode.config.errors import CommandError
 from raftnode.wire.client import GetStatus, NodeStatus, Request, StatusResult
 
 if TYPE_CHECKING:

@@ -24,7 +24,7 @@ from raftctl.cli.parser import (
     with_values_last,
 )
 from raftctl.output.output import note
-from raftnode.config.errors import (
+from raftnode.cli_common.errors import (
     EXIT_INTERRUPTED,
     EXIT_LOCK_LOST,
     EXIT_OK,
@@ -36,10 +36,10 @@ from raftnode.config.errors import (
     UsageError,
     settle_code,
 )
-from raftnode.config.interrupts import die_by_sigint, is_by_sigint
-from raftnode.config.journal import at_level
-from raftnode.config.streams import ReaderGone, closed_output, open_standard_streams, use_utf8
-from raftnode.config.text import quote
+from raftnode.cli_common.interrupts import die_by_sigint, is_by_sigint
+from raftnode.cli_common.journal import at_level
+from raftnode.cli_common.streams import ReaderGone, closed_output, open_standard_streams, use_utf8
+from raftnode.cli_common.text import quote
 
 
 def main() -> None:

@@ -8,7 +8,7 @@ def main() -> None:
     try:
         _start()
     except (KeyboardInterrupt, SystemExit) as end:
-        from raftnode.config.interrupts import die_by_sigint, is_by_sigint
+        from raftnode.cli_common.interrupts import die_by_sigint, is_by_sigint
 
         if is_by_sigint(end):
             die_by_sigint()

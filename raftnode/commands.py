@@ -11,14 +11,14 @@ import typer
 from typer.exceptions import TyperException
 
 import raftnode
+from raftnode.cli_common.errors import EXIT_INTERRUPTED, CommandError, UsageError
+from raftnode.cli_common.journal import at_level
+from raftnode.cli_common.text import printable, quote
 from raftnode.config import data_files
 from raftnode.config.access_file import ACCESS_FILE, AccessList
 from raftnode.config.cluster_file import ClusterFile
-from raftnode.config.errors import EXIT_INTERRUPTED, CommandError, UsageError
-from raftnode.config.journal import at_level
 from raftnode.config.paths import exists
 from raftnode.config.settings import SETTINGS, NodeSettings, SettingsError, read_values
-from raftnode.config.text import printable, quote
 from raftnode.config.tls_path import recorded_tls_dir, tls_dir_of
 from raftnode.config.values import parse_positive_duration
 from raftnode.storage.data_dir import read_identity

@@ -4,9 +4,9 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from raftnode.config.errors import EXIT_INTERRUPTED, EXIT_OK, CommandError, access_error, settle_code
-from raftnode.config.journal import at_level
-from raftnode.config.streams import ReaderGone, closed_output, open_standard_streams, use_utf8
+from raftnode.cli_common.errors import EXIT_INTERRUPTED, EXIT_OK, CommandError, access_error, settle_code
+from raftnode.cli_common.journal import at_level
+from raftnode.cli_common.streams import ReaderGone, closed_output, open_standard_streams, use_utf8
 from raftnode.wire.files import expand_home
 
 

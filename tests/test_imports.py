@@ -92,7 +92,11 @@ RULES = (
         for name in ("constants", "outside", "process", "reads", "source", "states", "surroundings", "trials")
     ),
     # Real nodes, for tests of services and of this project.
-    Rule("raftnode.testing.nodes", _own("client", "config", "storage", "wire"), forbidden=EVENT_LOOP | {"threading"}),
+    Rule(
+        "raftnode.testing.nodes",
+        _own("client", "cli_common", "config", "storage", "wire"),
+        forbidden=EVENT_LOOP | {"threading"},
+    ),
     Rule("raftnode.testing.proxy", _own("wire"), forbidden=frozenset({"threading"})),
     Rule("raftnode.testing.cluster", _own("testing", "client"), forbidden=EVENT_LOOP | {"threading"}),
     Rule("raftnode.testing.pytest", _own("testing", "client"), forbidden=EVENT_LOOP | {"threading"}),
@@ -104,9 +108,12 @@ RULES = (
     Rule("raftnode.wire.tls", _own("wire"), forbidden=OUTSIDE_WORLD - {"datetime", "os", "pathlib", "ssl", "sys"}),
     Rule("raftnode.machine", _own("machine", "wire", "core"), forbidden=OUTSIDE_WORLD | CLOCK_AND_DICE),
     Rule(
-        "raftnode.storage", _own("storage", "config", "core"), forbidden=EVENT_LOOP | {"random", "socket", "threading"}
+        "raftnode.storage",
+        _own("storage", "cli_common", "config", "core"),
+        forbidden=EVENT_LOOP | {"random", "socket", "threading"},
     ),
-    Rule("raftnode.config", _own("config", "wire", "core"), forbidden=EVENT_LOOP),
+    Rule("raftnode.config", _own("cli_common", "config", "wire", "core"), forbidden=EVENT_LOOP),
+    Rule("raftnode.cli_common", _own("cli_common", "wire", "core"), forbidden=EVENT_LOOP),
     Rule("raftnode.client", _own("client", "wire", "core"), forbidden=EVENT_LOOP),
     Rule("raftnode.client.async_client", _own("client", "wire", "core")),
     Rule("raftnode.client.connections.async_dialer", _own("client")),
@@ -119,29 +126,29 @@ RULES = (
     # The simulation runs these with a clock, a network and a disk of its own.
     Rule(
         "raftnode.replica",
-        _own("replica", "config", "machine", "storage", "wire", "core"),
+        _own("replica", "cli_common", "config", "machine", "storage", "wire", "core"),
         forbidden=EVENT_LOOP | {"os", "pathlib", "select", "selectors", "socket", "ssl", "threading", "time"},
     ),
     Rule(
         "raftnode.daemon",
-        _own("daemon", "client", "replica", "config", "machine", "metrics", "storage", "wire", "core"),
+        _own("daemon", "client", "replica", "cli_common", "config", "machine", "metrics", "storage", "wire", "core"),
     ),
     Rule(
         "raftnode.embedded",
-        _own("embedded", "daemon", "client", "replica", "config", "machine", "storage", "wire", "core"),
+        _own("embedded", "daemon", "client", "replica", "cli_common", "config", "machine", "storage", "wire", "core"),
     ),
-    Rule("raftnode.__main__", _own("main", "daemon", "config")),
-    Rule("raftnode.main", _own("commands", "daemon", "config", "wire")),
-    Rule("raftnode.commands", _own("daemon", "config", "storage", "wire", "core")),
+    Rule("raftnode.__main__", _own("main", "daemon", "cli_common", "config")),
+    Rule("raftnode.main", _own("commands", "daemon", "cli_common", "config", "wire")),
+    Rule("raftnode.commands", _own("daemon", "cli_common", "config", "storage", "wire", "core")),
     Rule(
         "raftctl",
-        _own("wire", "config", "client", "storage", "machine", "metrics") | {"raftctl"},
+        _own("wire", "cli_common", "config", "client", "storage", "machine", "metrics") | {"raftctl"},
         forbidden=EVENT_LOOP | {"cryptography"},
     ),
     # It says why a node would not start, in the node's own words.
     Rule(
         "raftctl.offline.node_directory",
-        _own("wire", "config", "storage") | {"raftctl"},
+        _own("wire", "cli_common", "config", "storage") | {"raftctl"},
         lazily=_own("daemon"),
         forbidden=EVENT_LOOP | {"cryptography"},
     ),

@@ -29,9 +29,9 @@ from raftctl.bundle.format import (
 )
 from raftctl.local.atomic_write import Write, cannot_read
 from raftctl.offline.corruption_hints import ByteStats, compressed, copied_as_text, unused
-from raftnode.config.advice import advise
-from raftnode.config.errors import ConditionFalse
-from raftnode.config.text import quote_path
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import ConditionFalse
+from raftnode.cli_common.text import quote_path
 
 FIRST_YEAR: Final = 1980
 LAST_YEAR: Final = 2107

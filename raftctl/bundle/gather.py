@@ -32,8 +32,8 @@ from raftctl.bundle.format import (
 )
 from raftctl.cluster import Cluster
 from raftctl.offline.log_entries import EntryWithoutData, Statistics, operation_of
+from raftnode.cli_common.text import printable
 from raftnode.client.deadline import Deadline
-from raftnode.config.text import printable
 from raftnode.wire.client import (
     EventRecord,
     GetDetails,

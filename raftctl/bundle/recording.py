@@ -29,14 +29,14 @@ from raftctl.bundle.format import (
     log_entry,
     node_file,
 )
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import NotFound
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.connections.long_poll import LongPoll
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.blocking import BlockingNetwork
 from raftnode.client.dispatch.fanout import Answers, Round
 from raftnode.client.errors import ConnectionFailed, NoNodeAnswers
-from raftnode.config.advice import advise
-from raftnode.config.errors import NotFound
 from raftnode.wire import client as wire
 from raftnode.wire.client import ErrorCode, EventRecord, Failed, LogEntryView, Request
 from raftnode.wire.details import NodeDetails, encode_details

@@ -17,7 +17,7 @@ from functools import cached_property
 from typing import Any, Final, NamedTuple, get_args, get_origin
 
 from raftctl.output.text import duration
-from raftnode.config.errors import UsageError
+from raftnode.cli_common.errors import UsageError
 from raftnode.config.values import WHOLE_MAX, parse_whole
 from raftnode.wire.files import expand_home
 

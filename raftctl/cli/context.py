@@ -26,9 +26,9 @@ from raftctl.local.contexts import (
     missing_config,
 )
 from raftctl.output.output import Output, note, wipe_progress
-from raftnode.config.advice import Advice, Arguments, advise, raftctl, render
-from raftnode.config.errors import CommandError, UsageError, access_error
-from raftnode.config.text import quote
+from raftnode.cli_common.advice import Advice, Arguments, advise, raftctl, render
+from raftnode.cli_common.errors import CommandError, UsageError, access_error
+from raftnode.cli_common.text import quote
 from raftnode.config.values import format_duration
 
 if TYPE_CHECKING:

@@ -16,7 +16,7 @@ import raftnode
 from raftctl.cli import registry
 from raftctl.cli.command import COMMON_PARAMS, Arg, Command, Opt, Param
 from raftctl.cli.help_screen import examples, paragraphs
-from raftnode.config.errors import EXIT_STATUS
+from raftnode.cli_common.errors import EXIT_STATUS
 from raftnode.config.values import format_duration
 
 PROGRAM: Final = "raftctl"

@@ -4,9 +4,9 @@ import sys
 from typing import Final
 
 from raftctl.cli.command import Opt
-from raftnode.config.errors import UsageError
-from raftnode.config.interrupts import Interrupted
-from raftnode.config.text import printable
+from raftnode.cli_common.errors import UsageError
+from raftnode.cli_common.interrupts import Interrupted
+from raftnode.cli_common.text import printable
 
 FOLLOW: Final = Opt("-f/--follow", "Keep showing new ones as they arrive.")
 

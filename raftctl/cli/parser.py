@@ -9,8 +9,8 @@ from collections.abc import Mapping, Sequence
 
 from raftctl.cli.command import COMMON_PARAMS, Arg, Command, Opt, Param, RawValue
 from raftctl.output.output import note
-from raftnode.config.errors import UsageError
-from raftnode.config.text import quote
+from raftnode.cli_common.errors import UsageError
+from raftnode.cli_common.text import quote
 
 
 class Words:

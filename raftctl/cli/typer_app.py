@@ -10,8 +10,8 @@ from typer.exceptions import TyperException
 from raftctl.cli import registry
 from raftctl.cli.command import Arg, Command, Param, RawValue
 from raftctl.cli.parser import leading_options
-from raftnode.config.errors import EXIT_INTERRUPTED, UsageError
-from raftnode.config.text import nearest
+from raftnode.cli_common.errors import EXIT_INTERRUPTED, UsageError
+from raftnode.cli_common.text import nearest
 
 _OTHER_GROUPS: Final = {"endpoint": "cluster", "node": "member", "peer": "member", "key": "kv", "event": "events"}
 _OTHER_NAMES: Final = {

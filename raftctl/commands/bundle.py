@@ -15,8 +15,8 @@ from raftctl.output.table import plain_lines
 from raftctl.output.text import escape_text, format_bytes
 from raftctl.view.cluster_view import View, status_report, view_of
 from raftnode import __version__
+from raftnode.cli_common.text import printable
 from raftnode.client.dispatch.fanout import Answers
-from raftnode.config.text import printable
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import GetStatus, StatusResult
 

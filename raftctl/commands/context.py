@@ -22,8 +22,8 @@ from raftctl.output.report import Column, Json, Report, list_report
 from raftctl.output.text import escape_text
 from raftctl.view.cluster_view import find_one_member
 from raftctl.view.fetch import ROUND_S, fetch_view, take_details
-from raftnode.config.advice import advise, raftctl
-from raftnode.config.errors import CommandError, NotFound, UsageError
+from raftnode.cli_common.advice import advise, raftctl
+from raftnode.cli_common.errors import CommandError, NotFound, UsageError
 
 NAME: Final = Arg("CONTEXT", "The context's name.")
 DRY_RUN: Final = Opt("--dry-run", "Say whether anything would change, and save nothing.")

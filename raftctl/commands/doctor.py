@@ -21,9 +21,9 @@ from raftctl.output.shell_commands import terminal_width, wrap
 from raftctl.view.certificates import present_access
 from raftctl.view.cluster_view import HEALTHY, View, headline
 from raftctl.view.fetch import UNKNOWN_DIR
-from raftnode.config.advice import advise
-from raftnode.config.errors import ConditionFalse, NoLeaderError, Unreachable, UsageError
-from raftnode.config.text import printable
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import ConditionFalse, NoLeaderError, Unreachable, UsageError
+from raftnode.cli_common.text import printable
 
 DATA_DIRS: Final = Opt(
     "--data-dir",

@@ -23,7 +23,7 @@ from raftctl.output.terminal import padded
 from raftctl.output.text import escape_text, human_duration, with_local_times
 from raftctl.view.cluster_view import View
 from raftctl.view.top import IMPORTANCE, ORDERS, Sample, Sampler, top_report
-from raftnode.config.errors import CommandError, Unreachable
+from raftnode.cli_common.errors import CommandError, Unreachable
 from raftnode.config.values import rfc3339
 from raftnode.wire.counted import counted
 

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from shutil import which
 from typing import Final
 
-from raftnode.config.errors import CannotRunError, NoProgramError
+from raftnode.cli_common.errors import CannotRunError, NoProgramError
+from raftnode.cli_common.text import quote
 from raftnode.config.system import notify
-from raftnode.config.text import quote
 
 TEMPORARY_ERRNOS: Final = (errno.EAGAIN, errno.ENOMEM, errno.ENFILE, errno.ETXTBSY)
 """If a program does not start for one of these reasons, it may start a moment later."""

@@ -6,9 +6,9 @@ from typing import Final, TypeVar
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
 from raftctl.output.output import note
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import CommandError, NoLeaderError, NotAllowedError, UnknownOutcomeError, Unreachable
 from raftnode.client.dispatch.blocking import pause
-from raftnode.config.advice import advise
-from raftnode.config.errors import CommandError, NoLeaderError, NotAllowedError, UnknownOutcomeError, Unreachable
 
 LONG_POLL_S: Final = 2.0
 """How long a node may wait for something new. A short time also reveals a silent node early."""

@@ -27,8 +27,8 @@ from raftctl.recovery.survivors import (
     remarks,
     voters_of,
 )
-from raftnode.config.advice import advise, raftctl
-from raftnode.config.errors import NotFound, RefusedError
+from raftnode.cli_common.advice import advise, raftctl
+from raftnode.cli_common.errors import NotFound, RefusedError
 from raftnode.config.settings import SettingsError
 from raftnode.wire.address import normal_address, parse_address, same_address
 

@@ -11,7 +11,7 @@ from raftctl.output.report import Report
 from raftctl.output.text import positive_duration
 from raftctl.view.certificates import access_problem, client_problems, inherited_problem, present_access
 from raftctl.view.cluster_view import View, status_report, view_of
-from raftnode.config.advice import advise
+from raftnode.cli_common.advice import advise
 
 
 @command("status", connects=True, from_bundle=True, timeout=2.0)

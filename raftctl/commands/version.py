@@ -8,7 +8,7 @@ from raftctl.cli.context import CommandContext
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_text
 from raftnode import __version__
-from raftnode.config.errors import CommandError
+from raftnode.cli_common.errors import CommandError
 from raftnode.wire.hello import PROTOCOL_VERSION
 
 

@@ -13,8 +13,8 @@ from raftctl.output.text import human_duration
 from raftctl.view.cluster_view import View, count_up, find_member
 from raftctl.view.fetch import ROUND_S, fetch_view
 from raftctl.view.problems import LEADER_UNREACHABLE
-from raftnode.config.advice import advise
-from raftnode.config.errors import CommandError, ConditionFalse, NoLeaderError, Unreachable, UsageError
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import CommandError, ConditionFalse, NoLeaderError, Unreachable, UsageError
 from raftnode.config.values import parse_whole
 from raftnode.wire.counted import counted
 

@@ -18,7 +18,7 @@ from raftctl.cli.context import CommandContext
 from raftctl.cli.parser import fill_bare, leading_options, sort_words
 from raftctl.local.contexts import config_path, load_contexts
 from raftctl.output.text import duration
-from raftnode.config.errors import CommandError
+from raftnode.cli_common.errors import CommandError
 from raftnode.config.event_types import EVENT_PATTERNS
 
 if TYPE_CHECKING:

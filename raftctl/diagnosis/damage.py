@@ -8,7 +8,7 @@ from raftctl.incidents.fields import seconds_of
 from raftctl.output.text import human_duration
 from raftctl.view.damage import Damage, find_damage
 from raftctl.view.problems import DAMAGED, describe_damage
-from raftnode.config.advice import raftctl
+from raftnode.cli_common.advice import raftctl
 from raftnode.wire.counted import counted
 
 WARNING_S: Final = 86400.0

@@ -13,8 +13,7 @@ from raftctl.diagnosis import damage, event_checks, members, nodes, settings, vo
 from raftctl.diagnosis.findings import Facts, Finding, Severity, by_urgency, count_findings, worst
 from raftctl.view.cluster_view import HEALTHY, View
 from raftctl.view.fetch import UNKNOWN_DIR, UNKNOWN_TLS_DIR
-from raftnode.client.errors import ConnectionDenied, NotAllowed, WrongCluster
-from raftnode.config.errors import (
+from raftnode.cli_common.errors import (
     PLUGIN_CRITICAL,
     PLUGIN_OK,
     PLUGIN_UNKNOWN,
@@ -24,7 +23,8 @@ from raftnode.config.errors import (
     Unreachable,
     UsageError,
 )
-from raftnode.config.text import printable
+from raftnode.cli_common.text import printable
+from raftnode.client.errors import ConnectionDenied, NotAllowed, WrongCluster
 from raftnode.wire.counted import counted
 
 Check = Callable[[Facts], Iterator[Finding]]

@@ -30,11 +30,11 @@ from raftctl.local.processes import locked_by
 from raftctl.offline.node_directory import REVOKED, NodeDirectory, NodeProcess
 from raftctl.output.text import format_bytes
 from raftctl.recovery.survivors import DAMAGED, EMPTY, UNUSABLE, voters_of
+from raftnode.cli_common.advice import raftctl
+from raftnode.cli_common.errors import system_error
+from raftnode.cli_common.text import quote, quote_path
 from raftnode.config import data_files
-from raftnode.config.advice import raftctl
 from raftnode.config.cluster_file import join_command, move_away
-from raftnode.config.errors import system_error
-from raftnode.config.text import quote, quote_path
 from raftnode.config.values import rfc3339
 from raftnode.wire.address import same_address
 

@@ -9,8 +9,8 @@ from raftctl.diagnosis.findings import Facts, Finding, Severity
 from raftctl.incidents.grouping import find_incidents
 from raftctl.incidents.incident import Incident
 from raftctl.output.text import human_duration
-from raftnode.config.advice import raftctl
-from raftnode.config.text import name_list
+from raftnode.cli_common.advice import raftctl
+from raftnode.cli_common.text import name_list
 from raftnode.config.values import rfc3339
 from raftnode.wire import legacy
 from raftnode.wire.client import EventRecord

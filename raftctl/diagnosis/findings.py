@@ -13,10 +13,10 @@ from raftctl.output.report import Report
 from raftctl.output.shell_commands import wrap
 from raftctl.view.cluster_view import Member, View
 from raftctl.view.fetch import UNKNOWN_DIR, UNKNOWN_TLS_DIR, NodeReport, known_directories, known_tls_directories
+from raftnode.cli_common.advice import raftctl
+from raftnode.cli_common.text import path_word, printable, quote, quote_path
 from raftnode.config import data_files
-from raftnode.config.advice import raftctl
 from raftnode.config.cluster_file import ClusterFile
-from raftnode.config.text import path_word, printable, quote, quote_path
 from raftnode.wire.client import EventRecord, Failed, NodeStatus
 from raftnode.wire.details import NodeDetails
 

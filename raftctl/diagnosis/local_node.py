@@ -33,13 +33,13 @@ from raftctl.recovery.survivors import voters_of
 from raftctl.view.cluster_view import build_view
 from raftctl.view.fetch import NodeReport
 from raftctl.view.problems import COPIED, COPY_ADVICE, HEARD_MS, describe_copies, hosts_of
+from raftnode.cli_common.advice import Advice, Arguments, advise, raftctl, render
+from raftnode.cli_common.errors import CommandError, system_error
+from raftnode.cli_common.text import quote
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import ask_all
 from raftnode.config import data_files
-from raftnode.config.advice import Advice, Arguments, advise, raftctl, render
 from raftnode.config.cluster_file import join_command, move_away
-from raftnode.config.errors import CommandError, system_error
-from raftnode.config.text import quote
 from raftnode.config.tls_path import tls_dir_of
 from raftnode.config.values import parse_duration
 from raftnode.storage.address_overrides import read_moves

@@ -26,9 +26,9 @@ from raftctl.view.certificates import ROTATE
 from raftctl.view.cluster_view import CUT_OFF, DOWN, FOREIGN, FULL, SAVE_FIRST, Member, foreign_options
 from raftctl.view.fetch import UNKNOWN_DIR
 from raftctl.view.problems import COPIED, DAMAGED, REPLACED, SETTLED_MS, Problem, reach_table, replaced_data
-from raftnode.config.advice import advise, raftctl
+from raftnode.cli_common.advice import advise, raftctl
+from raftnode.cli_common.text import quote
 from raftnode.config.cluster_file import join_command, move_away
-from raftnode.config.text import quote
 from raftnode.config.values import rfc3339
 from raftnode.wire.address import parse_address, parse_member_address, same_address
 from raftnode.wire.client import NodeStatus

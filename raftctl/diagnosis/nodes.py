@@ -6,8 +6,8 @@ from typing import Final
 from raftctl.diagnosis.findings import Facts, Finding, Severity, find_large_files, usual_clock
 from raftctl.output.text import format_bytes, human_duration
 from raftctl.view.cluster_view import FULL
-from raftnode.config.advice import raftctl
-from raftnode.config.text import quote
+from raftnode.cli_common.advice import raftctl
+from raftnode.cli_common.text import quote
 from raftnode.config.values import parse_duration, rfc3339
 from raftnode.wire import legacy
 from raftnode.wire.details import Durations, NodeDetails

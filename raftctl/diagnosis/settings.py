@@ -8,10 +8,10 @@ from raftctl.diagnosis.findings import Facts, Finding, Severity, Step, service_s
 from raftctl.diagnosis.nodes import find_slow_links
 from raftctl.view.certificates import access_problem, client_problems, inherited_problem
 from raftctl.view.plan import plan_steps
-from raftnode.config.advice import raftctl
-from raftnode.config.errors import ConflictError
+from raftnode.cli_common.advice import raftctl
+from raftnode.cli_common.errors import ConflictError
+from raftnode.cli_common.text import quote
 from raftnode.config.settings import SETTINGS, TIMES_MAX, long_times
-from raftnode.config.text import quote
 from raftnode.config.values import parse_duration
 from raftnode.wire.address import is_loopback, parse_address
 from raftnode.wire.details import NodeDetails

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from raftctl.diagnosis.findings import MANUAL, Facts, Finding, Severity, Step, renew_before_joining, service_step
 from raftctl.view.problems import COPIED, COPY_ADVICE
-from raftnode.config.advice import raftctl
+from raftnode.cli_common.advice import raftctl
 from raftnode.config.cluster_file import join_command, move_away
 
 

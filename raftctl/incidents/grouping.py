@@ -19,7 +19,7 @@ from raftctl.incidents.members import Members, with_names
 from raftctl.incidents.other_events import find_warnings
 from raftctl.incidents.outages import Outage, blind_times, find_outages
 from raftctl.incidents.states import find_states
-from raftnode.config.text import name_list
+from raftnode.cli_common.text import name_list
 from raftnode.wire.client import EventRecord
 
 FLAPPING_MIN: Final = 3

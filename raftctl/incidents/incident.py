@@ -7,7 +7,7 @@ from typing import Final
 from raftctl.incidents.fields import INF, seconds_of
 from raftctl.incidents.outages import Outage
 from raftctl.output.text import human_duration
-from raftnode.config.text import name_list
+from raftnode.cli_common.text import name_list
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import EventRecord
 

@@ -10,8 +10,8 @@ from typing import Final
 from raftctl.incidents.fields import INF, seconds_of, text_of
 from raftctl.incidents.incident import Incident
 from raftctl.view.damage import Damage, find_damage
+from raftnode.cli_common.text import name_list
 from raftnode.config.event_types import EVENT_LEVELS
-from raftnode.config.text import name_list
 from raftnode.wire.client import EventRecord
 from raftnode.wire.hello import REJECT_REMOVED
 

@@ -26,7 +26,7 @@ from raftctl.incidents.members import Members, with_names
 from raftctl.incidents.outages import Outage, blind_times, find_outages
 from raftctl.output.table import cell_width
 from raftctl.output.text import escape_text
-from raftnode.config.text import name_list
+from raftnode.cli_common.text import name_list
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import EventRecord
 

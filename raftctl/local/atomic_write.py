@@ -23,10 +23,10 @@ from typing import Final
 from raftctl.cli.command import Opt
 from raftctl.output.output import Output
 from raftctl.output.progress import reported
-from raftnode.config.errors import CommandError, ConditionFalse, RefusedError, UsageError
-from raftnode.config.interrupts import interruptible
+from raftnode.cli_common.errors import CommandError, ConditionFalse, RefusedError, UsageError
+from raftnode.cli_common.interrupts import interruptible
+from raftnode.cli_common.streams import write_all
 from raftnode.config.paths import is_directory
-from raftnode.config.streams import write_all
 from raftnode.config.system import locked_directory
 from raftnode.storage.directory import pass_to_owner, sync_names
 from raftnode.storage.ownership import denials_explained

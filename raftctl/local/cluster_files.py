@@ -10,13 +10,13 @@ from typing import Final
 from raftctl.cli.command import Opt
 from raftctl.local.credentials import load_credentials
 from raftctl.output.output import note
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import CommandError, ConditionFalse, UsageError
 from raftnode.client.connections.tls import TlsConfig
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import ask_all
 from raftnode.config import data_files
-from raftnode.config.advice import advise
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
-from raftnode.config.errors import CommandError, ConditionFalse, UsageError
 from raftnode.config.lost_data import ASK_S, LostData, lost_data, no_data_advice
 from raftnode.config.paths import exists, is_directory
 from raftnode.config.settings import NodeSettings, SettingsError

@@ -16,8 +16,8 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any, Final, NamedTuple
 
-from raftnode.config.errors import CommandError, NotFound, UsageError
-from raftnode.config.text import did_you_mean, nearest, quote
+from raftnode.cli_common.errors import CommandError, NotFound, UsageError
+from raftnode.cli_common.text import did_you_mean, nearest, quote
 from raftnode.wire.address import correct_address, parse_address, parse_member_address, same_address, split_endpoints
 from raftnode.wire.files import QUOTATION_MARKS, decode_text, expand_home, load_toml, read_limited
 

@@ -3,10 +3,10 @@
 import os
 from typing import Final
 
+from raftnode.cli_common.denials import unusable_credentials
+from raftnode.cli_common.text import nearest
 from raftnode.client.connections.tls import TlsConfig
-from raftnode.config.denials import unusable_credentials
 from raftnode.config.paths import is_directory
-from raftnode.config.text import nearest
 from raftnode.wire.files import decode_text, exposure, open_regular, read_limited
 from raftnode.wire.tls import CredentialsError
 

@@ -19,14 +19,8 @@ from raftctl.output.output import note
 from raftctl.output.report import Report
 from raftctl.view.cluster_view import REJECTED, count_up, status_report, view_of
 from raftctl.view.fetch import ROUND_S
-from raftnode.client.connections.tls import TlsConfig
-from raftnode.client.deadline import Deadline
-from raftnode.client.dispatch.fanout import ask_all
-from raftnode.client.errors import ConnectionDenied, denied_error
-from raftnode.config import data_files
-from raftnode.config.advice import Arguments, advise
-from raftnode.config.cluster_file import ClusterNode
-from raftnode.config.errors import (
+from raftnode.cli_common.advice import Arguments, advise
+from raftnode.cli_common.errors import (
     EXIT_INTERNAL,
     EXIT_OK,
     EXIT_STATUS,
@@ -37,7 +31,13 @@ from raftnode.config.errors import (
     Unreachable,
     UsageError,
 )
-from raftnode.config.text import quote
+from raftnode.cli_common.text import quote
+from raftnode.client.connections.tls import TlsConfig
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.fanout import ask_all
+from raftnode.client.errors import ConnectionDenied, denied_error
+from raftnode.config import data_files
+from raftnode.config.cluster_file import ClusterNode
 from raftnode.storage.directory import pass_to_owner
 from raftnode.storage.ownership import denials_explained
 from raftnode.wire.client import GetStatus, NodeStatus

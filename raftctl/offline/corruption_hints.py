@@ -5,8 +5,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Final, NamedTuple
 
-from raftnode.config.errors import ConditionFalse
-from raftnode.config.text import quote_path
+from raftnode.cli_common.errors import ConditionFalse
+from raftnode.cli_common.text import quote_path
 
 READ_BYTES: Final = 1024 * 1024
 

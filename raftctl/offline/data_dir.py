@@ -12,8 +12,8 @@ from typing import Any, Final, TypeVar
 from raftctl.cli.command import Opt
 from raftctl.offline.log_entries import call_of
 from raftnode import __version__
-from raftnode.config.advice import advise
-from raftnode.config.errors import CommandError, ConditionFalse, NotFound, RefusedError, UsageError
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import CommandError, ConditionFalse, NotFound, RefusedError, UsageError
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.storage.filesystem import MissingFileError, NoSpaceError, RealFilesystem

@@ -12,8 +12,8 @@ from itertools import pairwise
 from typing import Any, Final, Literal, NamedTuple
 
 from raftctl.output.text import bytes_field
-from raftnode.config.advice import advise
-from raftnode.config.errors import ConditionFalse
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import ConditionFalse
 from raftnode.wire.calls import Call, read_call
 from raftnode.wire.client import LogEntryView
 from raftnode.wire.entries import OpenEntry, author_of, decode_entry

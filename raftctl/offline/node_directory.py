@@ -9,9 +9,9 @@ from raftctl.local.cluster_files import explain_missing_data
 from raftctl.local.processes import lock_held, locked_by
 from raftctl.offline.data_dir import storage_errors
 from raftctl.recovery.survivors import UNUSABLE, Survivor, read_survivor
+from raftnode.cli_common.errors import CommandError, ConflictError, UsageError
 from raftnode.config import data_files
 from raftnode.config.access_file import ACCESS_FILE, AccessList
-from raftnode.config.errors import CommandError, ConflictError, UsageError
 from raftnode.config.paths import exists, is_directory
 from raftnode.config.settings import NodeSettings, SettingsError, read_values
 from raftnode.config.tls_path import tls_dir_of

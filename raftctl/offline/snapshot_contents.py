@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from raftnode.config.errors import RefusedError
+from raftnode.cli_common.errors import RefusedError
 from raftnode.wire.calls import MachineHeader, PieceReader, begins_machine
 from raftnode.wire.frame import FrameDecoder, FrameError
 from raftnode.wire.kv import KeyValue

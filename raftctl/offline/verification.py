@@ -12,7 +12,7 @@ from raftctl.output.progress import ProgressReporter
 from raftctl.view.cluster_view import FOREIGN, Member, View
 from raftctl.view.comparison import Comparison, Difference, Side
 from raftctl.view.fetch import POLL_S, view_with_leader
-from raftnode.config.advice import raftctl
+from raftnode.cli_common.advice import raftctl
 from raftnode.wire.client import MemberState, NodeStatus
 from raftnode.wire.counted import counted
 

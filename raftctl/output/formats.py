@@ -9,7 +9,7 @@ from json import dumps
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from raftctl.output.report import Json, StreamedList
-from raftnode.config.text import printable
+from raftnode.cli_common.text import printable
 
 if TYPE_CHECKING:
     from raftctl.output.table import TableWriter

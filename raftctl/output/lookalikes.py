@@ -9,7 +9,7 @@ import re
 from typing import Final
 from unicodedata import combining, is_normalized
 
-from raftnode.config.text import EMOJI
+from raftnode.cli_common.text import EMOJI
 
 _HIDDEN: Final = re.compile(
     r"\A | \Z|(?<=[^\x00-\x7f] ) |(?<= ) (?=[^\x00-\x7f])"

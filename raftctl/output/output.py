@@ -11,8 +11,8 @@ from contextlib import AbstractContextManager, redirect_stdout, suppress
 from typing import TYPE_CHECKING, TypeVar
 
 from raftctl.output.text import with_local_times
-from raftnode.config.streams import ReaderGone
-from raftnode.config.text import printable
+from raftnode.cli_common.streams import ReaderGone
+from raftnode.cli_common.text import printable
 
 if TYPE_CHECKING:
     from raftctl.output.report import Column, Json, Report, StreamedList

@@ -14,7 +14,7 @@ from typing import Final, Protocol, Self
 
 from raftctl.output.output import draw_progress, wipe_progress
 from raftctl.output.text import format_bytes, human_duration
-from raftnode.config.text import printable
+from raftnode.cli_common.text import printable
 
 BAR_CELLS_MAX: Final = 30
 IN_PLACE_EVERY_S: Final = 0.1

@@ -19,8 +19,8 @@ from rich.text import Text
 from raftctl.output.report import Report
 from raftctl.output.table import GAP, cells, column_widths, fit, most_important, rich_table, rich_title
 from raftctl.output.terminal import hanging
-from raftnode.config.interrupts import Terminated
-from raftnode.config.text import printable
+from raftnode.cli_common.interrupts import Terminated
+from raftnode.cli_common.text import printable
 
 SIZE: Final = (80, 24)
 """The size to use if the terminal's size is not known."""

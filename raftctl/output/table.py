@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from raftctl.output.report import Column, Report
 from raftctl.output.text import with_local_times
-from raftnode.config.text import printable
+from raftnode.cli_common.text import printable
 from raftnode.config.values import parse_whole
 
 if TYPE_CHECKING:

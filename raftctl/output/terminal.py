@@ -17,7 +17,7 @@ from raftctl.output.table import (
     state_styles,
     terminal_columns,
 )
-from raftnode.config.text import printable
+from raftnode.cli_common.text import printable
 
 SEPARATORS: Final = "/-_,:"
 """A word that is longer than a line is broken after one of these."""

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from datetime import datetime
 from typing import Final
 
-from raftnode.config.errors import UsageError
-from raftnode.config.text import escape_character, escape_parts
+from raftnode.cli_common.errors import UsageError
+from raftnode.cli_common.text import escape_character, escape_parts
 from raftnode.config.values import parse_duration, parse_positive_duration
 
 

@@ -4,8 +4,8 @@ import os
 import sys
 from typing import TYPE_CHECKING, Final
 
-from raftnode.config.errors import UsageError
-from raftnode.config.text import quote
+from raftnode.cli_common.errors import UsageError
+from raftnode.cli_common.text import quote
 
 if TYPE_CHECKING:
     from raftctl.pki.directory import Pki

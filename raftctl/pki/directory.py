@@ -25,10 +25,10 @@ from raftctl.local.atomic_write import Write, locked, whole_directory, whole_fil
 from raftctl.local.credentials import TOKEN_FILE
 from raftctl.pki import certificates
 from raftctl.pki.certificates import Signer
+from raftnode.cli_common.advice import advise, raftctl
+from raftnode.cli_common.errors import CommandError, ConditionFalse, RefusedError, UsageError, permission_denied
 from raftnode.config import paths
 from raftnode.config.access_file import ACCESS_FILE, AccessList
-from raftnode.config.advice import advise, raftctl
-from raftnode.config.errors import CommandError, ConditionFalse, RefusedError, UsageError, permission_denied
 from raftnode.wire.files import decode_text, open_regular, read_limited
 from raftnode.wire.identity import CLIENT, NODE, Caller, Identity
 from raftnode.wire.tls import CA_FILE, Certificate, Credentials, CredentialsError, TlsError

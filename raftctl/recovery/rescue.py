@@ -10,13 +10,13 @@ from typing import Final, NamedTuple
 from raftctl.local.contexts import config_path, load_contexts
 from raftctl.recovery.dated_id import INDEXES_PER_S, dated_id
 from raftctl.recovery.survivors import DAMAGED, Survivor, voters_of
+from raftnode.cli_common.errors import CommandError
+from raftnode.cli_common.text import quote, quote_path
 from raftnode.config import data_files
 from raftnode.config.access_file import ACCESS_FILE
 from raftnode.config.cluster_file import ClusterNode, render
-from raftnode.config.errors import CommandError
 from raftnode.config.paths import exists
 from raftnode.config.settings import NodeSettings, SettingsError
-from raftnode.config.text import quote, quote_path
 from raftnode.wire.address import is_loopback, parse_address
 
 PKI: Final = "PKI"

@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 
 from raftctl.offline.data_dir import chunks_of, members_record, read_again
 from raftctl.offline.snapshot_contents import read_ttls
-from raftnode.config.errors import UsageError, permission_denied
+from raftnode.cli_common.errors import UsageError, permission_denied
 from raftnode.storage.data_dir import origin_of, read_instances
 from raftnode.storage.inspect import DataDirError, DataDirReader, StorageError
 from raftnode.storage.replay import find_extent, replay

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from raftctl.output.text import escape_text
 from raftctl.view.problems import Problem
-from raftnode.config.advice import raftctl
+from raftnode.cli_common.advice import raftctl
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import NodeStatus, TlsStatus
 

@@ -16,10 +16,10 @@ from raftctl.view.problems import (
     replaced_data,
     replaced_problems,
 )
+from raftnode.cli_common.advice import Arguments, advise
+from raftnode.cli_common.errors import NotFound, UsageError
+from raftnode.cli_common.text import did_you_mean, nearest
 from raftnode.client.dispatch.fanout import Answers
-from raftnode.config.advice import Arguments, advise
-from raftnode.config.errors import NotFound, UsageError
-from raftnode.config.text import did_you_mean, nearest
 from raftnode.wire import legacy
 from raftnode.wire.client import MemberStatus, NodeStatus, StatusResult
 from raftnode.wire.counted import counted

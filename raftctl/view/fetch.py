@@ -7,13 +7,13 @@ from typing import Final, NamedTuple
 
 from raftctl.cluster import Cluster, command_error
 from raftctl.view.cluster_view import Member, View, build_view, view_of
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import NoLeaderError, Unreachable
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.discovery import PROBED_SURVEY_S
 from raftnode.client.dispatch.dispatcher import EXPLAIN_S
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.client.errors import failed_error
-from raftnode.config.advice import advise
-from raftnode.config.errors import NoLeaderError, Unreachable
 from raftnode.wire.address import same_address
 from raftnode.wire.client import DetailsResult, Failed, GetDetails, StatusResult
 from raftnode.wire.details import NodeDetails, decode_details

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any, Final
 from unicodedata import normalize
 
-from raftnode.config.text import nearest
+from raftnode.cli_common.text import nearest
 from raftnode.wire import kv
 from raftnode.wire.client import Consistency, GetCaller, Read, Request
 from raftnode.wire.identity import Right, parse_identity

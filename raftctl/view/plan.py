@@ -11,8 +11,8 @@ from dataclasses import dataclass, replace
 
 from raftctl.output.text import with_article
 from raftctl.view.cluster_view import View
+from raftnode.cli_common.errors import ConflictError
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
-from raftnode.config.errors import ConflictError
 from raftnode.wire.address import same_address
 from raftnode.wire.tolerance import Tolerance
 

@@ -5,8 +5,8 @@ from typing import Final, NamedTuple
 
 from raftctl.output.table import aligned, column_widths
 from raftctl.output.text import escape_text
-from raftnode.config.advice import raftctl
-from raftnode.config.text import name_list
+from raftnode.cli_common.advice import raftctl
+from raftnode.cli_common.text import name_list
 from raftnode.wire.address import cannot_connect
 from raftnode.wire.client import MemberStatus, NodeStatus
 from raftnode.wire.codes import dial_refusal

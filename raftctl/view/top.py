@@ -9,8 +9,8 @@ from raftctl.output.report import Column, Report
 from raftctl.output.text import format_bytes, human_duration
 from raftctl.view.cluster_view import HEALTHY, Member, View, status_report
 from raftctl.view.fetch import fetch_view, take_details
+from raftnode.cli_common.errors import Unreachable
 from raftnode.client.deadline import Deadline
-from raftnode.config.errors import Unreachable
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import NodeStatus
 from raftnode.wire.details import Durations, NodeDetails

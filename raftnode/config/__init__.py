@@ -1,1 +1,1 @@
-"""What both programs share: settings, cluster.toml, errors and exit codes. Begin with settings.py."""
+"""The configuration files: node.toml, cluster.toml and access.toml. Begin with settings.py."""

@@ -22,11 +22,11 @@ from typing import Any, Final
 
 import tomli_w
 
+from raftnode.cli_common.advice import raftctl
+from raftnode.cli_common.errors import NotFound, RefusedError
+from raftnode.cli_common.text import did_you_mean, nearest, quote, quote_path
 from raftnode.config import data_files
-from raftnode.config.advice import raftctl
-from raftnode.config.errors import NotFound, RefusedError
 from raftnode.config.settings import SettingsError, one_of, parse_toml, read_file, unknown, whole_number
-from raftnode.config.text import did_you_mean, nearest, quote, quote_path
 from raftnode.core.membership import Configuration, make_configuration
 from raftnode.wire.address import is_loopback, normal_address, parse_address, parse_member_address, parse_node_name
 from raftnode.wire.files import decode_text, expand_home

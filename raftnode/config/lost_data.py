@@ -10,10 +10,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from raftnode.cli_common.errors import RefusedError
+from raftnode.cli_common.text import name_list, quote
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, join_command
-from raftnode.config.errors import RefusedError
-from raftnode.config.text import name_list, quote
 from raftnode.wire.client import MemberStatus, NodeStatus, StatusResult
 
 ASK_S: Final = 1.5

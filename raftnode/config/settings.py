@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any, Final
 
 import raftnode
-from raftnode.config.errors import UsageError
-from raftnode.config.text import nearest
+from raftnode.cli_common.errors import UsageError
+from raftnode.cli_common.text import nearest
 from raftnode.config.values import WHOLE_MAX, format_duration, parse_duration, parse_positive_duration, parse_whole
 from raftnode.wire.address import parse_address
 from raftnode.wire.files import load_toml, read_limited

@@ -8,9 +8,9 @@ import socket
 import time
 from pathlib import Path
 
+from raftnode.cli_common.text import printable
 from raftnode.config.settings import SETTINGS, NodeSettings, SettingsError
 from raftnode.config.system import machine_id
-from raftnode.config.text import printable
 from raftnode.daemon.host import SettingsSource
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.loop import Runtime

@@ -15,19 +15,20 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from msgspec.structs import replace
 
+from raftnode.cli_common import errors
+from raftnode.cli_common.denials import connection_denied, unusable_credentials
+from raftnode.cli_common.errors import CommandError, ConflictError, Unreachable
+from raftnode.cli_common.interrupts import tell_if_interrupted
+from raftnode.cli_common.text import quote
 from raftnode.client.connections.guard import ClusterGuard, load_tls_config
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.blocking import BlockingNetwork, run
 from raftnode.client.dispatch.dispatcher import Dispatcher
 from raftnode.client.dispatch.fanout import ask_all
 from raftnode.client.errors import ClientError, NoLeader, NotAllowed, OutcomeUnknown, Refused, WrongCluster
-from raftnode.config import data_files, errors
+from raftnode.config import data_files
 from raftnode.config.cluster_file import move_away
-from raftnode.config.denials import connection_denied, unusable_credentials
-from raftnode.config.errors import CommandError, ConflictError, Unreachable
-from raftnode.config.interrupts import tell_if_interrupted
 from raftnode.config.paths import exists
-from raftnode.config.text import quote
 from raftnode.core.membership import Configuration, make_configuration
 from raftnode.storage.data_dir import NodeIdentity, format_data_dir
 from raftnode.storage.format import existing_identity, formatting, leave_template

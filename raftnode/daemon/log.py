@@ -10,9 +10,9 @@ from contextlib import contextmanager
 from traceback import format_exception
 from typing import Final, TextIO, cast
 
+from raftnode.cli_common.journal import PRIORITIES, at_level
+from raftnode.cli_common.streams import write_all
 from raftnode.config.event_types import EVENT_LEVELS
-from raftnode.config.journal import PRIORITIES, at_level
-from raftnode.config.streams import write_all
 from raftnode.config.values import rfc3339
 from raftnode.core.errors import InvariantError, StorageError
 from raftnode.machine.errors import MachineFailed

@@ -15,9 +15,9 @@ from typing import Final
 
 import msgspec
 
+from raftnode.cli_common.errors import NotAllowedError, UnknownOutcomeError, Unreachable
+from raftnode.cli_common.text import printable, quote
 from raftnode.config import data_files
-from raftnode.config.errors import NotAllowedError, UnknownOutcomeError, Unreachable
-from raftnode.config.text import printable, quote
 from raftnode.config.values import format_duration
 from raftnode.core.errors import StorageError
 from raftnode.daemon.log import LogWriter

@@ -7,11 +7,11 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TextIO, cast
 
+from raftnode.cli_common.errors import EXIT_INTERNAL, EXIT_REFUSED
+from raftnode.cli_common.journal import is_journal
+from raftnode.cli_common.streams import occupy_standard_descriptors
 from raftnode.config import data_files
-from raftnode.config.errors import EXIT_INTERNAL, EXIT_REFUSED
-from raftnode.config.journal import is_journal
 from raftnode.config.settings import NodeSettings
-from raftnode.config.streams import occupy_standard_descriptors
 from raftnode.daemon.controls import Controls
 from raftnode.daemon.host import SettingsSource
 from raftnode.daemon.log import LogWriter, background_stderr

@@ -5,11 +5,11 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from raftnode.cli_common.errors import CommandError, InternalError, NotFound
 from raftnode.client.connections.guard import load_tls_config
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import ask_all
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
-from raftnode.config.errors import CommandError, InternalError, NotFound
 from raftnode.config.lost_data import AS_NEW_MEMBER, ASK_S, LostData, check_never_ran, lost_data, no_data_advice
 from raftnode.config.settings import NodeSettings
 from raftnode.config.tls_path import recorded_tls_dir, tls_dir_of

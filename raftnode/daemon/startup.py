@@ -3,10 +3,10 @@
 import time
 from pathlib import Path
 
+from raftnode.cli_common.errors import ConflictError, InternalError
+from raftnode.cli_common.text import quote
 from raftnode.config import data_files
-from raftnode.config.errors import ConflictError, InternalError
 from raftnode.config.settings import NodeSettings
-from raftnode.config.text import quote
 from raftnode.core.errors import StorageError
 from raftnode.daemon.deferred_unlink import DeferredUnlinkFilesystem
 from raftnode.daemon.log import LogWriter

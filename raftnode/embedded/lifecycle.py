@@ -5,10 +5,10 @@ from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager, nullcontext
 from typing import Any, TypeVar
 
+from raftnode.cli_common.text import quote
 from raftnode.client.connections.guard import ClusterGuard, load_tls_config
 from raftnode.client.dispatch.dispatcher import Dispatcher
 from raftnode.client.errors import ClientClosed, ClientError, NotDone, OutcomeUnknown
-from raftnode.config.text import quote
 from raftnode.daemon.loop import DRAIN_TIMEOUT
 from raftnode.embedded.adapter import Adapter
 from raftnode.embedded.network import NodeNetwork

@@ -10,12 +10,12 @@ from functools import partial
 from types import TracebackType
 from typing import Any, Concatenate, Final, Generic, ParamSpec, Self, TypeVar
 
+from raftnode.cli_common.text import quote
 from raftnode.client.arguments import Duration, check_seconds
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.dispatcher import Dispatcher
 from raftnode.client.errors import ClientClosed, NotDone, OutcomeUnknown, Refused
 from raftnode.client.store import with_permit
-from raftnode.config.text import quote
 from raftnode.embedded.adapter import Adapter
 from raftnode.embedded.lifecycle import Lifecycle
 from raftnode.embedded.machine import Machine

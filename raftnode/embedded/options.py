@@ -7,11 +7,11 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final, Self
 
+from raftnode.cli_common.errors import ConflictError, UsageError
+from raftnode.cli_common.text import quote
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, derived_id
-from raftnode.config.errors import ConflictError, UsageError
 from raftnode.config.settings import SETTINGS, NodeSettings, read_values, unknown
-from raftnode.config.text import quote
 from raftnode.core.errors import SerializationError
 from raftnode.daemon.join import JoinRequest, join
 from raftnode.daemon.loop import new_event_loop

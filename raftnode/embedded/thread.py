@@ -23,11 +23,11 @@ from itertools import count
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
+from raftnode.cli_common.errors import CommandError
+from raftnode.cli_common.text import quote
 from raftnode.config import data_files
-from raftnode.config.errors import CommandError
 from raftnode.config.lost_data import MOUNT
 from raftnode.config.settings import NodeSettings
-from raftnode.config.text import quote
 from raftnode.core.errors import RaftError
 from raftnode.daemon.host import SettingsSource
 from raftnode.daemon.log import LogWriter

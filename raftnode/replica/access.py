@@ -10,7 +10,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from raftnode.config.advice import Advice, raftctl, render
+from raftnode.cli_common.advice import Advice, raftctl, render
 from raftnode.core.types import EntryKind
 from raftnode.machine.protocol import CommandRefused, KeyedMachine
 from raftnode.machine.sessions.machine import NO_SESSION, SessionMachine

@@ -11,8 +11,8 @@ from typing import Final
 
 import msgspec
 
+from raftnode.cli_common.text import quote
 from raftnode.config import data_files
-from raftnode.config.text import quote
 from raftnode.core.errors import StorageError
 from raftnode.storage.data_dir import DataDir, DataDirError
 from raftnode.storage.filesystem import NoSpaceError, RealFilesystem, read_whole, write_atomically

@@ -4,13 +4,13 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from raftnode.cli_common.errors import CommandError, ConflictError, InternalError, NotFound, RefusedError, UsageError
+from raftnode.cli_common.text import did_you_mean, nearest
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
-from raftnode.config.errors import CommandError, ConflictError, InternalError, NotFound, RefusedError, UsageError
 from raftnode.config.paths import exists
 from raftnode.config.settings import template
 from raftnode.config.system import locked_directory
-from raftnode.config.text import did_you_mean, nearest
 from raftnode.core.errors import StorageError
 from raftnode.storage.data_dir import (
     DataDirDamaged,

@@ -12,8 +12,8 @@ from typing import Final, TypeVar
 
 import msgspec
 
+from raftnode.cli_common.errors import permission_denied
 from raftnode.config import data_files
-from raftnode.config.errors import permission_denied
 from raftnode.config.lost_data import MOUNT
 from raftnode.core.errors import SerializationError, StorageError
 from raftnode.core.membership import Configuration, decode_configuration

@@ -12,9 +12,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
+from raftnode.cli_common.errors import CommandError
+from raftnode.cli_common.text import quote
 from raftnode.config import data_files
-from raftnode.config.errors import CommandError
-from raftnode.config.text import quote
 
 _DENIED: Final = (errno.EACCES, errno.EPERM)
 _READ_WRITE: Final = os.R_OK | os.W_OK

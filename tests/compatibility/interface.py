@@ -166,7 +166,7 @@ def sources() -> Iterator[str]:
 
 
 def exit_codes() -> dict[str, int]:
-    module = first_of("raftnode.config.errors", "raftctl.errors")
+    module = first_of("raftnode.cli_common.errors", "raftctl.errors")
     return {name: value for name, value in vars(module).items() if name.startswith("EXIT_") and isinstance(value, int)}
 
 

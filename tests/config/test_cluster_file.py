@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
+from raftnode.cli_common.errors import RefusedError
 from raftnode.config.cluster_file import ClusterFile, derived_id, render
-from raftnode.config.errors import RefusedError
 from raftnode.config.settings import SettingsError
 from raftnode.storage.format import format_node
 from raftnode.wire.peer import decode_member_context

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from raftnode.config.errors import CommandError
+from raftnode.cli_common.errors import CommandError
 from raftnode.daemon.http.connection import CONNECTIONS_MAX, HttpConnection
 from raftnode.daemon.http.probes import Answer, Response
 from raftnode.daemon.http.server import HttpServer

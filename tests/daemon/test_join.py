@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from raftnode import commands
-from raftnode.config.errors import ConflictError, NotAllowedError, RefusedError, UsageError
+from raftnode.cli_common.errors import ConflictError, NotAllowedError, RefusedError, UsageError
 from raftnode.daemon.join import JoinRequest, join
 from raftnode.storage.data_dir import format_data_dir, read_identity
 from raftnode.wire import client as wire

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from raftnode.config.errors import CommandError
+from raftnode.cli_common.errors import CommandError
 from raftnode.config.settings import NodeSettings
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.start_check import open_security

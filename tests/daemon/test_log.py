@@ -50,7 +50,7 @@ def test_a_reader_that_is_gone_is_no_trouble() -> None:
 def test_a_closed_standard_error_is_not_the_next_file_that_is_opened() -> None:
     """Log lines would be written into the node's data."""
     code = (
-        "import os; from raftnode.config.streams import occupy_standard_descriptors as occupy; os.closerange(0, 3);"
+        "import os; from raftnode.cli_common.streams import occupy_standard_descriptors as occupy; os.closerange(0, 3);"
         "occupy(); os._exit(os.open('/', os.O_RDONLY))"
     )
     assert subprocess.run([sys.executable, "-c", code]).returncode == 3

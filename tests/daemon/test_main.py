@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from raftnode.config.errors import EXIT_FALSE, EXIT_INTERNAL, EXIT_NOT_ALLOWED, EXIT_USAGE, CommandError
+from raftnode.cli_common.errors import EXIT_FALSE, EXIT_INTERNAL, EXIT_NOT_ALLOWED, EXIT_USAGE, CommandError
 from raftnode.core.membership import Configuration
 from raftnode.core.types import EntryKind, LogEntry
 from raftnode.daemon.start_check import lost_while_running

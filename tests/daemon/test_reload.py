@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from raftnode.config.errors import NotAllowedError, Unreachable
+from raftnode.cli_common.errors import NotAllowedError, Unreachable
 from raftnode.daemon import reload
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.reload import Reloaded, request_reload, serve_reloads

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from raftnode.config.errors import CommandError
+from raftnode.cli_common.errors import CommandError
 from raftnode.config.settings import NodeSettings
 from raftnode.daemon.start_check import open_security
 from raftnode.daemon.tls.files import TlsFiles

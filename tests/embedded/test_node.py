@@ -17,10 +17,10 @@ from typing import Any
 
 import pytest
 
+from raftnode.cli_common.errors import CommandError
 from raftnode.client import AsyncClient, NotDone, OutcomeUnknown, Refused
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import ConnectionFailed
-from raftnode.config.errors import CommandError
 from raftnode.daemon.loop import new_event_loop
 from raftnode.daemon.network.listener import Listener
 from raftnode.daemon.startup import check_machine, open_data_dir

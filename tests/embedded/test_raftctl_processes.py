@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
+from raftnode.cli_common.errors import EXIT_CONFLICT
 from raftnode.client.connections.tls import TlsConfig
-from raftnode.config.errors import EXIT_CONFLICT
 from tests.embedded.nodes import address
 from tests.embedded.programs import Programs, running_programs
 from tests.support.certificates import authority

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from raftnode.cli_common.errors import EXIT_USAGE
 from raftnode.config.access_file import AccessList
-from raftnode.config.errors import EXIT_USAGE
 from raftnode.config.tls_path import recorded_tls_dir
 from raftnode.wire.tls import Credentials
 from tests.embedded.nodes import Counters, Nodes, until

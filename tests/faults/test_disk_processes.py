@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
+from raftnode.cli_common.errors import EXIT_FALSE, EXIT_REFUSED
 from raftnode.client import Client
 from raftnode.client.connections.connection import Connection
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import ClientError, ConnectionFailed
-from raftnode.config.errors import EXIT_FALSE, EXIT_REFUSED
 from raftnode.wire import kv
 from raftnode.wire.client import ErrorCode, Failed, Write, Written
 from tests.faults.clusters import lead_with, running_cluster

@@ -11,8 +11,8 @@ from pathlib import Path
 from raftctl.bundle.format import MANIFEST
 from raftctl.bundle.recording import Recording
 from raftctl.cluster import Cluster
+from raftnode.cli_common.errors import CommandError
 from raftnode.client.deadline import Deadline
-from raftnode.config.errors import CommandError
 from raftnode.wire.client import EventRecord, GetDetails, SnapshotInfo
 from tests.fuzz.command_targets import run_command
 from tests.fuzz.target import Target

@@ -31,10 +31,10 @@ from raftctl.local.processes import Child, locked_by
 from raftctl.main import dispatch
 from raftctl.output.output import Output
 from raftctl.view.cluster_view import status_report, view_of
+from raftnode.cli_common.errors import CommandError
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.commands import config_check
 from raftnode.config.cluster_file import ClusterFile
-from raftnode.config.errors import CommandError
 from raftnode.config.settings import NodeSettings, SettingsError
 from raftnode.storage.filesystem import LockHeldError, RealFilesystem
 from raftnode.wire.client import StatusResult, decode_answer

@@ -8,13 +8,13 @@ from types import TracebackType
 import msgspec
 
 from raftctl.commands.cluster.load import Load, Nodes, run_load
+from raftnode.cli_common.errors import CommandError
 from raftnode.client.connections.connection import Connection
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.connections.protocol import ClientProtocol
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import ask_all
 from raftnode.client.errors import ConnectionFailed
-from raftnode.config.errors import CommandError
 from raftnode.wire.client import GetStatus, OpenSession, decode_answer
 from raftnode.wire.frame import encode_frame
 from raftnode.wire.hello import PROTOCOL_VERSION, Rejected, Welcome

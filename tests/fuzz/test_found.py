@@ -7,12 +7,12 @@ import pytest
 
 from raftctl.local.contexts import split_address
 from raftctl.offline.data_dir import members_record
+from raftnode.cli_common.errors import UsageError
 from raftnode.client.connections.connection import Connection
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import ask_all
 from raftnode.client.errors import ConnectionFailed
-from raftnode.config.errors import UsageError
 from raftnode.core.config import RaftConfig
 from raftnode.core.errors import InvariantError, StorageError
 from raftnode.core.membership import Configuration, make_configuration

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 from raftctl.local.credentials import load_credentials
+from raftnode.cli_common.errors import CommandError
 from raftnode.config.access_file import AccessList
-from raftnode.config.errors import CommandError
 from raftnode.config.settings import SettingsError
 from raftnode.wire.identity import Identity, parse_identity
 from raftnode.wire.tls import Credentials, CredentialsError, TlsError, TlsStream

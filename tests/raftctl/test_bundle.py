@@ -21,8 +21,8 @@ from raftctl.bundle.gather import leave_out
 from raftctl.cli import registry
 from raftctl.cli.context import CommandContext
 from raftctl.offline.log_entries import same_entry
-from raftnode.config.advice import raftctl
-from raftnode.config.errors import ConditionFalse
+from raftnode.cli_common.advice import raftctl
+from raftnode.cli_common.errors import ConditionFalse
 from raftnode.config.values import rfc3339
 from raftnode.core.types import EntryKind, LogEntry
 from raftnode.wire import client as wire

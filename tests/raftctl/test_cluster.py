@@ -16,8 +16,8 @@ import pytest
 
 from raftctl.local import processes
 from raftctl.local.cluster_files import chosen_credentials, load_cluster_file
+from raftnode.cli_common.errors import UsageError
 from raftnode.client.dispatch.fanout import Answers
-from raftnode.config.errors import UsageError
 from raftnode.core.types import EntryKind, LogEntry
 from raftnode.storage.data_dir import DataDir
 from raftnode.storage.format import format_node

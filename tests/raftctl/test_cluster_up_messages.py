@@ -6,8 +6,8 @@ import pytest
 
 from raftctl.local.cluster_files import load_cluster_file
 from raftctl.local.processes import wait_for_answers
+from raftnode.cli_common.errors import UnknownOutcomeError
 from raftnode.client.deadline import Deadline
-from raftnode.config.errors import UnknownOutcomeError
 
 
 def test_a_node_that_was_running_at_the_start_has_ended(made: Path) -> None:

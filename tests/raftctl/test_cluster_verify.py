@@ -11,8 +11,8 @@ import pytest
 
 from raftctl.view import comparison
 from raftctl.view.comparison import KeyPage, first_surplus, is_written_by
+from raftnode.cli_common.errors import NoLeaderError
 from raftnode.client.deadline import Deadline
-from raftnode.config.errors import NoLeaderError
 from raftnode.core.types import EntryKind, LogEntry
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.kv.pages import Pages

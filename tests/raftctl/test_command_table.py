@@ -9,7 +9,7 @@ import pytest
 from raftctl.cli import help_screen, registry
 from raftctl.cli.command import Opt
 from raftctl.main import run
-from raftnode.config.errors import UsageError
+from raftnode.cli_common.errors import UsageError
 
 ALL = sorted(registry.COMMANDS)
 

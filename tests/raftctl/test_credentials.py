@@ -19,9 +19,9 @@ from raftctl.cli import registry
 from raftctl.cli.context import CommandContext
 from raftctl.commands.kv.export_file import Item
 from raftctl.pki.directory import Pki
-from raftnode.config.advice import raftctl
+from raftnode.cli_common.advice import raftctl
+from raftnode.cli_common.errors import EXIT_NOT_RUN
 from raftnode.config.cluster_file import ClusterNode, render
-from raftnode.config.errors import EXIT_NOT_RUN
 from raftnode.wire import client as wire
 from raftnode.wire.hello import (
     REJECT_DENIED,

@@ -31,8 +31,8 @@ from raftctl.offline.node_directory import NodeProcess
 from raftctl.view.cluster_view import build_view
 from raftctl.view.fetch import NodeReport
 from raftctl.view.problems import replaced_problems
+from raftnode.cli_common.errors import CommandError, NotFound
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
-from raftnode.config.errors import CommandError, NotFound
 from raftnode.config.values import rfc3339
 from raftnode.daemon.run import run_node
 from raftnode.daemon.startup import open_data_dir

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from raftnode.config.errors import CommandError, Unreachable
+from raftnode.cli_common.errors import CommandError, Unreachable
 from raftnode.wire import client as wire
 from raftnode.wire.codes import Refusal
 from tests.raftctl.conftest import Cli

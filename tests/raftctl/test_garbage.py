@@ -12,8 +12,8 @@ import typer
 
 from raftctl.cli import registry
 from raftctl.cli.command import Arg
+from raftnode.cli_common.errors import EXIT_NOT_RUN, EXIT_STATUS
 from raftnode.commands import app
-from raftnode.config.errors import EXIT_NOT_RUN, EXIT_STATUS
 from raftnode.wire.client import ErrorCode, Failed, GetStatus
 from tests.daemon.command import Command as RaftNode
 from tests.raftctl.command_lines import ARGUMENTS

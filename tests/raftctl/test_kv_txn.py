@@ -7,7 +7,7 @@ import pytest
 
 from raftctl.commands.kv.txn_lines import words_of
 from raftctl.commands.kv.txn_words import transaction
-from raftnode.config.errors import UsageError
+from raftnode.cli_common.errors import UsageError
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from tests.raftctl.conftest import Cli

@@ -6,7 +6,7 @@ import pytest
 
 from raftctl.commands.programs import explained
 from raftctl.output.text import escape_key
-from raftnode.config.errors import NoProgramError
+from raftnode.cli_common.errors import NoProgramError
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from tests.raftctl.conftest import Cli

@@ -16,8 +16,8 @@ from raftctl.cli import registry
 from raftctl.cli.manual import exit_status
 from raftctl.client_errors import explain
 from raftctl.main import run
+from raftnode.cli_common import errors
 from raftnode.client.errors import failed_error
-from raftnode.config import errors
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from raftnode.wire.client import UNKNOWN, ErrorCode, Failed

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from raftnode.config.errors import UsageError
+from raftnode.cli_common.errors import UsageError
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from raftnode.wire.codes import Refusal

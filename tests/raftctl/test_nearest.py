@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from raftnode.config.text import nearest
+from raftnode.cli_common.text import nearest
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from tests.raftctl.conftest import Cli

@@ -11,7 +11,7 @@ from raftctl.cli import registry
 from raftctl.cli import typer_app as app
 from raftctl.cli.command import Command, Param, RawValue
 from raftctl.cli.parser import fill_bare, leading_options, parse
-from raftnode.config.errors import UsageError
+from raftnode.cli_common.errors import UsageError
 from tests.raftctl.conftest import Cli
 
 

@@ -8,7 +8,7 @@ from raftctl.cli import registry
 from raftctl.cli.context import CommandContext
 from raftctl.commands.kv.revisions import in_the_log
 from raftctl.output.shell_commands import wrap
-from raftnode.config.advice import advise, render
+from raftnode.cli_common.advice import advise, render
 from tests.raftctl.conftest import Cli
 from tests.support.fake_node import FakeCluster
 

@@ -12,9 +12,9 @@ from hypothesis import strategies as st
 
 from raftctl.view.cluster_view import View, build_view
 from raftctl.view.plan import Action, plan_steps
+from raftnode.cli_common.errors import ConflictError
+from raftnode.cli_common.text import printable
 from raftnode.config.cluster_file import KINDS, ClusterNode, render
-from raftnode.config.errors import ConflictError
-from raftnode.config.text import printable
 from raftnode.wire.client import ChangeMembers, MemberState, MemberStatus
 from raftnode.wire.tolerance import Tolerance
 from tests.raftctl.conftest import Cli

@@ -7,9 +7,9 @@ import pytest
 
 from raftctl.cluster import Cluster
 from raftctl.view.fetch import view_with_leader
+from raftnode.cli_common.errors import Unreachable
 from raftnode.client import Client, NoLeader
 from raftnode.client.deadline import Deadline
-from raftnode.config.errors import Unreachable
 from raftnode.wire import client as wire
 from tests.raftctl.conftest import Cli
 from tests.raftctl.scripted import fall_silent

@@ -12,7 +12,7 @@ import pytest
 from raftctl.local import contexts
 from raftctl.local.atomic_write import locked
 from raftctl.local.contexts import config_path, load_contexts, parse_endpoints, split_address
-from raftnode.config.errors import UsageError
+from raftnode.cli_common.errors import UsageError
 from tests.raftctl.conftest import Cli
 from tests.support.fake_node import FakeCluster
 

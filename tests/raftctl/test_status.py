@@ -11,8 +11,8 @@ from raftctl.commands.wait import build_conditions, parse_comparison
 from raftctl.output.table import plain_lines
 from raftctl.view.cluster_view import SAVE_FIRST, build_view, find_member, status_report
 from raftctl.view.problems import replaced_data, replaced_problems
+from raftnode.cli_common.errors import Unreachable, UsageError
 from raftnode.client.errors import NoLeader
-from raftnode.config.errors import Unreachable, UsageError
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import GetStatus, MemberState, MemberStatus, NodeStatus, StatusResult, TlsStatus
 from tests.raftctl.conftest import Cli

@@ -14,9 +14,9 @@ import pytest
 from raftctl.cluster import Cluster
 from raftctl.commands.events.stream import EventStream
 from raftctl.commands.events.time_range import Range, parse_range
+from raftnode.cli_common.errors import NoLeaderError, RefusedError, Unreachable, UsageError
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.dispatcher import Dispatcher
-from raftnode.config.errors import NoLeaderError, RefusedError, Unreachable, UsageError
 from raftnode.storage.event_files import EventFiles, StoredEvent
 from raftnode.storage.filesystem import RealFilesystem
 from raftnode.wire import client as wire

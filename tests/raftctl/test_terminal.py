@@ -14,8 +14,8 @@ from hypothesis import strategies as st
 
 from raftctl.output.formats import json_text, yaml_text
 from raftctl.output.output import Output
-from raftnode.config.errors import UsageError
-from raftnode.config.text import printable, quote
+from raftnode.cli_common.errors import UsageError
+from raftnode.cli_common.text import printable, quote
 from raftnode.wire import client as wire
 from tests.raftctl.conftest import Cli
 from tests.raftctl.scripted import event, fill

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from rich.cells import cell_len
 
-from raftnode.config.text import printable
+from raftnode.cli_common.text import printable
 from raftnode.wire import kv
 from tests.raftctl.scripted import event, fill
 from tests.support.fake_node import FakeCluster

@@ -9,8 +9,8 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from raftctl.output.text import duration, escape_bytes, escape_key, format_bytes, human_duration, key_shown_as
-from raftnode.config.errors import UsageError
-from raftnode.config.text import printable
+from raftnode.cli_common.errors import UsageError
+from raftnode.cli_common.text import printable
 from raftnode.wire import kv
 from tests.raftctl.conftest import Cli
 from tests.support.fake_node import FakeCluster

@@ -25,11 +25,11 @@ from raftctl.pki import certificates
 from raftctl.pki import directory as pki_module
 from raftctl.pki.directory import Pki
 from raftctl.view.cluster_view import build_view
+from raftnode.cli_common.denials import connection_denied
+from raftnode.cli_common.errors import RefusedError
 from raftnode.client.errors import ConnectionDenied
 from raftnode.config.access_file import AccessList
 from raftnode.config.cluster_file import ClusterFile
-from raftnode.config.denials import connection_denied
-from raftnode.config.errors import RefusedError
 from raftnode.config.settings import NodeSettings
 from raftnode.wire import client as wire
 from raftnode.wire.hello import DENIED_CERTIFICATE, DENIED_NAME, REJECT_DENIED

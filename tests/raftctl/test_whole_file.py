@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from raftctl.local.atomic_write import whole_directory, whole_file
-from raftnode.config.errors import RefusedError, UsageError
+from raftnode.cli_common.errors import RefusedError, UsageError
 from tests.raftctl.conftest import Cli
 from tests.raftctl.data_dirs import make_data_dir
 

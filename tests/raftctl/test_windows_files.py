@@ -8,9 +8,9 @@ import pytest
 from raftctl.local.contexts import load_contexts
 from raftctl.local.credentials import load_credentials
 from raftctl.pki.directory import Pki
+from raftnode.cli_common.errors import UsageError
 from raftnode.config.access_file import AccessList
 from raftnode.config.cluster_file import ClusterFile
-from raftnode.config.errors import UsageError
 from raftnode.config.settings import NodeSettings, SettingsError
 from tests.raftctl.conftest import Cli
 from tests.support.certificates import authority, trust

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from raftnode.config.errors import UsageError
+from raftnode.cli_common.errors import UsageError
 from raftnode.core.membership import Configuration
 from raftnode.storage.data_dir import DataDir, format_data_dir
 from raftnode.storage.filesystem import RealFilesystem

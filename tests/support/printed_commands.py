@@ -13,9 +13,9 @@ from typer.exceptions import TyperException
 from raftctl.cli import registry
 from raftctl.cli.command import FILES, Arg
 from raftctl.cli.parser import fill_bare, leading_options, parse
+from raftnode.cli_common.errors import UsageError
+from raftnode.cli_common.text import nearest
 from raftnode.commands import app
-from raftnode.config.errors import UsageError
-from raftnode.config.text import nearest
 
 PLACEHOLDERS: Final = {"ROLE": "reader", "N": "1", "DURATION": "1s", "WHEN": "10m", "INDEX": "1"}
 """What stands for a word in capitals that must have a certain form."""

@@ -26,10 +26,10 @@ from raftctl.output.text import escape_text
 from raftctl.view.cluster_view import DOWN, Member, View, find_one_member
 from raftctl.view.fetch import POLL_S, view_with_leader
 from raftctl.view.plan import Action, Step, by_member_name, plan_steps, wrong_names_and_ids
-from raftnode.config.advice import advise, raftctl
+from raftnode.cli_common.advice import advise, raftctl
+from raftnode.cli_common.errors import CommandError, RefusedError, UnknownOutcomeError, UsageError
+from raftnode.cli_common.text import printable, quote
 from raftnode.config.cluster_file import ClusterFile, join_command
-from raftnode.config.errors import CommandError, RefusedError, UnknownOutcomeError, UsageError
-from raftnode.config.text import printable, quote
 from raftnode.wire.address import same_address
 from raftnode.wire.client import ChangeMembers, MemberAction, MemberOperation, MembersChanged
 from raftnode.wire.counted import counted

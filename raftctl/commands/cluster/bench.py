@@ -21,9 +21,9 @@ from raftctl.commands.kv.store import CONSISTENCY, read
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_text, positive_duration
 from raftctl.view.fetch import view_with_leader
+from raftnode.cli_common.errors import CommandError, NotAllowedError
+from raftnode.cli_common.interrupts import tell_if_interrupted
 from raftnode.client.connections.guard import ClusterGuard
-from raftnode.config.errors import CommandError, NotAllowedError
-from raftnode.config.interrupts import tell_if_interrupted
 from raftnode.wire.counted import counted
 from raftnode.wire.kv import VALUE_BYTES_MAX, List, ListResult
 

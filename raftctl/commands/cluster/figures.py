@@ -8,8 +8,8 @@ from typing import Any, Final
 
 import msgspec
 
-from raftnode.config.advice import advise
-from raftnode.config.errors import UsageError
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import UsageError
 from raftnode.wire.files import read_limited
 
 SCHEMA: Final = "cluster.bench"

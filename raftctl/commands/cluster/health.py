@@ -10,8 +10,8 @@ from raftctl.diagnosis.gather import look
 from raftctl.output.report import Report
 from raftctl.view.cluster_view import HEALTHY
 from raftctl.view.fetch import fetch_view
-from raftnode.config.advice import advise
-from raftnode.config.errors import ConditionFalse, NoLeaderError
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import ConditionFalse, NoLeaderError
 
 
 @command("cluster health", connects=True, from_bundle=True, timeout=2.0)

@@ -14,10 +14,10 @@ from raftctl.commands.cluster.init_tls import issue_all, new_pki, save_context, 
 from raftctl.local.atomic_write import PUBLIC, locked, whole_file
 from raftctl.local.cluster_files import load_cluster_file
 from raftctl.output.report import Column, Report
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import CommandError, RefusedError, UsageError
 from raftnode.config import paths
-from raftnode.config.advice import advise
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, render
-from raftnode.config.errors import CommandError, RefusedError, UsageError
 from raftnode.storage.format import format_node
 from raftnode.wire.address import is_loopback, parse_member_address, parse_node_name
 

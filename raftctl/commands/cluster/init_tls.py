@@ -8,10 +8,10 @@ from raftctl.cli.context import CommandContext
 from raftctl.local.atomic_write import whole_file
 from raftctl.local.contexts import EndpointSource, changing_contexts, config_path
 from raftctl.pki import CLIENT_DAYS, NODE_DAYS, open_pki_beside
+from raftnode.cli_common.advice import advise, raftctl
+from raftnode.cli_common.errors import CommandError, RefusedError
 from raftnode.config import data_files
-from raftnode.config.advice import advise, raftctl
 from raftnode.config.cluster_file import ClusterFile
-from raftnode.config.errors import CommandError, RefusedError
 from raftnode.config.paths import exists
 from raftnode.config.settings import template
 from raftnode.wire.identity import CLIENT, NODE, Identity

@@ -16,12 +16,12 @@ from typing import Any, Final, NamedTuple
 from raftctl.cluster import command_error
 from raftctl.commands.cluster.figures import Figures, merge
 from raftctl.output.progress import ProgressReporter
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import CommandError, Unreachable
 from raftnode.client.connections.connection import Connection
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import ClientError, NotAllowed, failed_error
-from raftnode.config.advice import advise
-from raftnode.config.errors import CommandError, Unreachable
 from raftnode.wire.client import Answer, Consistency, ErrorCode, Failed, OpenSession, Read, Request, Write
 from raftnode.wire.counted import counted
 from raftnode.wire.kv import Delete, Get, Put, encode

@@ -39,12 +39,8 @@ from raftctl.local.processes import (
 )
 from raftctl.output.output import note
 from raftctl.output.report import Column, Report, list_report
-from raftnode.client.connections.tls import TlsConfig
-from raftnode.client.deadline import Deadline
-from raftnode.config import data_files
-from raftnode.config.advice import advise, raftctl
-from raftnode.config.cluster_file import ClusterFile, ClusterNode
-from raftnode.config.errors import (
+from raftnode.cli_common.advice import advise, raftctl
+from raftnode.cli_common.errors import (
     CommandError,
     ConflictError,
     InternalError,
@@ -53,10 +49,14 @@ from raftnode.config.errors import (
     RefusedError,
     UnknownOutcomeError,
 )
-from raftnode.config.interrupts import tell_if_interrupted
+from raftnode.cli_common.interrupts import tell_if_interrupted
+from raftnode.cli_common.text import quote
+from raftnode.client.connections.tls import TlsConfig
+from raftnode.client.deadline import Deadline
+from raftnode.config import data_files
+from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.lost_data import AS_NEW_MEMBER, MOUNT, format_command
 from raftnode.config.paths import exists
-from raftnode.config.text import quote
 from raftnode.storage.ownership import denials_explained
 from raftnode.storage.peer_records import is_without_data
 from raftnode.wire.address import same_address

@@ -10,8 +10,8 @@ from raftctl.output.text import escape_text
 from raftctl.view.cluster_view import Member, View
 from raftctl.view.comparison import Difference
 from raftctl.view.problems import replaced_problems
-from raftnode.config.advice import advise, join, raftctl
-from raftnode.config.errors import ConditionFalse, NoLeaderError, Unreachable
+from raftnode.cli_common.advice import advise, join, raftctl
+from raftnode.cli_common.errors import ConditionFalse, NoLeaderError, Unreachable
 
 
 @command("cluster verify", connects=True, timeout=30.0)

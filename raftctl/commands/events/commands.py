@@ -14,9 +14,9 @@ from raftctl.commands.events.time_range import SINCE, UNTIL, chosen_range
 from raftctl.offline.data_dir import DATA_DIR
 from raftctl.output.output import note, note_wrapped
 from raftctl.output.report import Report, StreamedList
+from raftnode.cli_common.advice import advise, raftctl
+from raftnode.cli_common.errors import NotFound, Unreachable
 from raftnode.client.deadline import Deadline
-from raftnode.config.advice import advise, raftctl
-from raftnode.config.errors import NotFound, Unreachable
 from raftnode.config.values import rfc3339
 
 PART_EVENTS: Final = 1000

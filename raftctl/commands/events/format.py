@@ -8,9 +8,9 @@ from raftctl.commands.events.sentences import fields_text
 from raftctl.commands.events.stream import LostEvents, StreamedEvent
 from raftctl.output.report import Column
 from raftctl.output.text import escape_text
-from raftnode.config.errors import UsageError
+from raftnode.cli_common.errors import UsageError
+from raftnode.cli_common.text import did_you_mean, nearest
 from raftnode.config.event_types import EVENT_LEVELS, EVENT_PATTERNS
-from raftnode.config.text import did_you_mean, nearest
 
 TYPE: Final = Opt("--type", "Only types that match, such as 'member.*'.", "GLOB")
 

@@ -9,7 +9,7 @@ from typing import Final
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.output.output import note
-from raftnode.config.errors import UsageError
+from raftnode.cli_common.errors import UsageError
 from raftnode.config.values import parse_duration
 
 WHEN: Final = "10m, 03:10, yesterday, 2026-11-23T03:10:00Z"

@@ -8,9 +8,9 @@ from raftctl.commands.kv.store import resolve_prefix, stopped_halfway
 from raftctl.commands.kv.values import decode_key, kv_result
 from raftctl.output.report import Report
 from raftctl.output.text import bytes_field, escape_key
+from raftnode.cli_common.errors import CommandError, UsageError
+from raftnode.cli_common.interrupts import tell_if_interrupted
 from raftnode.client.deadline import Deadline
-from raftnode.config.errors import CommandError, UsageError
-from raftnode.config.interrupts import tell_if_interrupted
 from raftnode.wire import kv
 from raftnode.wire.counted import counted
 

@@ -15,9 +15,9 @@ from raftctl.commands.kv.values import decode_key
 from raftctl.commands.snapshot.files import opened, read_snapshot, read_standard_input
 from raftctl.offline.snapshot_contents import keys_needed, read_ttls, store_parts
 from raftctl.output.text import escape_key
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import ConditionFalse, UsageError
 from raftnode.client.deadline import Deadline
-from raftnode.config.advice import advise
-from raftnode.config.errors import ConditionFalse, UsageError
 from raftnode.wire import kv
 from raftnode.wire.counted import counted
 from raftnode.wire.snapshot import KvBatch

@@ -20,8 +20,8 @@ from raftctl.commands.kv.input_file import CHUNK_BYTES, InputFile
 from raftctl.offline.data_dir import of_later_version
 from raftctl.output.formats import json_text
 from raftctl.output.text import bytes_field
-from raftnode.config.advice import advise
-from raftnode.config.errors import ConditionFalse
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import ConditionFalse
 from raftnode.wire import kv
 from raftnode.wire.counted import counted
 

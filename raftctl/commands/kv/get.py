@@ -9,8 +9,8 @@ from raftctl.cluster import Cluster
 from raftctl.commands.kv.store import CONSISTENCY, check_complete, no_such_key, read, resolve_key
 from raftctl.commands.kv.values import HEX, decode_key, get_command, pair_record
 from raftctl.output.text import escape_bytes, escape_key, human_duration
-from raftnode.config.advice import advise
-from raftnode.config.errors import NotFound, UsageError
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import NotFound, UsageError
 from raftnode.wire import kv
 from raftnode.wire.client import GetTtl, KeyTtl
 

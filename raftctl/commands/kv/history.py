@@ -9,7 +9,7 @@ from raftctl.commands.kv.store import no_such_key
 from raftctl.commands.kv.values import HEX, ValueCells, change_record, key_record
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_key
-from raftnode.config.advice import advise
+from raftnode.cli_common.advice import advise
 
 
 @command("kv history", connects=True)

@@ -17,7 +17,7 @@ from raftctl.commands.kv.store import DRY_RUN
 from raftctl.commands.kv.values import decode_text
 from raftctl.output.report import Report
 from raftctl.output.text import escape_key
-from raftnode.config.errors import UsageError
+from raftnode.cli_common.errors import UsageError
 from raftnode.wire.counted import counted
 
 FORMAT = Opt("--format", "The file's format. For an edited export, give jsonl.", "WORD", ("export", *READERS))

@@ -7,7 +7,7 @@ from raftctl.cli.context import CommandContext
 from raftctl.commands.kv.export_file import ExportReader, Item
 from raftctl.commands.kv.import_formats import UNKNOWN_TTL, FormatReader
 from raftctl.output.text import escape_key
-from raftnode.config.errors import NotFound, UsageError
+from raftnode.cli_common.errors import NotFound, UsageError
 from raftnode.wire import kv
 from raftnode.wire.counted import counted
 

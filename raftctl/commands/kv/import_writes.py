@@ -27,9 +27,9 @@ from raftctl.commands.kv.store import evaluate, stopped_halfway
 from raftctl.commands.kv.values import kv_result
 from raftctl.output.text import escape_key
 from raftctl.view.keys import readable_prefixes
+from raftnode.cli_common.errors import CommandError, ConflictError, UsageError
+from raftnode.cli_common.interrupts import tell_if_interrupted
 from raftnode.client.deadline import Deadline
-from raftnode.config.errors import CommandError, ConflictError, UsageError
-from raftnode.config.interrupts import tell_if_interrupted
 from raftnode.wire import kv
 from raftnode.wire.counted import counted
 

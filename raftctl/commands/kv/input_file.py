@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, Final
 
 from raftctl.local.atomic_write import cannot_read, cannot_write
 from raftctl.offline.corruption_hints import PACKINGS, compressed, unused
-from raftnode.config.errors import ConditionFalse, UsageError
-from raftnode.config.streams import write_all
-from raftnode.config.text import quote_path
+from raftnode.cli_common.errors import ConditionFalse, UsageError
+from raftnode.cli_common.streams import write_all
+from raftnode.cli_common.text import quote_path
 
 if TYPE_CHECKING:
     from _typeshed import WriteableBuffer

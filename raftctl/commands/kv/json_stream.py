@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from raftctl.commands.kv.export_file import LINE_BYTES_MAX
 from raftctl.commands.kv.input_file import InputFile
-from raftnode.config.errors import ConditionFalse
+from raftnode.cli_common.errors import ConditionFalse
 
 FIELDS_MAX: Final = 32
 """The most fields of a record."""

@@ -7,9 +7,9 @@ from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
 from raftctl.commands.kv.store import check_complete, read
 from raftctl.output.output import note
+from raftnode.cli_common.errors import UsageError
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import Refused
-from raftnode.config.errors import UsageError
 from raftnode.wire import kv
 from raftnode.wire.client import ErrorCode
 from raftnode.wire.counted import counted

@@ -4,9 +4,9 @@ from raftctl.cli.context import CommandContext
 from raftctl.commands.kv.store import read, resolve_key
 from raftctl.commands.kv.values import decode_key
 from raftctl.output.text import escape_key
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import NotFound, UsageError
 from raftnode.client.keys.history import History, read_history
-from raftnode.config.advice import advise
-from raftnode.config.errors import NotFound, UsageError
 from raftnode.wire import kv
 
 

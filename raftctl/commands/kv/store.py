@@ -14,8 +14,8 @@ from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
 from raftctl.commands.kv.values import get_command, kv_result
 from raftctl.output.text import escape_key, key_shown_as
-from raftnode.config.advice import advise
-from raftnode.config.errors import (
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import (
     CommandError,
     ConditionFalse,
     NotAllowedError,
@@ -23,8 +23,8 @@ from raftnode.config.errors import (
     UnknownOutcomeError,
     UsageError,
 )
-from raftnode.config.interrupts import Interrupted
-from raftnode.config.text import did_you_mean
+from raftnode.cli_common.interrupts import Interrupted
+from raftnode.cli_common.text import did_you_mean
 from raftnode.wire import kv
 from raftnode.wire.client import Consistency, EvaluateWrite, Read
 

@@ -10,7 +10,7 @@ from raftctl.commands.kv.txn_words import transaction
 from raftctl.commands.kv.values import HEX, ValueCells, get_command, key_record, pair_record, standard_input
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_key
-from raftnode.config.errors import ConflictError
+from raftnode.cli_common.errors import ConflictError
 from raftnode.wire import kv
 from raftnode.wire.counted import counted
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from functools import lru_cache
 from typing import IO, Final, NamedTuple
 
-from raftnode.config.errors import UsageError
+from raftnode.cli_common.errors import UsageError
 from raftnode.wire import kv
 
 INPUT_BYTES_MAX: Final = 3 * kv.TRANSACT_BYTES_MAX

@@ -12,9 +12,9 @@ from typing import Final
 from raftctl.commands.kv.txn_lines import InputError, Word
 from raftctl.commands.kv.values import decode_key, decode_text
 from raftctl.output.text import duration
-from raftnode.config.advice import advise
-from raftnode.config.errors import UsageError
-from raftnode.config.text import did_you_mean, nearest
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import UsageError
+from raftnode.cli_common.text import did_you_mean, nearest
 from raftnode.config.values import WHOLE_MAX, parse_whole
 from raftnode.wire import kv
 

@@ -8,8 +8,8 @@ from typing import IO, Any, Final, TypeVar
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.output.text import bytes_field, escape_bytes, escape_key
-from raftnode.config.advice import advise, raftctl
-from raftnode.config.errors import ConflictError, InternalError, UsageError
+from raftnode.cli_common.advice import advise, raftctl
+from raftnode.cli_common.errors import ConflictError, InternalError, UsageError
 from raftnode.wire import kv, legacy
 
 R = TypeVar("R")

@@ -18,12 +18,12 @@ from raftctl.commands.reconnect import Reconnector
 from raftctl.output.output import note
 from raftctl.output.text import escape_key
 from raftctl.view.fetch import ROUND_S, fetch_view
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import UsageError
 from raftnode.client.deadline import Deadline
 from raftnode.client.keys.reading import SILENCE_S, Gap
 from raftnode.client.watches.lag import LagMonitor
 from raftnode.client.watches.reader import WatchReader
-from raftnode.config.advice import advise
-from raftnode.config.errors import UsageError
 from raftnode.wire import kv
 from raftnode.wire.client import Read
 

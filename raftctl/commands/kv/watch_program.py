@@ -14,9 +14,9 @@ from raftctl.commands.programs import explained
 from raftctl.local.process_tree import CLOCK_POLL_S, ProcessTree, check_program
 from raftctl.output.output import note
 from raftctl.output.text import escape_key
+from raftnode.cli_common.errors import EXIT_CANNOT_RUN, ExitWith
+from raftnode.cli_common.streams import write_all
 from raftnode.client.locks.lease import GRACE_S, now
-from raftnode.config.errors import EXIT_CANNOT_RUN, ExitWith
-from raftnode.config.streams import write_all
 from raftnode.wire.files import memory_file
 
 VARIABLE_BYTES_MAX: Final = 128 * 1024 - len("RAFT_KEY=\0")

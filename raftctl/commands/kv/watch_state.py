@@ -10,8 +10,8 @@ from raftctl.commands.kv.values import read_file
 from raftctl.local.atomic_write import PUBLIC, is_special, whole_file
 from raftctl.output.formats import json_text
 from raftctl.output.text import bytes_field, escape_key
-from raftnode.config.errors import ConflictError, UsageError
-from raftnode.config.interrupts import uninterrupted
+from raftnode.cli_common.errors import ConflictError, UsageError
+from raftnode.cli_common.interrupts import uninterrupted
 from raftnode.config.values import WHOLE_MAX
 from raftnode.wire import kv
 

@@ -9,8 +9,8 @@ from raftctl.commands.kv.store import DRY_RUN, key_to_write, no_such_key, resolv
 from raftctl.commands.kv.values import decode_key, decode_text, key_record, take_value
 from raftctl.output.report import Report
 from raftctl.output.text import duration, escape_key
-from raftnode.config.advice import advise
-from raftnode.config.errors import UsageError
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import UsageError
 from raftnode.config.values import WHOLE_MAX
 from raftnode.wire import kv
 

@@ -12,12 +12,12 @@ from raftctl.commands.lock.signals import Signals
 from raftctl.commands.lock.terms import Terms
 from raftctl.commands.programs import tell_systemd
 from raftctl.output.text import escape_bytes, escape_key
+from raftnode.cli_common.errors import CommandError, ExitWith, LockTakenError, UsageError
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import Refused
 from raftnode.client.locks.contender import Contender
 from raftnode.client.locks.lease import ELECTION_S, now
 from raftnode.client.locks.renewer import LAST_TRY_S, LOCK_RETRY_S, HeldKey, write_as_holder
-from raftnode.config.errors import CommandError, ExitWith, LockTakenError, UsageError
 from raftnode.wire import kv
 from raftnode.wire.slots import slot_keys
 

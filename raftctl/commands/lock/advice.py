@@ -7,9 +7,9 @@ from raftctl.cluster import Cluster
 from raftctl.commands.kv.paging import read_with_ttls
 from raftctl.commands.kv.store import read
 from raftctl.output.text import escape_key
+from raftnode.cli_common.advice import Advice, raftctl
+from raftnode.cli_common.errors import CommandError, NoLeaderError, Unreachable
 from raftnode.client.deadline import Deadline
-from raftnode.config.advice import Advice, raftctl
-from raftnode.config.errors import CommandError, NoLeaderError, Unreachable
 from raftnode.wire import kv
 from raftnode.wire.slots import slot_keys
 

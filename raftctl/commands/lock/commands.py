@@ -14,9 +14,9 @@ from raftctl.commands.lock.signals import Signals
 from raftctl.commands.lock.terms import Terms
 from raftctl.output.report import Report
 from raftctl.output.text import bytes_field, duration, escape_bytes, escape_key, positive_duration
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import NotFound, UsageError
 from raftnode.client.locks.lease import GRACE_S, TTL_S, TTL_S_MAX, grace_max
-from raftnode.config.advice import advise
-from raftnode.config.errors import NotFound, UsageError
 from raftnode.config.values import format_duration
 from raftnode.wire import kv
 from raftnode.wire.slots import slot_keys

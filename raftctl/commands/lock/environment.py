@@ -8,9 +8,9 @@ from raftctl.commands.kv.store import read, write
 from raftctl.commands.kv.values import current_text, get_command, show_value
 from raftctl.commands.lock.advice import about_key
 from raftctl.output.text import escape_key
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import CommandError, ConflictError, UsageError
 from raftnode.client.locks.fencing import KeyWrite, as_transaction, conflict_reason, fenced, only_result
-from raftnode.config.advice import advise
-from raftnode.config.errors import CommandError, ConflictError, UsageError
 from raftnode.wire import kv
 
 KEY: Final = "RAFT_LOCK_KEY"

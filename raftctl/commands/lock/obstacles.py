@@ -8,9 +8,9 @@ from raftctl.client_errors import WHO_IS_UP
 from raftctl.commands.lock.terms import Terms
 from raftctl.commands.programs import tell_systemd
 from raftctl.output.text import escape_key
+from raftnode.cli_common.errors import CommandError
+from raftnode.cli_common.text import printable
 from raftnode.client import errors as client
-from raftnode.config.errors import CommandError
-from raftnode.config.text import printable
 from raftnode.wire.client import ErrorCode
 from raftnode.wire.codes import Refusal
 

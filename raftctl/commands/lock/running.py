@@ -19,10 +19,7 @@ from raftctl.local.process_tree import ProcessTree, can_see_processes, check_pro
 from raftctl.output.formats import json_text
 from raftctl.output.output import note
 from raftctl.output.text import escape_key
-from raftnode.client.dispatch.blocking import run
-from raftnode.client.locks.lease import now
-from raftnode.client.locks.renewer import HeldKey, LeaseRenewer
-from raftnode.config.errors import (
+from raftnode.cli_common.errors import (
     EXIT_INTERRUPTED,
     CannotRunError,
     ExitWith,
@@ -31,6 +28,9 @@ from raftnode.config.errors import (
     UsageError,
     system_error,
 )
+from raftnode.client.dispatch.blocking import run
+from raftnode.client.locks.lease import now
+from raftnode.client.locks.renewer import HeldKey, LeaseRenewer
 
 REST_S: Final = 1.0
 """How long an election leaves the lock to the other candidates after the program has ended."""

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from typing import Self
 
 from raftctl.local.process_tree import PASSED_ON
-from raftnode.config.errors import ExitWith
+from raftnode.cli_common.errors import ExitWith
 
 
 class Stopped(BaseException):

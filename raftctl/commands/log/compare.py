@@ -20,9 +20,9 @@ from raftctl.commands.log.source import LogSource, entry_row, from_first, log_so
 from raftctl.offline.log_entries import data_of, left_out, same_entry
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_text
-from raftnode.config.advice import advise, raftctl
-from raftnode.config.errors import ConditionFalse, NotFound, UsageError
-from raftnode.config.text import path_word
+from raftnode.cli_common.advice import advise, raftctl
+from raftnode.cli_common.errors import ConditionFalse, NotFound, UsageError
+from raftnode.cli_common.text import path_word
 from raftnode.wire.client import LogEntryView
 from raftnode.wire.counted import counted
 

@@ -43,8 +43,8 @@ from raftctl.offline.log_entries import data_of
 from raftctl.output.formats import json_text, with_schema
 from raftctl.output.report import Report, StreamedList
 from raftctl.output.text import escape_text
-from raftnode.config.advice import advise
-from raftnode.config.errors import NotFound, UsageError
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import NotFound, UsageError
 from raftnode.config.values import WHOLE_MAX
 from raftnode.wire.client import LogEntryView, LogResult
 from raftnode.wire.counted import counted

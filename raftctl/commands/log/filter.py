@@ -9,7 +9,7 @@ from raftctl.commands.kv.values import decode_key, key_record
 from raftctl.commands.log.source import discarded
 from raftctl.offline.log_entries import KINDS, data_of
 from raftctl.output.text import key_shown_as
-from raftnode.config.errors import NotFound, UsageError
+from raftnode.cli_common.errors import NotFound, UsageError
 from raftnode.config.values import WHOLE_MAX, parse_whole
 from raftnode.wire import kv
 from raftnode.wire.client import LogEntryView

@@ -9,8 +9,8 @@ from typing import Final
 
 from raftctl.cluster import Cluster
 from raftctl.commands.kv.store import read
+from raftnode.cli_common.errors import CommandError
 from raftnode.client.deadline import Deadline
-from raftnode.config.errors import CommandError
 from raftnode.wire import kv
 from raftnode.wire.client import GetCaller
 from raftnode.wire.identity import Right, parse_identity

@@ -16,8 +16,8 @@ from raftctl.output.report import Column, Report, list_report
 from raftctl.output.text import escape_text, format_bytes
 from raftctl.view.cluster_view import Member
 from raftctl.view.fetch import fetch_view
-from raftnode.config.errors import ConditionFalse
-from raftnode.config.text import printable
+from raftnode.cli_common.errors import ConditionFalse
+from raftnode.cli_common.text import printable
 from raftnode.storage.inspect import DataDirReader
 from raftnode.wire.counted import counted
 

@@ -16,11 +16,11 @@ from raftctl.offline.log_entries import author, data_field, data_length
 from raftctl.output.report import Column
 from raftctl.view.cluster_view import Member, View, find_one_member
 from raftctl.view.fetch import ROUND_S, fetch_view
+from raftnode.cli_common.advice import advise, raftctl
+from raftnode.cli_common.errors import CommandError, InternalError, NotFound, Unreachable, UsageError
+from raftnode.cli_common.text import printable, quote
 from raftnode.client.deadline import Deadline
 from raftnode.config import data_files
-from raftnode.config.advice import advise, raftctl
-from raftnode.config.errors import CommandError, InternalError, NotFound, Unreachable, UsageError
-from raftnode.config.text import printable, quote
 from raftnode.wire.client import GetLog, ListSnapshots, LogEntryView, LogResult
 from raftnode.wire.entries import FEATURE_LEVEL
 

@@ -14,9 +14,8 @@ from raftctl.output.report import Report
 from raftctl.view.certificates import access_problem, present_access
 from raftctl.view.cluster_view import View, build_view, view_of
 from raftctl.view.fetch import LEADER_S, POLL_S, ROUND_S, as_leader_sees
-from raftnode.client.deadline import Deadline
-from raftnode.config.advice import advise, raftctl
-from raftnode.config.errors import (
+from raftnode.cli_common.advice import advise, raftctl
+from raftnode.cli_common.errors import (
     CommandError,
     NoLeaderError,
     NotAllowedError,
@@ -24,8 +23,9 @@ from raftnode.config.errors import (
     Unreachable,
     UsageError,
 )
-from raftnode.config.interrupts import tell_if_interrupted
-from raftnode.config.text import printable
+from raftnode.cli_common.interrupts import tell_if_interrupted
+from raftnode.cli_common.text import printable
+from raftnode.client.deadline import Deadline
 from raftnode.wire.client import ChangeMembers, MemberOperation, MembersChanged, NodeStatus
 
 DRY_RUN: Final = Opt("--dry-run", "Let the leader evaluate the change, and change nothing.")

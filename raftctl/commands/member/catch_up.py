@@ -11,12 +11,8 @@ from raftctl.commands.member.apply import MemberChange
 from raftctl.output.text import format_bytes
 from raftctl.view.cluster_view import Member, View
 from raftctl.view.fetch import POLL_S, as_leader_sees
-from raftnode.client.deadline import Deadline
-from raftnode.client.dispatch.dispatcher import EXPLAIN_S
-from raftnode.client.dispatch.fanout import ask_all
-from raftnode.config.advice import advise, raftctl
-from raftnode.config.cluster_file import join_command
-from raftnode.config.errors import (
+from raftnode.cli_common.advice import advise, raftctl
+from raftnode.cli_common.errors import (
     CommandError,
     ConflictError,
     NoLeaderError,
@@ -28,8 +24,12 @@ from raftnode.config.errors import (
     Unreachable,
     UsageError,
 )
-from raftnode.config.interrupts import tell_if_interrupted
-from raftnode.config.text import quote
+from raftnode.cli_common.interrupts import tell_if_interrupted
+from raftnode.cli_common.text import quote
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.dispatcher import EXPLAIN_S
+from raftnode.client.dispatch.fanout import ask_all
+from raftnode.config.cluster_file import join_command
 from raftnode.wire.address import parse_node_name, same_address
 from raftnode.wire.client import GetStatus, MemberAction, MemberOperation
 from raftnode.wire.counted import counted

@@ -29,9 +29,9 @@ from raftctl.output.report import Column, Report, list_report, table_rows
 from raftctl.output.text import with_article
 from raftctl.view.cluster_view import FULL, Member, View, build_view, find_member, find_one_member
 from raftctl.view.fetch import ROUND_S, as_leader_sees, fetch_view, view_with_leader
-from raftnode.config.advice import advise, raftctl
-from raftnode.config.errors import NotCaughtUpError, RefusedError
-from raftnode.config.text import printable
+from raftnode.cli_common.advice import advise, raftctl
+from raftnode.cli_common.errors import NotCaughtUpError, RefusedError
+from raftnode.cli_common.text import printable
 from raftnode.wire.client import GetStatus, MemberAction, NodeStatus
 
 COLUMNS: Final = (

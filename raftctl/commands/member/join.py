@@ -26,8 +26,8 @@ from raftctl.local.contexts import check_member_address
 from raftctl.output.text import with_article
 from raftctl.view.cluster_view import Member, View, find_member, find_one_member
 from raftctl.view.fetch import as_leader_sees, view_with_leader
-from raftnode.config.advice import advise, raftctl
-from raftnode.config.errors import ConflictError, RefusedError, UsageError
+from raftnode.cli_common.advice import advise, raftctl
+from raftnode.cli_common.errors import ConflictError, RefusedError, UsageError
 from raftnode.wire.client import MemberAction, MemberOperation
 
 

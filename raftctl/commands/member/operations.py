@@ -11,9 +11,9 @@ from raftctl.commands.member.catch_up import check_stranger
 from raftctl.output.text import with_article
 from raftctl.view.cluster_view import DOWN, Member, View, build_view
 from raftctl.view.fetch import LEADER_S, POLL_S, as_leader_sees
-from raftnode.config.advice import advise
-from raftnode.config.errors import CommandError, NoLeaderError, RefusedError, UnknownOutcomeError
-from raftnode.config.interrupts import tell_if_interrupted
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import CommandError, NoLeaderError, RefusedError, UnknownOutcomeError
+from raftnode.cli_common.interrupts import tell_if_interrupted
 from raftnode.wire.address import same_address
 from raftnode.wire.client import (
     LAGGING_ENTRIES,

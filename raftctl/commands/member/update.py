@@ -22,7 +22,7 @@ from raftctl.output.report import Report
 from raftctl.output.text import escape_text
 from raftctl.view.cluster_view import find_one_member
 from raftctl.view.fetch import as_leader_sees
-from raftnode.config.errors import NotFound, RefusedError
+from raftnode.cli_common.errors import NotFound, RefusedError
 from raftnode.storage.address_overrides import AddressOverride, current_address, read_moves, save_moves
 from raftnode.storage.data_dir import DataDir
 from raftnode.storage.inspect import DataDirReader

@@ -14,8 +14,8 @@ from raftctl.cluster import Cluster
 from raftctl.commands.snapshot.nodes import CannotGive, ask_member, view_with_time_left
 from raftctl.view.cluster_view import REJECTED, Member, View
 from raftctl.view.fetch import LEADER_S, ROUND_S, fetch_view
-from raftnode.config.advice import advise
-from raftnode.config.errors import Unreachable
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import Unreachable
 from raftnode.wire.client import MemberState, SnapshotInfo, SnapshotTaken, TriggerSnapshot
 from raftnode.wire.counted import counted
 

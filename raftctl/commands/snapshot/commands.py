@@ -36,9 +36,9 @@ from raftctl.output.report import Column, Report, table_rows
 from raftctl.output.text import bytes_field, escape_key, escape_text, format_bytes
 from raftctl.view.cluster_view import Member, View
 from raftctl.view.fetch import ROUND_S, fetch_view
-from raftnode.config.advice import advise, raftctl
-from raftnode.config.errors import CommandError, UnknownOutcomeError, Unreachable, UsageError
-from raftnode.config.interrupts import tell_if_interrupted
+from raftnode.cli_common.advice import advise, raftctl
+from raftnode.cli_common.errors import CommandError, UnknownOutcomeError, Unreachable, UsageError
+from raftnode.cli_common.interrupts import tell_if_interrupted
 from raftnode.wire.client import ListSnapshots, SnapshotTaken, TriggerSnapshot
 from raftnode.wire.counted import counted
 

@@ -23,10 +23,10 @@ from raftctl.offline.data_dir import chunks_of, damaged, of_later_version, stora
 from raftctl.offline.snapshot_contents import Contents, UnknownPartFormat, read_contents, read_level, read_machine
 from raftctl.output.progress import ProgressDisplay
 from raftctl.view.cluster_view import View
-from raftnode.config.advice import advise
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import CommandError, InternalError, NotFound, UsageError
+from raftnode.cli_common.interrupts import interruptible
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
-from raftnode.config.errors import CommandError, InternalError, NotFound, UsageError
-from raftnode.config.interrupts import interruptible
 from raftnode.storage.filesystem import RealFilesystem
 from raftnode.storage.inspect import check_place
 from raftnode.storage.restore import restore_data_dir

@@ -19,12 +19,12 @@ from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_text, format_bytes
 from raftctl.view.cluster_view import REJECTED, Member, View, find_one_member
 from raftctl.view.fetch import LEADER_S, view_when_led
+from raftnode.cli_common.advice import advise, raftctl
+from raftnode.cli_common.errors import CommandError, Unreachable, UsageError
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.discovery import SILENT_S
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.client.errors import ConnectionDenied, ConnectionFailed, NoNodeAnswers, denied_error, failed_error
-from raftnode.config.advice import advise, raftctl
-from raftnode.config.errors import CommandError, Unreachable, UsageError
 from raftnode.config.values import rfc3339
 from raftnode.storage.snapshot_file import BlockWriter
 from raftnode.wire.client import ErrorCode, GetStatus, Request, SnapshotInfo

@@ -34,11 +34,8 @@ from raftctl.output.text import escape_key, escape_text
 from raftctl.view.cluster_view import View
 from raftctl.view.comparison import KeyPage, KeysFound, first_surplus, item_text, page_query, read_page
 from raftctl.view.fetch import view_with_leader
-from raftnode.client.deadline import Deadline
-from raftnode.config import data_files
-from raftnode.config.advice import advise
-from raftnode.config.cluster_file import ClusterFile, ClusterNode
-from raftnode.config.errors import (
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import (
     EXIT_REFUSED,
     CommandError,
     ConditionFalse,
@@ -48,7 +45,10 @@ from raftnode.config.errors import (
     UnknownOutcomeError,
     UsageError,
 )
-from raftnode.config.interrupts import tell_if_interrupted, uninterrupted
+from raftnode.cli_common.interrupts import tell_if_interrupted, uninterrupted
+from raftnode.client.deadline import Deadline
+from raftnode.config import data_files
+from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.settings import template
 from raftnode.wire.client import Consistency, Read
 from raftnode.wire.counted import counted

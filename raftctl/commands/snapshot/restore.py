@@ -14,11 +14,11 @@ from raftctl.output.report import Report
 from raftctl.output.text import escape_text, format_bytes
 from raftctl.recovery.dated_id import INDEXES_PER_S, dated_id, index_of
 from raftctl.recovery.rescue import SKIP_TOKENS
-from raftnode.config.advice import advise
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import InternalError, RefusedError, UsageError
+from raftnode.cli_common.text import quote
 from raftnode.config.cluster_file import ClusterFile
-from raftnode.config.errors import InternalError, RefusedError, UsageError
 from raftnode.config.lost_data import check_never_ran
-from raftnode.config.text import quote
 from raftnode.storage.data_dir import DataDirError
 from raftnode.storage.format import leave_template
 from raftnode.storage.inspect import StorageError

@@ -48,10 +48,8 @@ from raftctl.output.report import Report
 from raftctl.output.text import escape_text, format_bytes
 from raftctl.view.cluster_view import Member, View, find_one_member
 from raftctl.view.fetch import ROUND_S, fetch_view
-from raftnode.client.deadline import Deadline
-from raftnode.client.dispatch.discovery import SILENT_S
-from raftnode.config.advice import advise
-from raftnode.config.errors import (
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import (
     CommandError,
     ConflictError,
     InternalError,
@@ -59,6 +57,8 @@ from raftnode.config.errors import (
     Unreachable,
     UsageError,
 )
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.discovery import SILENT_S
 from raftnode.storage.snapshot_file import BlockReader, Malformed
 from raftnode.wire.client import (
     SNAPSHOT_LEASE_S,

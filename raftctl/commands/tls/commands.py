@@ -28,12 +28,12 @@ from raftctl.local.atomic_write import STANDARD_OUTPUT, destination
 from raftctl.local.cluster_files import CLUSTER_FILE
 from raftctl.output.report import Report
 from raftctl.pki import CLIENT_DAYS, DAY_S, NODE_DAYS
+from raftnode.cli_common.advice import advise, raftctl
+from raftnode.cli_common.errors import NotFound, UnknownOutcomeError, UsageError
+from raftnode.cli_common.text import did_you_mean, nearest, quote
 from raftnode.client.deadline import Deadline
 from raftnode.config.access_file import Token, render_revoked, render_token
-from raftnode.config.advice import advise, raftctl
 from raftnode.config.cluster_file import ClusterFile
-from raftnode.config.errors import NotFound, UnknownOutcomeError, UsageError
-from raftnode.config.text import did_you_mean, nearest, quote
 from raftnode.config.values import rfc3339
 from raftnode.wire.address import parse_node_name
 from raftnode.wire.identity import NODE, Caller, Identity, parse_serial

@@ -9,8 +9,8 @@ from raftctl.commands.tls.issued import DIRECTORY, DRY_RUN, find_pki
 from raftctl.commands.tls.places import find_cluster_file
 from raftctl.local.cluster_files import CLUSTER_FILE
 from raftctl.output.report import Report
-from raftnode.config.advice import advise
-from raftnode.config.errors import RefusedError, UsageError
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import RefusedError, UsageError
 from raftnode.config.values import rfc3339
 from raftnode.wire.address import parse_node_name
 

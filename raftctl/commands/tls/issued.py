@@ -11,9 +11,9 @@ from raftctl.commands.tls.places import find_places, own_cluster_file
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_key
 from raftctl.pki import open_pki, open_pki_beside
-from raftnode.config.advice import raftctl
-from raftnode.config.errors import RefusedError, UsageError
-from raftnode.config.text import quote
+from raftnode.cli_common.advice import raftctl
+from raftnode.cli_common.errors import RefusedError, UsageError
+from raftnode.cli_common.text import quote
 from raftnode.config.values import rfc3339
 from raftnode.wire.address import parse_node_name
 from raftnode.wire.identity import CLIENT, NODE, ROLES, Identity, Right, check_prefixes

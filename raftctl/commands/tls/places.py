@@ -20,14 +20,14 @@ from raftctl.view.fetch import (
     known_directories,
     known_tls_directories,
 )
+from raftnode.cli_common.errors import CommandError, NotAllowedError
+from raftnode.cli_common.text import quote, quote_path
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.client.errors import ConnectionDenied
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile
-from raftnode.config.errors import CommandError, NotAllowedError
 from raftnode.config.paths import exists
 from raftnode.config.system import machine_id
-from raftnode.config.text import quote, quote_path
 from raftnode.config.tls_path import recorded_tls_dir
 from raftnode.storage.data_dir import read_boots, read_identity
 from raftnode.storage.inspect import DataDirError, StorageError

@@ -7,7 +7,7 @@ The owner of the connection reports what it sends and receives. These are signs 
 - Any other bytes arrive, unless the node's last answer was to a later request. So a request waits while the answers
   before it come in, but a node cannot hold it by answering only other requests.
 
-A sign of life extends the request's `Patience`. A long poll is silent by design, so the detector asks the node for its
+A sign of life extends the `IdleDeadline`. A long poll is silent by design, so the detector asks the node for its
 status while long polls wait.
 """
 

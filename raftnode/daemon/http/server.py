@@ -4,7 +4,7 @@ import asyncio
 import errno
 from typing import TYPE_CHECKING
 
-from raftnode.config.errors import CommandError
+from raftnode.cli_common.errors import CommandError
 from raftnode.daemon.http.probes import Answer
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.network.listener import Listener, listen_problem

@@ -9,11 +9,11 @@ import socket
 from collections.abc import Callable, Iterable
 from typing import Final, TypeAlias
 
+from raftnode.cli_common.errors import CommandError, ConflictError
 from raftnode.client.connections.async_dialer import dial, look_up
 from raftnode.client.connections.dialer import Dialer
 from raftnode.client.connections.sockets import os_reason
 from raftnode.config import data_files
-from raftnode.config.errors import CommandError, ConflictError
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.network.connections import address_text
 from raftnode.storage.forks import keep_from_children

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
-from raftnode.config.errors import CommandError
+from raftnode.cli_common.errors import CommandError
 from raftnode.config.settings import NodeSettings
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.loop import Runtime

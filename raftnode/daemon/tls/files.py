@@ -6,11 +6,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from raftnode.cli_common.errors import EXIT_USAGE, CommandError, UsageError
+from raftnode.cli_common.text import quote
 from raftnode.config import data_files
 from raftnode.config.access_file import ACCESS_FILE, AccessList
-from raftnode.config.errors import EXIT_USAGE, CommandError, UsageError
 from raftnode.config.settings import SettingsError
-from raftnode.config.text import quote
 from raftnode.config.tls_path import recorded_tls_dir
 from raftnode.daemon.tls.security import OFF, REQUIRED
 from raftnode.storage.filesystem import NoSpaceError, RealFilesystem, write_atomically

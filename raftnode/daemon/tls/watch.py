@@ -5,11 +5,11 @@ import math
 from collections.abc import Callable, Sequence
 from typing import Final, Protocol
 
+from raftnode.cli_common.errors import CommandError
+from raftnode.cli_common.text import quote
 from raftnode.config.access_file import AccessList
 from raftnode.config.cluster_file import reload_command
-from raftnode.config.errors import CommandError
 from raftnode.config.settings import NodeSettings
-from raftnode.config.text import quote
 from raftnode.config.values import rfc3339
 from raftnode.core.errors import StorageError
 from raftnode.daemon.tls.files import CERTIFICATE, TlsFiles, UnusableFiles, is_inherited

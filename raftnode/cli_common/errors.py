@@ -7,7 +7,7 @@ import errno
 from collections.abc import Sequence
 from typing import Final
 
-from raftnode.config.text import printable
+from raftnode.cli_common.text import printable
 
 EXIT_OK: Final = 0
 EXIT_INTERNAL: Final = 1

@@ -11,7 +11,7 @@ Combine advice with + or `join()`. An f-string gives plain text, whose commands 
 
 from collections.abc import Callable, Iterable, Sequence
 
-from raftnode.config.text import quote
+from raftnode.cli_common.text import quote
 
 Arguments = tuple[str, ...]
 """The words of a command after "raftctl", not quoted."""

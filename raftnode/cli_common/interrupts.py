@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Final, NoReturn
 
-from raftnode.config.errors import EXIT_INTERRUPTED, CommandError
+from raftnode.cli_common.errors import EXIT_INTERRUPTED, CommandError
 
 SAME_S: Final = 1.0
 """A second signal within this time is ignored, because timeout(1) sends each signal twice."""

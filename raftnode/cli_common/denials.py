@@ -2,9 +2,9 @@
 
 from typing import Final, NamedTuple, Protocol
 
-from raftnode.config.advice import advise, raftctl
-from raftnode.config.errors import NotAllowedError, UsageError
-from raftnode.config.text import quote
+from raftnode.cli_common.advice import advise, raftctl
+from raftnode.cli_common.errors import NotAllowedError, UsageError
+from raftnode.cli_common.text import quote
 from raftnode.wire.hello import (
     DENIED_CERTIFICATE,
     DENIED_NAME,
