@@ -22,9 +22,9 @@ from raftnode.core.messages import (
     RequestVoteRequest,
     TimeoutNowRequest,
 )
-from raftnode.daemon import inflight_limiter, loop
+from raftnode.daemon import loop
 from raftnode.daemon.controls import Controls
-from raftnode.daemon.network import connections, duplicate_nodes, links, output
+from raftnode.daemon.network import connections, duplicate_nodes, inflight, links, output
 from raftnode.daemon.network import inbound as accepted
 from raftnode.daemon.network.connections import address_text
 from raftnode.daemon.network.listener import Listener
@@ -336,7 +336,7 @@ def test_reading_pauses_while_too_many_requests_wait(run: Run) -> None:
 
 def test_reading_pauses_while_large_requests_wait(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     """A few of them are as much as many small ones."""
-    monkeypatch.setattr(inflight_limiter, "REQUEST_BYTES_IN_FLIGHT_MAX", 1024 * 1024)
+    monkeypatch.setattr(inflight, "REQUEST_BYTES_IN_FLIGHT_MAX", 1024 * 1024)
 
     async def main() -> None:
         async with running() as node:
@@ -517,7 +517,7 @@ def test_no_memory_for_a_request_that_waited_closes_only_its_connection(
             raise MemoryError
         return request
 
-    monkeypatch.setattr(inflight_limiter, "decode_request", decode_one)
+    monkeypatch.setattr(inflight, "decode_request", decode_one)
 
     async def main() -> None:
         async with running(settings=NodeSettings(requests_in_flight_max=1)) as node:
