@@ -368,7 +368,7 @@ def _refusals(process: NodeProcess, node: RunningNode, status: NodeStatus) -> It
         if code == REJECT_INSTANCE and status.last_log_index:
             # If the others were wiped, this may be the last copy of the data.
             evidence = (f"the log of {name} ends at entry {status.last_log_index}: keep its data",)
-            command = _ask_all_command(node)
+            command: str = _ask_all_command(node)
         elif code in (REJECT_INSTANCE, REJECT_REMOVED):
             text = f"{names} refuse{'s' * (len(members) == 1)} {name}: {reason}"
             address = _right_address(process, node) if node.unreachable else node.known_address

@@ -56,7 +56,7 @@ class Pipeline(BlockingNetwork):
         """See `BlockingNetwork`. The answer to a write is a failure if any write has failed."""
         if not isinstance(request, Write):
             return await super().call(address, request, deadline, dial_s, poll)
-        kept = self.scope().kept
+        kept = self.scope().pool
         connection = kept.take(address)
         if connection is None:
             connection = Connection(address, self.guard)

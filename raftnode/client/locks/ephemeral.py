@@ -144,7 +144,7 @@ class EphemeralKey:
             with self._lock:
                 if not self._is_creating:
                     return
-                created = self._store.dispatcher.network.scope().signal()
+                created = self._store.dispatcher.network.scope().event()
                 self._on_created = created.release
             await created.wait(Deadline(min(self._store.timeout, LAST_TRY_S)))
 
