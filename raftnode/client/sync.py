@@ -8,7 +8,7 @@ A signal handler can interrupt a thread at any point, also in this module. What 
   the second call without a permit.
 - The handler raises an exception right after a permit was acquired. Permits are recorded by caller, and the `try`
   begins before, so the release finds the permit if there is one.
-- The exception interrupts the release. Releasing is idempotent, and is repeated after any exception.
+- The exception interrupts the release. Releasing is idempotent, and is repeated if it did not finish.
 - The exception interrupts the handover to a waiter. The waiter is woken first, and queues again if it has no permit.
 """
 
@@ -72,8 +72,9 @@ class Semaphore:
             finally:
                 self._release(caller)
         except BaseException:
-            # A signal handler's exception may have interrupted the first release.
-            self._release(caller)
+            if caller in self._callers:
+                # A signal handler's exception has interrupted the release.
+                self._release(caller)
             raise
 
     def _try_acquire(self, caller: object) -> bool:

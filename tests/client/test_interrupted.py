@@ -4,7 +4,7 @@ import asyncio
 import itertools
 import sys
 from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from types import FrameType
 from typing import Any
 
@@ -13,6 +13,7 @@ import pytest
 from raftnode.client import Client
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.async_network import LoopEvent
+from raftnode.client.dispatch.blocking import ThreadEvent, run
 from raftnode.client.sync import Semaphore
 from tests.support.fake_node import FakeCluster
 from tests.support.programs import run_program
@@ -131,6 +132,30 @@ def test_an_exception_at_any_line_of_a_release_leaves_the_permit_to_a_waiter() -
         if not interrupted.came:
             break
     assert len(kept) > 10
+
+
+def test_a_call_of_a_signal_handler_never_queues_while_its_thread_has_the_semaphores_lock() -> None:
+    """No other thread could release a permit for it."""
+    semaphore = Semaphore(0, ThreadEvent)
+    blocked: list[int] = []
+
+    async def succeed() -> bool:
+        return True
+
+    def handle() -> None:
+        if semaphore._lock._is_owned() and not run(semaphore.run(succeed, Deadline(0.0))):
+            blocked.append(number)
+
+    class Failing(Deadline):
+        def remaining(self) -> float:
+            raise TimeIsUp
+
+    for number in itertools.count(1):
+        with suppress(TimeIsUp), (interrupted := Interrupted(number, handle)):
+            run(semaphore.run(succeed, Failing(0.0)))
+        if not interrupted.came:
+            break
+    assert (number > 10, blocked) == (True, [])
 
 
 def test_a_call_of_a_signal_handler_does_not_wait_for_the_call_that_it_interrupts() -> None:
