@@ -31,6 +31,18 @@ if TYPE_CHECKING:
 MEMBERS_REFRESH_S: Final = 1.0
 """How often a busy client asks for the members. It must know the new members before the old ones are gone."""
 
+_lock = RLock()
+"""Held while a guard's `cluster_id` changes. It is reentrant, because a signal handler may make a call."""
+
+
+def _replace_lock() -> None:
+    """Give a forked child a free lock: the thread that held the parent's does not exist in the child."""
+    global _lock
+    _lock = RLock()
+
+
+os.register_at_fork(after_in_child=_replace_lock)
+
 
 class ClusterGuard:
     """Admits the nodes of one cluster: the cluster with the given id, or that of the first node that sends a Welcome.
@@ -46,8 +58,6 @@ class ClusterGuard:
     def __init__(self, cluster_id: str = "", *, any_cluster: bool = False, trust: TlsConfig | None = None) -> None:
         self.cluster_id = cluster_id
         """The id of the cluster; "" while no node has been admitted."""
-        self._lock = RLock()
-        """Held while `cluster_id` changes. It is reentrant, because a signal handler may make a call."""
         self.trust = trust
         self.stats = ClientStats()
         self.membership = Membership()
@@ -63,7 +73,7 @@ class ClusterGuard:
 
     def decide(self, cluster_id: str) -> None:
         """Admit only nodes of this cluster from now on. Open connections to other clusters refuse further requests."""
-        with self._lock:
+        with _lock:
             if self.cluster_id != cluster_id:
                 self.mistaken_id, self.cluster_id = self.cluster_id, cluster_id
             self.is_decided = True
@@ -117,7 +127,7 @@ class ClusterGuard:
             raise ConnectionFailed(address, f"refused the connection: {answer.reason}")
         if self._any_cluster:
             return answer
-        with self._lock:
+        with _lock:
             self.cluster_id = self.cluster_id or answer.cluster_id
         self.check(address, answer)
         self.stats.connected(address, answer.node_id)
