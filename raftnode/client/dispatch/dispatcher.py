@@ -73,6 +73,9 @@ INTERRUPTED_S: Final = 1.0
 CHECK_NODE_S: Final = 1.0
 """How long local reads go to a node before it is checked again whether it gets entries."""
 
+QUICK_REDIRECTS: Final = 2
+"""How many redirects a call follows without backoff. Wrong addresses can send it in a circle."""
+
 T = TypeVar("T")
 
 
@@ -165,6 +168,7 @@ class Dispatcher:
         last_error = ""
         is_first = True
         moved = False
+        redirects = 0
         silence_s = ATTEMPT_S
         try:
             while True:
@@ -207,7 +211,8 @@ class Dispatcher:
                     self._lose_leader(address)
                     if answer.leader_address:
                         self._leader = answer.leader_address
-                        if not deadline.passed:
+                        redirects += 1
+                        if redirects <= QUICK_REDIRECTS and not deadline.passed:
                             continue
                 elif answer.code is ErrorCode.NO_SPACE and maybe_applied:
                     # This try was refused, but an earlier one may be in the log of this or another node.
