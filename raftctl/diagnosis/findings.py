@@ -192,8 +192,8 @@ class Step(NamedTuple):
 
 def start_node(data_dir: str, *, is_embedded: bool) -> str:
     """Return the command that starts the daemon on a data directory, or the instruction for an embedded node."""
-    run = "run the program that embeds the node, on" if is_embedded else "raftnode run --data-dir"
-    return f"{run} {quote_path(data_dir)}"
+    path = quote_path(data_dir)
+    return f"run the program that embeds the node, on {path}" if is_embedded else f"raftnode run --data-dir {path}"
 
 
 def start_step(data_dir: str, on: str = "", *, is_embedded: bool) -> Step:

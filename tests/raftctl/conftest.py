@@ -83,15 +83,16 @@ def clean_environment(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
 def cli(capsys: pytest.CaptureFixture[str]) -> Cli:
     """Runs one command line in this process: `cli("kv get", "key")`.
 
-    Every command that it prints must be valid, and every dry run must say whether anything would change.
+    Every command that it prints must be valid, and every dry run must say whether anything would change. With
+    `has_lookalike`, a key in the output looks like a command, so the test must check the commands itself.
     """
 
-    def call(command: str, *arguments: str) -> Outcome:
+    def call(command: str, *arguments: str, has_lookalike: bool = False) -> Outcome:
         capsys.readouterr()
         code = run([*shlex.split(command), *arguments])
         captured = capsys.readouterr()
         # Help and completion scripts show how commands are built.
-        for text in () if "Usage: " in "".join(captured) or "completion" in command else captured:
+        for text in () if has_lookalike or "Usage: " in "".join(captured) or "completion" in command else captured:
             assert list(wrong_commands(text)) == [], "the command printed commands that cannot be typed"
         if code == 0 and "--dry-run" in command and captured.out.startswith('{"schema'):
             assert {"dry_run", "would_change"} <= json.loads(captured.out).keys(), captured.out

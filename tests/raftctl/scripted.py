@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 from raftnode.config.values import rfc3339
-from raftnode.storage.segment import WalDamaged
+from raftnode.storage.segment import WalDamaged, damage_summary
 from raftnode.wire import client as wire
 from raftnode.wire.client import EventRecord, MemberStatus
 from tests.support.fake_node import HANG_UP, FakeCluster, Reply, make_status
@@ -17,7 +17,8 @@ from tests.support.fake_node import HANG_UP, FakeCluster, Reply, make_status
 SEGMENT = "/d/wal/segment-000000000001.wal"
 
 
-REASON = str(WalDamaged(SEGMENT, 80, 3, "wrong checksum"))
+DAMAGE = WalDamaged(SEGMENT, 80, 3, "wrong checksum")
+REASON = damage_summary(DAMAGE)
 
 
 def damage_n3(cluster: FakeCluster) -> None:

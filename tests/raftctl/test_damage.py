@@ -9,7 +9,7 @@ from raftctl.commands.events.sentences import sentence
 from raftnode.storage.snapshot_file import SnapshotDamaged
 from raftnode.wire import client as wire
 from tests.raftctl.conftest import Cli
-from tests.raftctl.scripted import REASON, SEGMENT, damage_n3, record, start
+from tests.raftctl.scripted import DAMAGE, REASON, SEGMENT, damage_n3, record, start
 from tests.support.fake_node import FakeCluster
 
 DAY = 86400.0
@@ -87,7 +87,7 @@ def test_only_the_healing_of_the_same_file_ends_an_incident(cluster: FakeCluster
 
 def test_a_node_that_does_not_heal_its_log_is_to_be_replaced(cluster: FakeCluster, cli: Cli) -> None:
     """A node of 0.2.0 records only the reason, and has nothing in its status."""
-    record(cluster, 3, "storage.damaged", 2 * DAY, reason=REASON)
+    record(cluster, 3, "storage.damaged", 2 * DAY, reason=str(DAMAGE))
     record(cluster, 3, "snapshot.taken", 60.0, index=9)
     (found,) = findings(cli)
     assert found["severity"] == "critical"

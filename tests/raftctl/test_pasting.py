@@ -37,7 +37,7 @@ def test_options_are_added_to_commands_and_not_to_the_text() -> None:
 @pytest.mark.parametrize("key", ["it's raftctl status now", "it's raftctl tls renew n1 now"])
 def test_a_key_that_looks_like_a_command_is_not_altered(cluster: FakeCluster, cli: Cli, key: str) -> None:
     assert cli("kv put", key, "v").code == 0
-    missed = cli("kv get -e", cluster.endpoints, key[:-1])
+    missed = cli("kv get -e", cluster.endpoints, key[:-1], has_lookalike=True)
     assert f"did you mean '{key}'?" in missed.err
     assert f"raftctl -e {cluster.endpoints} kv list" in missed.err
 
@@ -47,7 +47,7 @@ def test_a_printed_command_keeps_its_key(cluster: FakeCluster, cli: Cli, key: st
     """The condition fails, and the command in the error finds the key, whatever stands in it."""
     endpoint = cluster.endpoints.split(",")[0]
     assert cli("kv put -e", endpoint, "--", key, "v").code == 0
-    refused = cli("kv put --expected-revision 0 -e", endpoint, "--", key, "w")
+    refused = cli("kv put --expected-revision 0 -e", endpoint, "--", key, "w", has_lookalike=True)
     command = refused.err.partition("read it again: ")[2].strip()
     assert command.startswith(f"raftctl -e {endpoint} kv get ")
     if key.isprintable():

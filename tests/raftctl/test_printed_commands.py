@@ -17,7 +17,7 @@ PACKAGES: Final = [Path(package.__path__[0]) for package in (raftctl, raftnode)]
 NO_MESSAGES: Final = {
     "shells.py": "completion scripts for shells",
     "help_screen.py": "examples, which tests/raftctl/test_examples_processes.py runs",
-    "errors.py": "what earlier nodes said, which is left out",
+    "legacy.py": "what earlier nodes said",
 }
 
 FILLED: Final = ("1", "", "client", "-e 1", "reader")

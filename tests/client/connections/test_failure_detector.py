@@ -45,7 +45,7 @@ class Conversation:
 @pytest.fixture
 def talk(monkeypatch: pytest.MonkeyPatch) -> Conversation:
     talk = Conversation()
-    for module in ("detector", "transport"):
+    for module in ("connections.failure_detector", "deadline"):
         monkeypatch.setattr(f"raftnode.client.{module}.time", SimpleNamespace(monotonic=lambda: talk.now))
     return talk
 
