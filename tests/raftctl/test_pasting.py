@@ -35,7 +35,11 @@ def test_options_are_added_to_commands_and_not_to_the_text() -> None:
 
 
 @pytest.mark.parametrize("key", ["it's raftctl status now", "it's raftctl tls renew n1 now"])
-def test_a_key_that_looks_like_a_command_is_not_altered(cluster: FakeCluster, cli: Cli, key: str) -> None:
+def test_a_key_that_looks_like_a_command_is_not_altered(
+    cluster: FakeCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch, key: str
+) -> None:
+    monkeypatch.setattr("sys.stderr.isatty", lambda: True)
+    monkeypatch.setenv("COLUMNS", "300")
     assert cli("kv put", key, "v").code == 0
     missed = cli("kv get -e", cluster.endpoints, key[:-1], has_lookalike=True)
     assert f"did you mean '{key}'?" in missed.err
