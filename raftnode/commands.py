@@ -21,9 +21,9 @@ from raftnode.config.paths import exists
 from raftnode.config.settings import SETTINGS, NodeSettings, SettingsError, read_values
 from raftnode.config.tls_path import recorded_tls_dir, tls_dir_of
 from raftnode.config.values import parse_positive_duration
+from raftnode.provisioning.format import format_node
+from raftnode.provisioning.ownership import denials_explained
 from raftnode.storage.data_dir import read_identity
-from raftnode.storage.format import format_node
-from raftnode.storage.ownership import denials_explained
 from raftnode.wire.address import parse_address, parse_member_address, parse_node_name, split_endpoints
 from raftnode.wire.files import expand_home
 from raftnode.wire.identity import NODE

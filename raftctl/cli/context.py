@@ -390,7 +390,7 @@ def run_command(command: Command, values: dict[str, Any]) -> None:
     except PermissionError as error:
         if error.filename is None:
             raise
-        from raftnode.storage.ownership import denials_explained
+        from raftnode.provisioning.ownership import denials_explained
 
         with denials_explained():
             raise access_error(error) from error

@@ -28,8 +28,8 @@ from raftnode.cli_common.interrupts import interruptible
 from raftnode.cli_common.streams import write_all
 from raftnode.config.paths import is_directory
 from raftnode.config.system import locked_directory
+from raftnode.provisioning.ownership import denials_explained
 from raftnode.storage.directory import pass_to_owner, sync_names
-from raftnode.storage.ownership import denials_explained
 
 PRIVATE: Final = 0o600
 PUBLIC: Final = 0o666

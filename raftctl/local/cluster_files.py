@@ -17,15 +17,15 @@ from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import ask_all
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
-from raftnode.config.lost_data import ASK_S, LostData, lost_data, no_data_advice
 from raftnode.config.paths import exists, is_directory
 from raftnode.config.settings import NodeSettings, SettingsError
 from raftnode.config.tls_path import tls_dir_of
+from raftnode.provisioning.format import existing_identity
+from raftnode.provisioning.lost_data import ASK_S, LostData, lost_data, no_data_advice
+from raftnode.provisioning.peer_records import cluster_beside, is_without_data, local_peer_records
 from raftnode.storage.address_overrides import read_moves
 from raftnode.storage.data_dir import DataDirError, read_identity
-from raftnode.storage.format import existing_identity
 from raftnode.storage.inspect import StorageError
-from raftnode.storage.peer_records import cluster_beside, is_without_data, local_peer_records
 from raftnode.wire.address import parse_address, parse_member_address
 from raftnode.wire.client import GetStatus
 from raftnode.wire.files import expand_home

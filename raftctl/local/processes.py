@@ -38,8 +38,8 @@ from raftnode.client.dispatch.fanout import ask_all
 from raftnode.client.errors import ConnectionDenied, denied_error
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterNode
+from raftnode.provisioning.ownership import denials_explained
 from raftnode.storage.directory import pass_to_owner
-from raftnode.storage.ownership import denials_explained
 from raftnode.wire.client import GetStatus, NodeStatus
 
 LOG_FILE: Final = "raftnode.log"

@@ -16,9 +16,9 @@ from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, ConditionFalse, NotFound, RefusedError, UsageError
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
+from raftnode.provisioning.ownership import denials_explained
 from raftnode.storage.filesystem import MissingFileError, NoSpaceError, RealFilesystem
 from raftnode.storage.inspect import DataDirError, DataDirReader, SnapshotDamaged, StorageError, WalDamaged
-from raftnode.storage.ownership import denials_explained
 from raftnode.storage.replay import find_extent, replay
 from raftnode.storage.snapshot_file import read_chunks
 from raftnode.wire.calls import describe_call, read_call

@@ -15,11 +15,11 @@ from raftnode.config.access_file import ACCESS_FILE, AccessList
 from raftnode.config.paths import exists, is_directory
 from raftnode.config.settings import NodeSettings, SettingsError, read_values
 from raftnode.config.tls_path import tls_dir_of
+from raftnode.provisioning.ownership import chown_command, denials_explained, describe_foreign, foreign_file
 from raftnode.storage.data_dir import read_identity
 from raftnode.storage.event_files import EventFiles
 from raftnode.storage.filesystem import RealFilesystem
 from raftnode.storage.inspect import DataDirError, DataDirReader, StorageError
-from raftnode.storage.ownership import chown_command, denials_explained, describe_foreign, foreign_file
 from raftnode.wire.files import open_regular
 
 if TYPE_CHECKING:

@@ -30,8 +30,8 @@ from raftnode.config import data_files
 from raftnode.config.cluster_file import move_away
 from raftnode.config.paths import exists
 from raftnode.core.membership import Configuration, make_configuration
+from raftnode.provisioning.format import existing_identity, formatting, leave_template
 from raftnode.storage.data_dir import NodeIdentity, format_data_dir
-from raftnode.storage.format import existing_identity, formatting, leave_template
 from raftnode.wire.calls import MachineId, conflict
 from raftnode.wire.client import ChangeMembers, GetStatus, MemberAction, MemberOperation, MemberStatus, NodeStatus
 from raftnode.wire.peer import encode_member_context

@@ -24,11 +24,11 @@ from raftnode.daemon.start_check import lost_while_running
 from raftnode.daemon.startup import open_data_dir
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
+from raftnode.provisioning.ownership import denials_explained
 from raftnode.replica.replica import Replica
 from raftnode.storage.data_dir import DataDir
 from raftnode.storage.data_dir_check import DataDirLost
 from raftnode.storage.filesystem import NoSpaceError
-from raftnode.storage.ownership import denials_explained
 from raftnode.wire.calls import MachineId
 
 

@@ -36,13 +36,13 @@ from raftnode.daemon.startup import check_machine, keep_past, log_start, open_ev
 from raftnode.daemon.tls.files import TlsFiles
 from raftnode.daemon.tls.security import OFF
 from raftnode.daemon.tls.watch import TlsWatch
+from raftnode.provisioning.format import data_dir_problem
 from raftnode.replica.process import Process
 from raftnode.replica.replica import Replica
 from raftnode.replica.reporting.events import EventValue
 from raftnode.storage.address_overrides import read_moves
 from raftnode.storage.data_dir import DataDir, DataDirError
 from raftnode.storage.data_dir_check import DataDirCheck, DataDirLost
-from raftnode.storage.format import data_dir_problem
 from raftnode.storage.wal import Wal
 from raftnode.wire.address import parse_address
 from raftnode.wire.client import TlsStatus

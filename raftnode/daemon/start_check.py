@@ -10,17 +10,17 @@ from raftnode.client.connections.guard import load_tls_config
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import ask_all
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
-from raftnode.config.lost_data import AS_NEW_MEMBER, ASK_S, LostData, check_never_ran, lost_data, no_data_advice
 from raftnode.config.settings import NodeSettings
 from raftnode.config.tls_path import recorded_tls_dir, tls_dir_of
 from raftnode.daemon.network.listener import check_free, check_ports, listen_addresses, listen_problem
 from raftnode.daemon.tls.files import TlsFiles, is_inherited
 from raftnode.daemon.tls.security import OFF, Security
+from raftnode.provisioning.format import data_dir_problem
+from raftnode.provisioning.lost_data import AS_NEW_MEMBER, ASK_S, LostData, check_never_ran, lost_data, no_data_advice
+from raftnode.provisioning.peer_records import cluster_beside, cluster_of, is_without_data, local_peer_records
 from raftnode.storage.address_overrides import Moves, read_moves
 from raftnode.storage.data_dir import DataDirError, NodeIdentity, read_identity
 from raftnode.storage.data_dir_check import DataDirLost
-from raftnode.storage.format import data_dir_problem
-from raftnode.storage.peer_records import cluster_beside, cluster_of, is_without_data, local_peer_records
 from raftnode.wire.client import GetStatus
 from raftnode.wire.tls import CredentialsError
 

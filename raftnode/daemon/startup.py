@@ -11,14 +11,14 @@ from raftnode.core.errors import StorageError
 from raftnode.daemon.deferred_unlink import DeferredUnlinkFilesystem
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.start_check import no_data
+from raftnode.provisioning.format import data_dir_problem
+from raftnode.provisioning.peer_records import is_without_data
 from raftnode.replica.reporting.events import EVENTS_PER_BOOT, EventLog
 from raftnode.storage.data_dir import DataDir, DataDirError
 from raftnode.storage.event_files import EventFiles
 from raftnode.storage.filesystem import RealFilesystem
-from raftnode.storage.format import data_dir_problem
 from raftnode.storage.legacy_plaintext import LegacyPlaintext
 from raftnode.storage.mount_options import unsafe_options
-from raftnode.storage.peer_records import is_without_data
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.storage.wal import Wal
 from raftnode.wire.calls import MachineId, conflict

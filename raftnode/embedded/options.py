@@ -21,8 +21,8 @@ from raftnode.daemon.tls.files import TlsFiles
 from raftnode.daemon.tls.security import OFF
 from raftnode.machine.protocol import StateMachine
 from raftnode.machine.sessions.machine import SessionMachine
+from raftnode.provisioning.format import existing_identity, format_node
 from raftnode.storage.data_dir import DataDir, read_boots
-from raftnode.storage.format import existing_identity, format_node
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.wire.address import normal_address, parse_address, parse_member_address, parse_node_name, split_endpoints
 from raftnode.wire.calls import MachineId

@@ -26,7 +26,6 @@ from typing import Any, Final, TypeVar
 from raftnode.cli_common.errors import CommandError
 from raftnode.cli_common.text import quote
 from raftnode.config import data_files
-from raftnode.config.lost_data import MOUNT
 from raftnode.config.settings import NodeSettings
 from raftnode.core.errors import RaftError
 from raftnode.daemon.host import SettingsSource
@@ -42,11 +41,12 @@ from raftnode.embedded.errors import LOGGER, MachineFailed
 from raftnode.embedded.local import LocalCall, LocalCalls, LocalRuntime
 from raftnode.embedded.options import NodeOptions
 from raftnode.machine.sessions.machine import SessionMachine
+from raftnode.provisioning.lost_data import MOUNT
+from raftnode.provisioning.ownership import denials_explained
 from raftnode.replica.replica import Replica
 from raftnode.storage.data_dir import DataDir
 from raftnode.storage.filesystem import LockHeldError, NoSpaceError
 from raftnode.storage.forks import guard_forks
-from raftnode.storage.ownership import denials_explained
 from raftnode.wire.calls import MachineId
 from raftnode.wire.client import NodeStatus
 

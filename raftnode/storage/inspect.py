@@ -14,10 +14,10 @@ import msgspec
 
 from raftnode.cli_common.errors import permission_denied
 from raftnode.config import data_files
-from raftnode.config.lost_data import MOUNT
 from raftnode.core.errors import SerializationError, StorageError
 from raftnode.core.membership import Configuration, decode_configuration
 from raftnode.core.types import EntryKind, HardState, LogEntry
+from raftnode.provisioning.lost_data import MOUNT
 from raftnode.storage.data_dir import (
     DataDirError,
     NodeIdentity,

@@ -17,7 +17,7 @@ from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import ask_all
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile
-from raftnode.storage.format import format_node
+from raftnode.provisioning.format import format_node
 from raftnode.wire.client import GetStatus, NodeStatus
 
 READY_SECONDS: Final = 30.0

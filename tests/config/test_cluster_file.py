@@ -7,7 +7,7 @@ import pytest
 from raftnode.cli_common.errors import RefusedError
 from raftnode.config.cluster_file import ClusterFile, derived_id, render
 from raftnode.config.settings import SettingsError
-from raftnode.storage.format import format_node
+from raftnode.provisioning.format import format_node
 from raftnode.wire.peer import decode_member_context
 from tests.config.samples import CLUSTER
 

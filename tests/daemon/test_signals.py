@@ -15,8 +15,8 @@ from raftnode.daemon import run, server
 from raftnode.daemon.controls import Controls
 from raftnode.daemon.notify import Supervisor
 from raftnode.daemon.signals import hand_over, handled, take_signals
+from raftnode.provisioning.format import format_node
 from raftnode.storage.data_dir import DataDir
-from raftnode.storage.format import format_node
 from tests.replica.fakes import Node, running, until
 
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from raftnode.client.deadline import Deadline
 from raftnode.config.cluster_file import ClusterFile
-from raftnode.storage.format import format_node
+from raftnode.provisioning.format import format_node
 
 PORT = 7001
 PATIENCE = 60.0

@@ -18,7 +18,7 @@ import pytest
 from raftnode.client.deadline import Deadline
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.values import rfc3339
-from raftnode.storage.format import format_node
+from raftnode.provisioning.format import format_node
 from raftnode.wire.client import NodeStatus
 from tests.faults.clusters import lead_with, proxied_cluster, running_cluster, running_target
 from tests.faults.disk import fill_up, small_disk

@@ -19,8 +19,8 @@ from raftctl.local.cluster_files import chosen_credentials, load_cluster_file
 from raftnode.cli_common.errors import UsageError
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.core.types import EntryKind, LogEntry
+from raftnode.provisioning.format import format_node
 from raftnode.storage.data_dir import DataDir
-from raftnode.storage.format import format_node
 from raftnode.storage.wal import Wal
 from raftnode.wire.client import MemberStatus, StatusResult
 from tests.raftctl.conftest import Cli
@@ -84,7 +84,7 @@ def test_init_that_fails_leaves_nothing_behind(cli: Cli, tmp_path: Path, monkeyp
     def refuse(*_: object, **__: object) -> None:
         raise OSError(errno.ENOSPC, "no space")
 
-    monkeypatch.setattr("raftnode.storage.format.format_data_dir", refuse)
+    monkeypatch.setattr("raftnode.provisioning.format.format_data_dir", refuse)
     got = cli("cluster init", str(tmp_path / "new"))
     assert got.code == 6
     assert "no space" in got.err

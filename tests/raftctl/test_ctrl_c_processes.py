@@ -112,7 +112,7 @@ def test_a_change_says_what_it_leaves_behind_first(cluster: FakeCluster, number:
     [
         "raftctl raftctl.cli.parser version",
         "raftnode raftnode.main --version",
-        "raftnode raftnode.storage.ownership config check --config node.toml",
+        "raftnode raftnode.provisioning.ownership config check --config node.toml",
     ],
 )
 def test_ctrl_c_while_modules_are_loaded(words: str) -> None:

@@ -36,10 +36,10 @@ from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.values import rfc3339
 from raftnode.daemon.run import run_node
 from raftnode.daemon.startup import open_data_dir
+from raftnode.provisioning.format import format_node
 from raftnode.storage.data_dir import DataDir
 from raftnode.storage.event_files import EventFiles, StoredEvent
 from raftnode.storage.filesystem import RealFilesystem
-from raftnode.storage.format import format_node
 from raftnode.wire import client as wire
 from raftnode.wire.client import ErrorCode, Failed
 from raftnode.wire.details import Durations, NodeDetails, Place

@@ -7,7 +7,7 @@ from typing import Any
 
 from raftnode.client.deadline import Deadline
 from raftnode.config.cluster_file import ClusterFile
-from raftnode.storage.format import format_node
+from raftnode.provisioning.format import format_node
 from tests.support.processes import READY_SECONDS, ProcessCluster, running_cluster
 
 

@@ -18,7 +18,7 @@ from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, RefusedError, UsageError
 from raftnode.config import paths
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, render
-from raftnode.storage.format import format_node
+from raftnode.provisioning.format import format_node
 from raftnode.wire.address import is_loopback, parse_member_address, parse_node_name
 
 if TYPE_CHECKING:

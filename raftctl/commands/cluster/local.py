@@ -55,10 +55,10 @@ from raftnode.client.connections.tls import TlsConfig
 from raftnode.client.deadline import Deadline
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
-from raftnode.config.lost_data import AS_NEW_MEMBER, MOUNT, format_command
 from raftnode.config.paths import exists
-from raftnode.storage.ownership import denials_explained
-from raftnode.storage.peer_records import is_without_data
+from raftnode.provisioning.lost_data import AS_NEW_MEMBER, MOUNT, format_command
+from raftnode.provisioning.ownership import denials_explained
+from raftnode.provisioning.peer_records import is_without_data
 from raftnode.wire.address import same_address
 from raftnode.wire.files import expand_home
 

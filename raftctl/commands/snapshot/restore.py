@@ -18,9 +18,9 @@ from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import InternalError, RefusedError, UsageError
 from raftnode.cli_common.text import quote
 from raftnode.config.cluster_file import ClusterFile
-from raftnode.config.lost_data import check_never_ran
+from raftnode.provisioning.format import leave_template
+from raftnode.provisioning.lost_data import check_never_ran
 from raftnode.storage.data_dir import DataDirError
-from raftnode.storage.format import leave_template
 from raftnode.storage.inspect import StorageError
 from raftnode.storage.restore import check_unused
 

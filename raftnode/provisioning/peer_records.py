@@ -6,9 +6,9 @@ from pathlib import Path
 
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, founders
-from raftnode.config.lost_data import PeerRecord
 from raftnode.config.paths import exists
 from raftnode.core.errors import StorageError
+from raftnode.provisioning.lost_data import PeerRecord
 from raftnode.storage.data_dir import (
     DataDirError,
     NodeIdentity,

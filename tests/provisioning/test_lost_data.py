@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
-from raftnode.config.lost_data import LostData, PeerRecord, lost_data
+from raftnode.provisioning.lost_data import LostData, PeerRecord, lost_data
 from raftnode.wire.client import MemberStatus, StatusResult, TlsStatus
 from tests.support.fake_node import make_status
 

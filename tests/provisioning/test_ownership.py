@@ -7,9 +7,9 @@ import pytest
 
 from raftnode.cli_common.errors import UsageError
 from raftnode.core.membership import Configuration
+from raftnode.provisioning.ownership import chown_command, denials_explained, foreign_file
 from raftnode.storage.data_dir import DataDir, format_data_dir
 from raftnode.storage.filesystem import RealFilesystem
-from raftnode.storage.ownership import chown_command, denials_explained, foreign_file
 from raftnode.storage.wal import Wal
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")

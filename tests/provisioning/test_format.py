@@ -8,7 +8,7 @@ import pytest
 
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.data_files import WATERMARK_BOOT
-from raftnode.storage import format as formats
+from raftnode.provisioning import format as formats
 from raftnode.storage.data_dir import NodeIdentity, format_data_dir
 
 

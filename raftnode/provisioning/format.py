@@ -12,6 +12,7 @@ from raftnode.config.paths import exists
 from raftnode.config.settings import template
 from raftnode.config.system import locked_directory
 from raftnode.core.errors import StorageError
+from raftnode.provisioning.ownership import denials_explained
 from raftnode.storage.data_dir import (
     DataDirDamaged,
     DataDirError,
@@ -22,7 +23,6 @@ from raftnode.storage.data_dir import (
     read_identity,
 )
 from raftnode.storage.filesystem import NoSpaceError, RealFilesystem, write_atomically
-from raftnode.storage.ownership import denials_explained
 
 
 def format_node(
