@@ -70,6 +70,10 @@ def _own(*names: str) -> frozenset[str]:
     return frozenset(f"raftnode.{name}" for name in names)
 
 
+_WHOLE_NODE = _own(
+    "daemon", "client", "replica", "provisioning", "cli_common", "config", "machine", "storage", "wire", "core"
+)
+
 # The longest prefix that fits a module decides.
 RULES = (
     Rule("raftnode", _own("core", "storage", "wire"), forbidden=OUTSIDE_WORLD | CLOCK_AND_DICE),
@@ -94,7 +98,7 @@ RULES = (
     # Real nodes, for tests of services and of this project.
     Rule(
         "raftnode.testing.nodes",
-        _own("client", "cli_common", "config", "storage", "wire"),
+        _own("client", "cli_common", "config", "provisioning", "storage", "wire"),
         forbidden=EVENT_LOOP | {"threading"},
     ),
     Rule("raftnode.testing.proxy", _own("wire"), forbidden=frozenset({"threading"})),
@@ -109,11 +113,17 @@ RULES = (
     Rule("raftnode.machine", _own("machine", "wire", "core"), forbidden=OUTSIDE_WORLD | CLOCK_AND_DICE),
     Rule(
         "raftnode.storage",
-        _own("storage", "cli_common", "config", "core"),
+        _own("storage", "config", "quoting", "core"),
         forbidden=EVENT_LOOP | {"random", "socket", "threading"},
     ),
     Rule("raftnode.config", _own("cli_common", "config", "wire", "core"), forbidden=EVENT_LOOP),
-    Rule("raftnode.cli_common", _own("cli_common", "wire", "core"), forbidden=EVENT_LOOP),
+    # Exit codes, streams and advice are for commands: neither the storage nor the replica may import them.
+    Rule("raftnode.cli_common", _own("cli_common", "quoting", "wire", "core"), forbidden=EVENT_LOOP),
+    Rule(
+        "raftnode.provisioning",
+        _own("provisioning", "cli_common", "config", "storage", "wire", "core"),
+        forbidden=EVENT_LOOP,
+    ),
     Rule("raftnode.client", _own("client", "wire", "core"), forbidden=EVENT_LOOP),
     Rule("raftnode.client.async_client", _own("client", "wire", "core")),
     Rule("raftnode.client.connections.async_dialer", _own("client")),
@@ -126,29 +136,29 @@ RULES = (
     # The simulation runs these with a clock, a network and a disk of its own.
     Rule(
         "raftnode.replica",
-        _own("replica", "cli_common", "config", "machine", "storage", "wire", "core"),
+        _own("replica", "quoting", "config", "machine", "storage", "wire", "core"),
         forbidden=EVENT_LOOP | {"os", "pathlib", "select", "selectors", "socket", "ssl", "threading", "time"},
     ),
     Rule(
         "raftnode.daemon",
-        _own("daemon", "client", "replica", "cli_common", "config", "machine", "metrics", "storage", "wire", "core"),
+        _WHOLE_NODE | _own("metrics"),
     ),
     Rule(
         "raftnode.embedded",
-        _own("embedded", "daemon", "client", "replica", "cli_common", "config", "machine", "storage", "wire", "core"),
+        _WHOLE_NODE | _own("embedded"),
     ),
     Rule("raftnode.__main__", _own("main", "daemon", "cli_common", "config")),
     Rule("raftnode.main", _own("commands", "daemon", "cli_common", "config", "wire")),
-    Rule("raftnode.commands", _own("daemon", "cli_common", "config", "storage", "wire", "core")),
+    Rule("raftnode.commands", _own("daemon", "provisioning", "cli_common", "config", "storage", "wire", "core")),
     Rule(
         "raftctl",
-        _own("wire", "cli_common", "config", "client", "storage", "machine", "metrics") | {"raftctl"},
+        _own("wire", "cli_common", "config", "provisioning", "client", "storage", "machine", "metrics") | {"raftctl"},
         forbidden=EVENT_LOOP | {"cryptography"},
     ),
     # It says why a node would not start, in the node's own words.
     Rule(
         "raftctl.offline.node_directory",
-        _own("wire", "cli_common", "config", "storage") | {"raftctl"},
+        _own("wire", "cli_common", "config", "provisioning", "storage") | {"raftctl"},
         lazily=_own("daemon"),
         forbidden=EVENT_LOOP | {"cryptography"},
     ),
@@ -359,6 +369,8 @@ def test_every_module_imports_only_what_its_room_may() -> None:
         ("raftnode/machine/kv/machine.py", "import time", "imports time"),
         ("raftnode/storage/wal.py", "from raftnode.wire import frame", "imports raftnode.wire"),
         ("raftnode/storage/wal.py", "import asyncio", "imports asyncio"),
+        ("raftnode/storage/wal.py", "from raftnode.cli_common import errors", "imports raftnode.cli_common"),
+        ("raftnode/replica/access.py", "from raftnode.cli_common import advice", "imports raftnode.cli_common"),
         ("raftnode/replica/replica.py", "import socket", "imports socket"),
         ("raftnode/replica/replica.py", "import time", "imports time"),
         ("raftnode/daemon/loop.py", "import raftctl.output.output", "imports raftctl"),

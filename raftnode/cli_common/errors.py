@@ -8,6 +8,8 @@ from collections.abc import Sequence
 from typing import Final
 
 from raftnode.cli_common.text import printable
+from raftnode.core.errors import permission_denied as permission_denied
+from raftnode.core.errors import system_error as system_error
 
 EXIT_OK: Final = 0
 EXIT_INTERNAL: Final = 1
@@ -237,16 +239,3 @@ def access_error(error: PermissionError) -> UsageError:
     """Return the error for a file that this user may not access. Raise it from `error`, which decides the exit code."""
     advice = "check its permissions, and those of the directories above it"
     return UsageError(f"cannot access {error.filename}", error.strerror or str(error), advice)
-
-
-def permission_denied(error: BaseException) -> bool:
-    """Return whether the operating system denied permission, which caused the error."""
-    return system_error(error) in (errno.EACCES, errno.EPERM)
-
-
-def system_error(error: BaseException) -> int | None:
-    """Return the errno of the OSError that caused an error, if there is one."""
-    cause: BaseException | None = error
-    while cause is not None and not isinstance(cause, OSError):
-        cause = cause.__cause__ or cause.__context__
-    return None if cause is None else cause.errno

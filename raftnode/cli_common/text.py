@@ -7,8 +7,9 @@ visible effect, so two different texts would look the same. There they are shown
 
 import re
 from collections.abc import Callable, Iterable
-from shlex import quote as quote_printable
 from typing import Final
+
+from raftnode.quoting import quote as quote
 
 
 def printable(text: str, *, keep: str = "") -> str:
@@ -44,21 +45,6 @@ def escape_character(character: str) -> str:
 _SHORT: Final = {"\\": "\\\\", "\n": "\\n", "\r": "\\r", "\t": "\\t"}
 
 
-def quote(text: object) -> str:
-    """Return a word of a command that can be pasted into a shell, and is safe to print.
-
-    Unprintable characters become $'\\ooo', which bash, zsh and ksh read.
-    """
-    word = str(text)
-    if word.isprintable():
-        return quote_printable(word)
-    escaped = "".join(
-        f"\\{c}" if c in "\\'" else c if c.isprintable() else "".join(f"\\{byte:03o}" for byte in _bytes(c))
-        for c in word
-    )
-    return f"$'{escaped}'"
-
-
 def path_word(path: object) -> str:
     """Return a path as an argument of a command. It is never an option, even if the path begins with a dash."""
     return f"./{path}" if str(path).startswith("-") else str(path)
@@ -67,10 +53,6 @@ def path_word(path: object) -> str:
 def quote_path(path: object) -> str:
     """Return `path_word()`, quoted for a shell."""
     return quote(path_word(path))
-
-
-def _bytes(character: str) -> bytes:
-    return character.encode("utf-8", "surrogateescape")
 
 
 def nearest(name: str, known: Iterable[str]) -> str | None:

@@ -1,5 +1,7 @@
 """The core's errors: one tree, split by what the caller does next."""
 
+import errno
+
 
 class RaftError(Exception):
     """The root of every error that raftnode raises on purpose."""
@@ -84,3 +86,16 @@ class ShutdownError(RaftError):
 
 class InvariantError(RaftError):
     """A safety property of Raft does not hold: a bug or corrupted state. The node must stop."""
+
+
+def permission_denied(error: BaseException) -> bool:
+    """Return whether the operating system denied permission, which caused the error."""
+    return system_error(error) in (errno.EACCES, errno.EPERM)
+
+
+def system_error(error: BaseException) -> int | None:
+    """Return the errno of the OSError that caused an error, if there is one."""
+    cause: BaseException | None = error
+    while cause is not None and not isinstance(cause, OSError):
+        cause = cause.__cause__ or cause.__context__
+    return None if cause is None else cause.errno

@@ -41,10 +41,9 @@ from raftnode.embedded.errors import LOGGER, MachineFailed
 from raftnode.embedded.local import LocalCall, LocalCalls, LocalRuntime
 from raftnode.embedded.options import NodeOptions
 from raftnode.machine.sessions.machine import SessionMachine
-from raftnode.provisioning.lost_data import MOUNT
 from raftnode.provisioning.ownership import denials_explained
 from raftnode.replica.replica import Replica
-from raftnode.storage.data_dir import DataDir
+from raftnode.storage.data_dir import MOUNT, DataDir
 from raftnode.storage.filesystem import LockHeldError, NoSpaceError
 from raftnode.storage.forks import guard_forks
 from raftnode.wire.calls import MachineId

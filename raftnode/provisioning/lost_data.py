@@ -14,12 +14,11 @@ from raftnode.cli_common.errors import RefusedError
 from raftnode.cli_common.text import name_list, quote
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, join_command
+from raftnode.storage.data_dir import MOUNT
 from raftnode.wire.client import MemberStatus, NodeStatus, StatusResult
 
 ASK_S: Final = 1.5
 """How long to wait for other nodes before a directory is formatted. If none answers, it is allowed."""
-
-MOUNT: Final = "if its disk is not mounted, mount it"
 
 AS_NEW_MEMBER: Final = "it must come back as a new member: see RECOVER FROM A DEAD DISK in raft-operations(7)"
 
@@ -36,7 +35,7 @@ class PeerRecord(NamedTuple):
     runs: bool
 
     def has_lost(self, node_id: int) -> bool:
-        """Return whether the witness shows that the node had data, or that it was removed."""
+        """Return whether this record shows that the node had data, or that it was removed."""
         return self.has_data and self.known.get(node_id, "removed") != ""
 
 

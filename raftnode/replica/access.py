@@ -6,14 +6,14 @@ and the key prefixes of its certificate or token. A request type that declares n
 
 from collections.abc import Hashable, Sequence
 from functools import lru_cache
-from typing import Final
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from raftnode.cli_common.advice import Advice, raftctl, render
 from raftnode.core.types import EntryKind
 from raftnode.machine.protocol import CommandRefused, KeyedMachine
 from raftnode.machine.sessions.machine import NO_SESSION, SessionMachine
+from raftnode.quoting import quote
 from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.reporting.audit import ADMIN_REQUESTS, Audit
 from raftnode.replica.requests.replies import Replies, refusal
@@ -50,6 +50,22 @@ _MEANINGS: Final = {
 """What the recommended roles allow."""
 
 
+class Denial(NamedTuple):
+    """Why a request is denied, and the arguments of a raftctl command that helps, if there is one."""
+
+    reason: str
+    command: tuple[str, ...] = ()
+
+    def answer(self, request_id: int) -> Failed:
+        """Return the answer. Its message ends with the command, and its `advice` has both as data."""
+        if not self.command:
+            return Failed(request_id, ErrorCode.DENIED, self.reason)
+        message = f"{self.reason}: raftctl {' '.join(map(quote, self.command))}"
+        # A prefix that is not UTF-8 cannot be sent as a string. The message has it escaped.
+        advice = (self.reason, *self.command) if all(map(str.isprintable, self.command)) else ()
+        return Failed(request_id, ErrorCode.DENIED, message, advice=advice)
+
+
 class Access(Component):
     """Checks the requests of callers that have a name. A refused request is answered and has no effect."""
 
@@ -72,7 +88,7 @@ class Access(Component):
             return True
         identity = caller.identity
         if caller.refusal:
-            self._deny(client, request, caller.refusal)
+            self._deny(client, request, Denial(caller.refusal))
             return False
         if not has_right(identity, type(request)):
             self._deny(client, request, _missing_right(caller, request))
@@ -139,7 +155,7 @@ class Access(Component):
         if self._owner_of(session) in ("", by):
             return True
         message = f"session {session} was not opened by {by}: open another one, and write in that"
-        self._deny(client, request, message, session=session)
+        self._deny(client, request, Denial(message), session=session)
         return False
 
     def _owner_of(self, session: int) -> str:
@@ -148,28 +164,25 @@ class Access(Component):
         (entry,) = self._node.log_entries_range(session, session)
         return author_of(entry.data) if entry.kind is EntryKind.COMMAND else ""
 
-    def _deny(self, client: Hashable, request: AnyRequest, message: str, **data: str | int) -> None:
+    def _deny(self, client: Hashable, request: AnyRequest, denial: Denial, **data: str | int) -> None:
         right = _right_words(request.right)
-        advice = _advice_field(message)
-        by, answer = self.name_of(client), Failed(request.id, ErrorCode.DENIED, render(message), advice=advice)
+        by, answer = self.name_of(client), denial.answer(request.id)
         self._audit.denied(client, by, request, right, **data)
         if type(request) in ADMIN_REQUESTS:
             self._audit.asked(client, by, request)(answer)
         self._replies.answer(client, answer)
 
-    def _outside_prefixes(self, caller: Caller, request: AnyRequest, key: bytes) -> str:
+    def _outside_prefixes(self, caller: Caller, request: AnyRequest, key: bytes) -> Denial:
         prefixes = caller.identity.prefixes
         allowed = ", ".join(map(printable, prefixes[:SHOWN_MAX])) + (", ..." if len(prefixes) > SHOWN_MAX else "")
         if self._keyed is None:
             asked = "the state machine cannot say which keys this request concerns"
         else:
             asked = f"this request concerns {printable(key) if key else 'all keys'}"
-        advice = (
-            "to allow more: " + _wider_command(caller, key[:PREFIX_BYTES_MAX])
-            if key
-            else _other_client(caller, request)
-        )
-        return f"{caller.identity} may use only keys that begin with {allowed}, and {asked}; " + advice
+        reason = f"{caller.identity} may use only keys that begin with {allowed}, and {asked}"
+        if not key:
+            return _use_other_client(reason, caller, request)
+        return Denial(f"{reason}; to allow more", _wider_command(caller, key[:PREFIX_BYTES_MAX]))
 
 
 @lru_cache(maxsize=1000)
@@ -185,33 +198,23 @@ def _may_read(identity: Identity, shown: str) -> bool:
     return not identity.prefixes or any(shown.startswith(printable(prefix)[:-1]) for prefix in identity.prefixes)
 
 
-def _advice_field(message: str) -> tuple[str, ...]:
-    """Return `Failed.advice` for a message that ends with a colon and a command; empty for another one."""
-    if not isinstance(message, Advice):
-        return ()
-    *texts, arguments = message.parts
-    # A prefix that is not UTF-8 cannot be sent as a string. The message has it escaped.
-    return (Advice(*texts)[: -len(": ")], *arguments) if all(map(str.isprintable, arguments)) else ()
-
-
 def _right_words(right: Right) -> str:
     return " or ".join(str(one.name).lower() for one in right)
 
 
-def _missing_right(caller: Caller, request: AnyRequest) -> str:
+def _missing_right(caller: Caller, request: AnyRequest) -> Denial:
     identity, needed = caller.identity, request.right
     roles = [role for role, rights in ROLES.items() if rights & needed]
     if not roles:
-        return f"{identity} may not do this: no role allows a {type(request).__name__}"
+        return Denial(f"{identity} may not do this: no role allows a {type(request).__name__}")
+    reason = (
+        f"{identity} may not {_ACTIONS[next(iter(needed))]}: that needs the right {_right_words(needed)}, which the "
+        f"roles {' and '.join(roles)} have, and {identity} has {' and '.join(identity.roles) or 'no role'}"
+    )
     role = _role_for(needed)
     if (ROLES[role] | identity.rights) & _OVER_CLUSTER:
-        advice = _other_client(caller, request)
-    else:
-        advice = "to grant it: " + _wider_command(caller, role=role)
-    return (
-        f"{identity} may not {_ACTIONS[next(iter(needed))]}: that needs the right {_right_words(needed)}, which the "
-        f"roles {' and '.join(roles)} have, and {identity} has {' and '.join(identity.roles) or 'no role'}; " + advice
-    )
+        return _use_other_client(reason, caller, request)
+    return Denial(f"{reason}; to grant it", _wider_command(caller, role=role))
 
 
 def _role_for(needed: Right) -> str:
@@ -224,17 +227,17 @@ def _role_for(needed: Right) -> str:
     return min((role for role in ROLES if ROLES[role] & needed), key=lambda role: len(ROLES[role]))
 
 
-def _other_client(caller: Caller, request: AnyRequest) -> str:
-    """Return the advice to use another client, if this client should not get the missing rights.
+def _use_other_client(reason: str, caller: Caller, request: AnyRequest) -> Denial:
+    """Return a denial that recommends another client, because this client should not get the missing rights.
 
     A client for some keys should not get rights over the cluster or over all keys, and the reverse.
     """
     kind, role = "token" if caller.by == "token" else "client", _role_for(request.right)
-    command = raftctl("tls", kind, f"{caller.identity.name}-{role}", "--role", role)
-    return f"use another client for that, with the role {role}, which may {_MEANINGS[role]}: " + command
+    command = ("tls", kind, f"{caller.identity.name}-{role}", "--role", role)
+    return Denial(f"{reason}; use another client for that, with the role {role}, which may {_MEANINGS[role]}", command)
 
 
-def _wider_command(caller: Caller, prefix: bytes = b"", *, role: str = "") -> str:
+def _wider_command(caller: Caller, prefix: bytes = b"", *, role: str = "") -> tuple[str, ...]:
     """Return the command that gives a caller its present roles and prefixes, and one more."""
     identity = caller.identity
     roles = [*identity.roles, *([role] if role else [])]
@@ -243,5 +246,5 @@ def _wider_command(caller: Caller, prefix: bytes = b"", *, role: str = "") -> st
     options += [word for each in prefixes for word in ("--prefix", str(each, "utf-8", "surrogateescape"))]
     # A new certificate replaces the present one, but a new token does not replace a token.
     if caller.by == "token":
-        return raftctl("tls token", f"{identity.name}-{role or 'more'}", *options)
-    return raftctl("tls client", identity.name, "--replace", *options)
+        return ("tls", "token", f"{identity.name}-{role or 'more'}", *options)
+    return ("tls", "client", identity.name, "--replace", *options)

@@ -11,9 +11,9 @@ from typing import Final
 
 import msgspec
 
-from raftnode.cli_common.text import quote
 from raftnode.config import data_files
 from raftnode.core.errors import StorageError
+from raftnode.quoting import quote
 from raftnode.storage.data_dir import DataDir, DataDirError
 from raftnode.storage.filesystem import NoSpaceError, RealFilesystem, read_whole, write_atomically
 

@@ -51,6 +51,7 @@ FORMAT_EMBEDDED: Final = 3
 """The format of identity.json with a machine. Earlier versions would run the key-value store on its log."""
 CAPACITIES: Final = ("voter", "learner", "observer")
 
+MOUNT: Final = "if its disk is not mounted, mount it"
 _CHECK_PATH: Final = "check the path, and whether its disk is mounted"
 _NEW_MEMBER: Final = (
     "remove this node from the cluster and bring it back as a new member, under a new id and with an empty "

@@ -12,13 +12,12 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from raftnode.cli_common.errors import permission_denied
 from raftnode.config import data_files
-from raftnode.core.errors import SerializationError, StorageError
+from raftnode.core.errors import SerializationError, StorageError, permission_denied
 from raftnode.core.membership import Configuration, decode_configuration
 from raftnode.core.types import EntryKind, HardState, LogEntry
-from raftnode.provisioning.lost_data import MOUNT
 from raftnode.storage.data_dir import (
+    MOUNT,
     DataDirError,
     NodeIdentity,
     older_version_ran,

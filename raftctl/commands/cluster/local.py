@@ -56,9 +56,10 @@ from raftnode.client.deadline import Deadline
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.paths import exists
-from raftnode.provisioning.lost_data import AS_NEW_MEMBER, MOUNT, format_command
+from raftnode.provisioning.lost_data import AS_NEW_MEMBER, format_command
 from raftnode.provisioning.ownership import denials_explained
 from raftnode.provisioning.peer_records import is_without_data
+from raftnode.storage.data_dir import MOUNT
 from raftnode.wire.address import same_address
 from raftnode.wire.files import expand_home
 
