@@ -1,6 +1,6 @@
 """The daemon around one replica: sockets and timers.
 
-    data_received -> receive_peer / receive_client  (queues; short requests of clients wait until the turn begins)
+    data_received -> receive_peer / receive_client  (queues)
     one turn()    -> handles, writes and answers everything that arrived
     flush()       -> one write for each connection that has output: before the turn's fsync, and after the turn
 
@@ -29,7 +29,6 @@ from raftnode.daemon.network.inbound import InboundConnection
 from raftnode.daemon.network.links import PeerLink
 from raftnode.daemon.network.listener import Listener
 from raftnode.daemon.network.outbound import OutboundConnection
-from raftnode.daemon.network.output import Output
 from raftnode.daemon.tls.handshakes import Handshakes
 from raftnode.daemon.tls.security import Security
 from raftnode.wire.client import Answer, AnyRequest, ErrorCode, Failed, TlsStatus
@@ -103,7 +102,7 @@ class Runtime:
         self._callers = InboundConnections(clock, settings)
         self.copies = DuplicateNodes(clock)
         self.backlog = BufferBudget(clock)
-        self.handshakes = Handshakes(self._keep_followers)
+        self.handshakes = Handshakes(self._send_due_heartbeats)
         self.set_limits(settings)
         self.heartbeat_interval = settings.heartbeat_interval
         self.turn_times = Durations.none()
@@ -114,9 +113,7 @@ class Runtime:
         self._loop: asyncio.AbstractEventLoop
         self._finished: asyncio.Future[None]
         self._links: dict[int, PeerLink] = {}
-        self._with_input: list[InboundConnection] = []
-        self._output = Output(self._keep_followers)
-        self.has_output, self.flush = self._output.add, self._output.flush
+        self._with_output: list[FramedConnection] = []
         self._turn_soon = False
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = 0.0
@@ -244,10 +241,6 @@ class Runtime:
             self._loop.call_soon(self._turn)
 
     def _turn(self) -> None:
-        if self._with_input:
-            connections, self._with_input = self._with_input, []
-            for connection in connections:
-                connection.take_input()
         self._turn_soon = False
         if self._stopped:
             return
@@ -271,7 +264,7 @@ class Runtime:
         else:
             self._arm_timer(min(delay, CHECK_SECONDS))
 
-    def _keep_followers(self) -> None:
+    def _send_due_heartbeats(self) -> None:
         self._replica.send_due_heartbeats()
 
     def _end_turn(self) -> None:
@@ -341,6 +334,13 @@ class Runtime:
         if connection is not None:
             # Send it now, so that the leader can commit while this turn applies entries.
             connection.send_now(message)
+
+    def flush(self) -> None:
+        """Write to each connection that has output."""
+        connections, self._with_output = self._with_output, []
+        for connection in connections:
+            connection.flush()
+            self._replica.send_due_heartbeats()
 
     # A client is represented by its connection, which saves one or two calls for each request.
     answer: Callable[[Any, Answer], None] = staticmethod(InboundConnection.answer)
@@ -433,10 +433,8 @@ class Runtime:
             if self._replica.receive_peer(peer, message):
                 self._schedule_turn()
 
-    def has_input(self, connection: InboundConnection) -> None:
-        if not self._with_input:
-            self._schedule_turn()
-        self._with_input.append(connection)
+    def has_output(self, connection: FramedConnection) -> None:
+        self._with_output.append(connection)
 
     def client_requests(self, connection: InboundConnection, requests: list[AnyRequest]) -> None:
         if self._stopped:

@@ -24,7 +24,7 @@ from raftnode.core.messages import (
 )
 from raftnode.daemon import loop
 from raftnode.daemon.controls import Controls
-from raftnode.daemon.network import connections, duplicate_nodes, inflight, links, output
+from raftnode.daemon.network import connections, duplicate_nodes, inflight, links
 from raftnode.daemon.network import inbound as accepted
 from raftnode.daemon.network.connections import address_text
 from raftnode.daemon.network.listener import Listener
@@ -175,24 +175,6 @@ def test_a_frame_may_arrive_byte_by_byte(run: Run) -> None:
     run(main())
 
 
-@pytest.mark.parametrize("size", [10, 2 * accepted.SHORT_BYTES])
-def test_bytes_that_wait_for_the_turn_come_before_later_ones(run: Run, size: int) -> None:
-    """An event loop may read from a connection several times before a turn begins."""
-
-    async def main() -> None:
-        async with running() as node:
-            wire = await client(node)
-            (connection,) = node.runtime._callers
-            data = encode_frame(GetStatus(1)) + encode_frame(Write(2, 0, 0, 0, bytes(size)))
-            connection.data_received(data[:9])
-            connection.data_received(data[9:])
-            await until(lambda: len(node.replica.requests) == 2)
-            assert [request.id for _, request in node.replica.requests] == [1, 2]
-            await wire.close()
-
-    run(main())
-
-
 def test_a_request_that_waits_for_the_turn_is_answered_before_its_connection_is_retired(run: Run) -> None:
     async def main() -> None:
         async with running() as node:
@@ -209,11 +191,8 @@ def test_a_request_that_waits_for_the_turn_is_answered_before_its_connection_is_
     run(main())
 
 
-def test_short_answers_that_the_kernel_takes_only_in_part_arrive_whole(
-    run: Run, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Also for more connections than are written together. One that was reset does not hold up the others."""
-    monkeypatch.setattr(output, "CONNECTIONS_AT_ONCE", 2)
+def test_answers_that_the_kernel_takes_only_in_part_arrive_whole(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A connection that was reset does not delay the others."""
     write = os.write
 
     async def main() -> None:

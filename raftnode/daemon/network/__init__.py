@@ -3,7 +3,6 @@
 connections.py        what inbound.py and outbound.py share
 listener.py           the node's port; new_address.py adds another
 links.py              one connection to each peer, redialed with backoff
-output.py             writes the waiting answers
 inflight.py           flow control: limits the open requests of one client
 buffer_budget.py      flow control: limits the memory for all clients
 connection_limit.py   limits the number of connections

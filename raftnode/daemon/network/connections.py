@@ -100,9 +100,6 @@ class FramedConnection(asyncio.Protocol):
         endpoint.setsockopt(socket.IPPROTO_TCP, TCP_USER_TIMEOUT, 10_000)
 
     def data_received(self, data: bytes) -> None:
-        self._take(data)
-
-    def _take(self, data: bytes) -> None:
         if not self.is_open:
             return
         try:
@@ -223,10 +220,6 @@ class FramedConnection(asyncio.Protocol):
     def flush(self) -> None:
         """Write the waiting frames together."""
         self._write_frames()
-
-    def take_short_output(self) -> bytes:
-        """Return the waiting frames as bytes that the caller must write next; empty: `flush()` has to do it."""
-        return b""
 
     def _write_frames(self) -> None:
         frames, size = self._frames, self._frames_bytes

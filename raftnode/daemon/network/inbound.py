@@ -69,9 +69,6 @@ Other answers are made when the client has read enough, but a write's result exi
 
 LARGE_RESULT_BYTES: Final = 4096
 
-SHORT_BYTES: Final = 16 * 1024
-"""Up to this size, what a client sends and gets is handled together with that of other clients: see `output.py`."""
-
 RECEIVING_SECONDS: Final = 0.1
 """The longest interval between two `Receiving` frames. A shorter heartbeat interval replaces it."""
 
@@ -123,9 +120,6 @@ class InboundHandler(ConnectionHandler, Protocol):
         """Count and log that the caller was refused."""
 
     def accepted_closed(self, connection: "InboundConnection") -> None: ...
-    def has_input(self, connection: "InboundConnection") -> None:
-        """Data has arrived: call its `take_input()` before the event loop reads again."""
-
     def client_requests(self, connection: "InboundConnection", requests: list[AnyRequest]) -> None: ...
     def has_room_again(self) -> None:
         """Called when a client has read enough for the answers that were held back."""
@@ -136,7 +130,7 @@ class InboundConnection(FramedConnection):
 
     __slots__ = (
         "_asked_at", "_flow", "_handshake_data", "_inflight_limiter", "_loop", "_node_name", "_phase", "_report_at",
-        "_stall_check", "_trust", "_unread", "caller", "hello", "is_expected", "is_member", "peer",
+        "_stall_check", "_trust", "caller", "hello", "is_expected", "is_member", "peer",
     )  # fmt: skip
 
     handler: InboundHandler
@@ -160,8 +154,6 @@ class InboundConnection(FramedConnection):
         """The data of a handshake that waits for its step."""
         self._trust = 0
         """The node's `Security.trust` when the handshake began."""
-        self._unread = b""
-        """What has arrived from a client and waits for `take_input()`."""
         self._inflight_limiter = InflightLimiter()
         self._node_name = ""
         """This node's name, as sent in its Welcome."""
@@ -185,21 +177,6 @@ class InboundConnection(FramedConnection):
             self._stall_check.cancel()
         self._inflight_limiter.clear()
         self.handler.accepted_closed(self)
-
-    def data_received(self, data: bytes) -> None:
-        if self._unread:
-            self.take_input()
-        if self.peer == 0 and len(data) <= SHORT_BYTES:
-            self._unread = data
-            self.handler.has_input(self)
-        else:
-            self._take(data)
-
-    def take_input(self) -> None:
-        """Handle the data that has waited for this call."""
-        if data := self._unread:
-            self._unread = b""
-            self._take(data)
 
     def on_partial(self, size: int, *, begun: bool) -> None:
         if self.is_open and not self.is_member:
@@ -273,7 +250,7 @@ class InboundConnection(FramedConnection):
         """Make one step of the handshake with the queued data."""
         data, self._handshake_data = self._handshake_data, b""
         self._phase = Phase.HANDSHAKE_STEP
-        self._take(data)
+        self.data_received(data)
         if self._phase is Phase.HANDSHAKE_STEP:
             self._phase = Phase.HANDSHAKE
         self._flow.set_paused(Pause.HANDSHAKE, False)
@@ -324,7 +301,6 @@ class InboundConnection(FramedConnection):
         """
         if refusal.code == REJECT_DENIED and self.caller is not None:
             self.caller = replace(self.caller, refusal=refusal.reason)
-        self.take_input()
         self.handler.backlog.forget(self)
         self._flow.set_paused(Pause.DRAINING, True)
         self._phase = Phase.DRAINING
@@ -334,13 +310,6 @@ class InboundConnection(FramedConnection):
     # Frames.
 
     def on_frames(self, bodies: list[bytes]) -> None:
-        if self.peer == 0 and self.is_open and not self._flow.pauses and self._frames_bytes < PAUSE_BYTES:
-            # Nearly all requests take this way, which has half the steps of `_take_requests()`.
-            requests = self._inflight_limiter.take_few(bodies, self.handler.requests_in_flight_max)
-            if requests is not None:
-                self._asked_at = self._loop.time()
-                self.handler.client_requests(self, requests)
-                return
         if self.peer is None:
             self._take_hello(bodies.pop(0))
         if not self.is_open or not bodies:
@@ -438,19 +407,6 @@ class InboundConnection(FramedConnection):
         """Return whether so many answers are unread that no further ones should be made."""
         return self._flow.is_write_buffer_full or self._frames_bytes >= PAUSE_BYTES
 
-    def take_short_output(self) -> bytes:
-        if self._frames_bytes > SHORT_BYTES or self._flow.has_held_answers or self._flow.pauses:
-            return b""
-        if not (self.is_open and self._frames) or (self._bytes_given and self._transport.get_write_buffer_size()):
-            return b""
-        try:
-            data = b"".join(self._frames)
-            self._frames, self._frames_bytes = [], 0
-            return data if self.tls is None else self._protect(data)
-        except MemoryError:
-            self.fail("memory_short", "no memory is left for what is sent")
-        return b""
-
     def flush(self) -> None:
         """Write the waiting frames together, and go on with work that waited for this."""
         self._write_frames()
@@ -497,7 +453,7 @@ class InboundConnection(FramedConnection):
     @property
     def idle_since(self) -> float | None:
         """The time of its last request; None while a request is unanswered, or a handshake waits for its turn."""
-        return None if self._inflight_limiter or self._unread or self._handshake_data else self._asked_at
+        return None if self._inflight_limiter or self._handshake_data else self._asked_at
 
     def pause_writing(self) -> None:
         self._flow.is_write_buffer_full = True

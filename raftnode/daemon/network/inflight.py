@@ -3,8 +3,7 @@
 from collections.abc import Callable
 from typing import Final
 
-from raftnode.wire.client import AnyRequest, UnknownRequest, decode_request, request_decoder
-from raftnode.wire.frame import UNREADABLE
+from raftnode.wire.client import AnyRequest, UnknownRequest, decode_request
 
 REQUEST_BYTES_IN_FLIGHT_MAX: Final = 64 * 1024 * 1024
 """If a client has this many bytes of unanswered large requests, its next request waits."""
@@ -15,12 +14,11 @@ LARGE_REQUEST_BYTES: Final = 64 * 1024
 class InflightLimiter:
     """Passes on a client's requests while not too many of them are unanswered."""
 
-    __slots__ = ("_decoder", "_in_flight", "_large", "_large_bytes", "_waiting", "is_full")
+    __slots__ = ("_in_flight", "_large", "_large_bytes", "_waiting", "is_full")
 
     def __init__(self) -> None:
         self.is_full = False
         """Whether the last `take()` reached a limit, so that answers must come before further requests."""
-        self._decoder = request_decoder()
         self._waiting: list[bytes] = []
         self._in_flight = 0
         self._large: dict[int, int] = {}
@@ -28,22 +26,6 @@ class InflightLimiter:
 
     def __len__(self) -> int:
         return self._in_flight + len(self._waiting)
-
-    def take_few(self, arrived: list[bytes], requests_max: int) -> list[AnyRequest] | None:
-        """Return the requests in these frames if no limit is near, and all are known. None: call `take()`."""
-        in_flight = self._in_flight + len(arrived)
-        if in_flight >= requests_max or self.is_full:
-            return None
-        requests: list[AnyRequest] = []
-        for body in arrived:
-            if len(body) >= LARGE_REQUEST_BYTES:
-                return None
-            try:
-                requests.append(self._decoder.decode(body))
-            except UNREADABLE:
-                return None
-        self._in_flight = in_flight
-        return requests
 
     def take(
         self,

@@ -202,22 +202,15 @@ class Reads(Component):
         yield self._waiting
 
     def _serve_confirmed(self) -> None:
-        applied, replies, query = self._node.last_applied, self._replies, self._machine.query
-        replies.begin_slice()
+        applied = self._node.last_applied
+        self._replies.begin_slice()
         waiting: list[tuple[int, list[WaitingRead]]] = []
         for index, reads in self._confirmed:
             if index <= applied:
                 self._counters["reads"] += len(reads)
                 for read in reads:
                     client, request = read.client, read.request
-                    if type(request) is Read and replies.may_make(client):
-                        # Like `serve()`, with three calls less for each get.
-                        try:
-                            answer: Answer = ReadResult(request.id, applied, query(request.query))
-                        except (CommandRefused, MemoryError):
-                            answer = self._answer_to(request, False)
-                        replies.answer(client, answer)
-                    elif type(request) is not KeepAlive:
+                    if not isinstance(request, KeepAlive):
                         self.serve(client, request)
                     elif later := self._settle(read, request):
                         waiting.append((later, [read]))
