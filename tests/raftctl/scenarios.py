@@ -80,7 +80,7 @@ def all_killed(cluster: Cluster, leader: int) -> None:
         cluster.restart(node)
 
 
-def story(text: str, *nodes: str) -> list[EventRecord]:
+def scripted_events(text: str, *nodes: str) -> list[EventRecord]:
     """Return the events of these nodes, or of all. Each line has seconds, node, term, type and fields."""
     events = []
     for number, line in enumerate(text.strip().splitlines(), 1):

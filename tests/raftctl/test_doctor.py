@@ -46,7 +46,7 @@ from raftnode.wire.details import Durations, NodeDetails, Place
 from raftnode.wire.tls import Credentials
 from tests.raftctl.conftest import Cli
 from tests.raftctl.data_dirs import make_data_dir, tree
-from tests.raftctl.scenarios import quiet_cluster, restarted, story, timeline, took_turns
+from tests.raftctl.scenarios import quiet_cluster, restarted, scripted_events, timeline, took_turns
 from tests.support.certificates import authority
 from tests.support.fake_node import CLUSTER_ID, FakeCluster, FakeNode, make_status
 from tests.support.processes import free_ports, python_module
@@ -1290,7 +1290,7 @@ def turns(silent_s: float, *nodes: str) -> list[wire.EventRecord]:
             *(f"{at} {name} {term} leader.changed from={old} to=null silent_seconds={silent_s}" for name in NAMES),
             *(f"{at} {name} {term} leader.changed from=null to={new}" for name in (new, old, "n2")),
         ]
-    return story("\n".join(lines), *nodes)
+    return scripted_events("\n".join(lines), *nodes)
 
 
 @pytest.mark.parametrize("nodes", [NAMES, ("n1", "n2"), ("n2",)])
@@ -1318,7 +1318,7 @@ def test_one_witness_of_killed_leaders_shows_unplanned_elections() -> None:
             f"{at + 2} n2 {term} peer.connected peer={old}",
         ]
     for now, count in ((80.0, 6), (3635.0, 4)):
-        (found,) = record.find_flapping(replace(healthy(), now=now, events=story("\n".join(lines))))
+        (found,) = record.find_flapping(replace(healthy(), now=now, events=scripted_events("\n".join(lines))))
         assert found.text == f"at least {count} unplanned elections in the last hour"
 
 

@@ -25,8 +25,8 @@ from tests.raftctl.scenarios import (
     killed_for_good,
     quiet_cluster,
     restarted,
+    scripted_events,
     stopped_by_a_signal,
-    story,
     timeline,
     took_turns,
 )
@@ -170,7 +170,7 @@ def test_one_fault_is_one_incident_with_its_effects(night: Night, code: str, tex
     ],
 )
 def test_the_codes_of_scripted_events(script: str, codes: list[str]) -> None:
-    assert [incident.code for incident in find_incidents(story(script))] == codes
+    assert [incident.code for incident in find_incidents(scripted_events(script))] == codes
 
 
 def test_a_leader_that_handed_over_and_is_still_stopped_was_not_lost() -> None:
@@ -295,7 +295,7 @@ def test_events_with_any_content_are_told_without_an_error() -> None:
 
 def test_a_minority_does_not_know_whether_the_others_write(cluster: FakeCluster, cli: Cli) -> None:
     """It may be cut off itself, together with the machine that asks."""
-    cluster.events = story("""
+    cluster.events = scripted_events("""
          1 n3 1 peer.connected peer=n1
          1 n3 1 leader.changed from=null to=n2
         12 n3 1 leader.changed from=n2 to=null silent_seconds=2.0
@@ -309,6 +309,6 @@ def test_a_minority_does_not_know_whether_the_others_write(cluster: FakeCluster,
 
 def test_a_node_without_incidents_says_until_when_it_recorded_anything(cluster: FakeCluster, cli: Cli) -> None:
     """It may have been killed since, and the others may have had trouble."""
-    cluster.events = story("1 n1 1 leader.changed from=null to=n2")
+    cluster.events = scripted_events("1 n1 1 leader.changed from=null to=n2")
     told = cli("events explain --node n1").out
     assert told == "n1 recorded no incident in that time; its last event is from 1970-01-01T00:00:01.000Z\n"

@@ -15,8 +15,7 @@ from raftctl.incidents.grouping import find_incidents
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import Answer, EventRecord, TransferLeadership, Written
 from tests.raftctl.histories import History
-from tests.raftctl.scenarios import outages_in, quiet_cluster, timeline
-from tests.raftctl.scenarios import story as scripted
+from tests.raftctl.scenarios import outages_in, quiet_cluster, scripted_events, timeline
 from tests.support.replicas import change, put, remove
 from tests.support.scale import HISTORIES
 
@@ -27,7 +26,7 @@ STEP_S = 0.1
 NEW_FIELDS = {"no_writes_seconds", "silent_seconds", "alive_until", "leads", "code", "voters"}
 
 
-class Story:
+class Workload:
     """A cluster with a writer. `acknowledged` has the times of its writes."""
 
     def __init__(self) -> None:
@@ -92,73 +91,73 @@ class Story:
         return [(a, b) for a, b in pairwise(self.acknowledged) if b - a > TOLERANCE_S]
 
 
-def leader_killed(story: Story) -> None:
-    story.kill([story.leader], 4.0)
+def leader_killed(workload: Workload) -> None:
+    workload.kill([workload.leader], 4.0)
 
 
-def followers_killed(story: Story) -> None:
-    story.kill(story.followers, 4.0)
+def followers_killed(workload: Workload) -> None:
+    workload.kill(workload.followers, 4.0)
 
 
-def all_killed(story: Story) -> None:
-    story.kill(story.cluster.nodes, 4.0)
+def all_killed(workload: Workload) -> None:
+    workload.kill(workload.cluster.nodes, 4.0)
 
 
-def leader_killed_after_its_followers(story: Story) -> None:
-    for node in story.followers:
-        story.cluster.kill(node)
-    story.write_for(1.0)
-    story.kill([story.leader], 3.0)
-    for node in story.followers:
-        story.cluster.restart(node)
+def leader_killed_after_its_followers(workload: Workload) -> None:
+    for node in workload.followers:
+        workload.cluster.kill(node)
+    workload.write_for(1.0)
+    workload.kill([workload.leader], 3.0)
+    for node in workload.followers:
+        workload.cluster.restart(node)
 
 
-def leader_stopped(story: Story) -> None:
-    story.hold([story.leader], 4.0)
+def leader_stopped(workload: Workload) -> None:
+    workload.hold([workload.leader], 4.0)
 
 
-def leader_stopped_for_a_moment(story: Story) -> None:
-    story.hold([story.leader], 0.9)
+def leader_stopped_for_a_moment(workload: Workload) -> None:
+    workload.hold([workload.leader], 0.9)
 
 
-def follower_stopped(story: Story) -> None:
-    story.hold(story.followers[:1], 4.0)
+def follower_stopped(workload: Workload) -> None:
+    workload.hold(workload.followers[:1], 4.0)
 
 
-def followers_stopped(story: Story) -> None:
-    story.hold(story.followers, 4.0)
+def followers_stopped(workload: Workload) -> None:
+    workload.hold(workload.followers, 4.0)
 
 
-def followers_stopped_for_a_moment(story: Story) -> None:
-    story.hold(story.followers, 0.9)
+def followers_stopped_for_a_moment(workload: Workload) -> None:
+    workload.hold(workload.followers, 0.9)
 
 
-def all_stopped(story: Story) -> None:
-    story.hold(story.cluster.nodes, 4.0)
+def all_stopped(workload: Workload) -> None:
+    workload.hold(workload.cluster.nodes, 4.0)
 
 
-def leader_cut_off(story: Story) -> None:
-    story.cut([(story.leader, node) for node in story.followers], 4.0)
+def leader_cut_off(workload: Workload) -> None:
+    workload.cut([(workload.leader, node) for node in workload.followers], 4.0)
 
 
-def all_cut_off(story: Story) -> None:
-    story.cut([(1, 2), (2, 3), (3, 1)], 4.0)
+def all_cut_off(workload: Workload) -> None:
+    workload.cut([(1, 2), (2, 3), (3, 1)], 4.0)
 
 
-def disks_of_the_followers_full(story: Story) -> None:
-    story.fill_disks(story.followers, 4.0)
+def disks_of_the_followers_full(workload: Workload) -> None:
+    workload.fill_disks(workload.followers, 4.0)
 
 
-def disk_of_the_leader_full(story: Story) -> None:
+def disk_of_the_leader_full(workload: Workload) -> None:
     """The others store what it still takes, and it hands over at once."""
-    story.fill_disks([story.leader], 4.0)
+    workload.fill_disks([workload.leader], 4.0)
 
 
-def all_disks_full(story: Story) -> None:
-    story.fill_disks(story.cluster.nodes, 5.0)
+def all_disks_full(workload: Workload) -> None:
+    workload.fill_disks(workload.cluster.nodes, 5.0)
 
 
-Fault = Callable[[Story], None]
+Fault = Callable[[Workload], None]
 
 FAULTS: list[Fault] = [
     leader_killed,
@@ -182,10 +181,10 @@ FAULTS: list[Fault] = [
 @functools.cache
 def night(fault: Fault) -> tuple[list[EventRecord], list[tuple[float, float]]]:
     """Return the events of all nodes around a fault, and the times without an acknowledged write."""
-    story = Story()
-    fault(story)
-    story.write_for(3.0)
-    return timeline(story.cluster), story.measured
+    workload = Workload()
+    fault(workload)
+    workload.write_for(3.0)
+    return timeline(workload.cluster), workload.measured
 
 
 def told(events: list[EventRecord], lost: int | None = None) -> list[tuple[float, float]]:
@@ -246,12 +245,12 @@ def test_the_events_of_one_node_never_tell_more_than_a_writer_measures(fault: Fa
 
 def test_an_outage_that_still_lasts_has_no_end() -> None:
     """One follower is gone and the other one is cut off, so nobody can be elected."""
-    story = Story()
-    gone_at = story.cluster.clock.now
-    story.cluster.kill(story.followers[0])
-    story.cluster.network.cut(story.leader, story.followers[1])
-    story.write_for(10.0)
-    events = timeline(story.cluster)
+    workload = Workload()
+    gone_at = workload.cluster.clock.now
+    workload.cluster.kill(workload.followers[0])
+    workload.cluster.network.cut(workload.leader, workload.followers[1])
+    workload.write_for(10.0)
+    events = timeline(workload.cluster)
     *_, outage = outages_in(events)
     assert (outage.begun, outage.ended) == (pytest.approx(gone_at, abs=TOLERANCE_S), INF)
     (text,) = [incident.text for incident in find_incidents(events) if incident.outages]
@@ -260,54 +259,54 @@ def test_an_outage_that_still_lasts_has_no_end() -> None:
 
 def test_a_removed_leader_hides_no_outage() -> None:
     """Its events are gone, and the others then know it by its id."""
-    story = Story()
-    story.hold([story.leader], 4.0)
-    story.write_for(5.0)
-    before = story.measured
-    removed = story.cluster.leader()
-    client = story.cluster.client()
+    workload = Workload()
+    workload.hold([workload.leader], 4.0)
+    workload.write_for(5.0)
+    before = workload.measured
+    removed = workload.cluster.leader()
+    client = workload.cluster.client()
     client.ask(removed, change(client, remove(removed)))
-    story.write_for(5.0)
-    story.cluster.kill(removed)
-    events = timeline(story.cluster)
+    workload.write_for(5.0)
+    workload.cluster.kill(removed)
+    events = timeline(workload.cluster)
     assert_near(told(events, removed), before)
 
 
 def test_a_node_that_led_twice_and_does_not_answer_has_led_twice() -> None:
     """The others say so. Else one outage would reach from its first loss to the next leader after it."""
-    story = Story()
-    first = story.leader
-    story.hold([first], 4.0)
-    story.write_for(5.0)
-    client = story.cluster.client()
-    client.ask(story.cluster.leader(), TransferLeadership(client.next_id(), first))
-    story.write_for(5.0)
-    assert story.cluster.leader() == first
-    story.hold([first], 4.0)
-    story.write_for(5.0)
-    others = [event for event in timeline(story.cluster) if event.node != f"n{first}"]
-    assert len(story.measured) == 2
-    assert_near(told(others, first), story.measured)
+    workload = Workload()
+    first = workload.leader
+    workload.hold([first], 4.0)
+    workload.write_for(5.0)
+    client = workload.cluster.client()
+    client.ask(workload.cluster.leader(), TransferLeadership(client.next_id(), first))
+    workload.write_for(5.0)
+    assert workload.cluster.leader() == first
+    workload.hold([first], 4.0)
+    workload.write_for(5.0)
+    others = [event for event in timeline(workload.cluster) if event.node != f"n{first}"]
+    assert len(workload.measured) == 2
+    assert_near(told(others, first), workload.measured)
 
 
 @pytest.mark.parametrize("lone", [0, 1])
 def test_a_leader_led_until_the_last_node_lost_it(lone: int) -> None:
     """A follower that was cut off before the leader was stopped had lost it alone, whoever is elected then."""
-    story = Story()
-    cluster, leader, follower = story.cluster, story.leader, story.followers[lone]
-    cluster.network.cut(follower, leader, story.followers[1 - lone])
-    story.write_for(8.0)
+    workload = Workload()
+    cluster, leader, follower = workload.cluster, workload.leader, workload.followers[lone]
+    cluster.network.cut(follower, leader, workload.followers[1 - lone])
+    workload.write_for(8.0)
     stopped_at = cluster.clock.now
     cluster.nodes[leader].paused = True
-    story.write_for(7.0)
+    workload.write_for(7.0)
     cluster.heal()
-    story.write_for(5.0)
+    workload.write_for(5.0)
     without_leader = [event for event in timeline(cluster) if event.node != f"n{leader}"]
     cluster.nodes[leader].paused = False
     cluster.nodes[leader].turn()
-    story.write_for(5.0)
+    workload.write_for(5.0)
     for events, lost in ((without_leader, leader), (timeline(cluster), None)):
-        assert_near(told(events, lost), story.measured)
+        assert_near(told(events, lost), workload.measured)
         *_, cut, stopped = find_incidents(events)
         assert (cut.code, cut.node, stopped.node) == ("node.unreachable", f"n{follower}", f"n{leader}")
         assert stopped.begun == pytest.approx(stopped_at, abs=TOLERANCE_S)
@@ -316,7 +315,7 @@ def test_a_leader_led_until_the_last_node_lost_it(lone: int) -> None:
 def test_an_outage_is_reported_after_both_of_its_leaders_events_are_gone() -> None:
     """All nodes were stopped, and n3, which led before and afterwards, was removed."""
     (outage,) = outages_in(
-        scripted("""
+        scripted_events("""
          1 n1 1 leader.changed from=null to=n3
          1 n2 1 leader.changed from=null to=n3
         10 n1 1 node.stopped
@@ -334,7 +333,7 @@ def test_an_outage_is_reported_after_both_of_its_leaders_events_are_gone() -> No
 def test_the_restart_of_the_last_original_member_was_no_outage() -> None:
     """The other two had a majority then, and were replaced later."""
     assert not outages_in(
-        scripted("""
+        scripted_events("""
          1 n1 1 peer.connected peer=n2
          1 n1 1 leader.changed from=null to=n3
         10 n1 1 node.stopped

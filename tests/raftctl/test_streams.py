@@ -212,7 +212,7 @@ def test_a_quiet_period_is_told_as_such(cluster: FakeCluster, cli: Cli) -> None:
 
 
 def test_an_incident_that_began_before_the_period_is_told_whole(cluster: FakeCluster, cli: Cli) -> None:
-    """Half of it would be another story. One that ended before is left out, and one that may still last is not."""
+    """An incident that ended before is left out, and one that may still last is not."""
     cluster.events = [event(1, 2, "node.stopped"), event(1, 6, "node.started")]
     cluster.events += [event(2, 1, "node.stopped"), event(2, 3, "node.started"), event(3, 1, "node.stopped")]
     cluster.events[1].data["after"] = cluster.events[3].data["after"] = "stop"
