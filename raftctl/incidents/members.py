@@ -22,6 +22,9 @@ _MEMBER_FIELDS: Final = {
 _NODE_FIELDS: Final = _MEMBER_FIELDS | {"node.refused": ("peer",), "peer.refused": ("peer",)}
 """The same, with the fields that may name other nodes."""
 
+_ID_PREFIX: Final = "node "
+"""Precedes the id of a node whose name no event has. A name cannot contain a space."""
+
 
 def with_names(events: Sequence[EventRecord]) -> list[EventRecord]:
     """Return the events with names instead of ids. After a member's removal, the others record only its id."""
@@ -32,7 +35,7 @@ def with_names(events: Sequence[EventRecord]) -> list[EventRecord]:
     def named(event: EventRecord) -> EventRecord:
         values = {field: text_of(event, field) for field in _NODE_FIELDS.get(event.type, ())}
         ids = {field: value for field, value in values.items() if value.isdecimal() and value not in known}
-        data = {field: names.get(node_id, f"node {node_id}") for field, node_id in ids.items()}
+        data = {field: names.get(node_id, _ID_PREFIX + node_id) for field, node_id in ids.items()}
         return replace(event, data=event.data | data) if data else event
 
     return [named(event) for event in events]
@@ -76,7 +79,9 @@ class Members:
 
     def missing(self, at: float = INF) -> list[str]:
         """Return the members whose events of that time are missing."""
-        return sorted(name for name in self._names - self.present(at) if self.is_member(name, at))
+        names = sorted(name for name in self._names - self.present(at) if self.is_member(name, at))
+        # Until its removal is committed, a member appears both by its name and by its id. Count it once.
+        return [name for name in names if not name.startswith(_ID_PREFIX)] or names
 
     def is_minority(self, at: float = INF) -> bool:
         """Return whether the voters with events are no majority. The others may then have worked without them."""

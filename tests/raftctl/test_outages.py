@@ -4,7 +4,8 @@ The events are those that the nodes' own code records on a simulated clock, netw
 """
 
 import functools
-from collections.abc import Callable, Iterable
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
 from itertools import pairwise
 
 import pytest
@@ -12,6 +13,7 @@ from msgspec.structs import replace
 
 from raftctl.incidents.fields import INF
 from raftctl.incidents.grouping import find_incidents
+from raftctl.incidents.outages import Outage
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import Answer, EventRecord, TransferLeadership, Written
 from tests.raftctl.histories import History
@@ -312,10 +314,14 @@ def test_a_leader_led_until_the_last_node_lost_it(lone: int) -> None:
         assert stopped.begun == pytest.approx(stopped_at, abs=TOLERANCE_S)
 
 
-def test_an_outage_is_reported_after_both_of_its_leaders_events_are_gone() -> None:
-    """All nodes were stopped, and n3, which led before and afterwards, was removed."""
+@pytest.mark.parametrize("removal", ["member.removed member=n3 id=3 index=9", "peer.disconnected peer=3"])
+def test_an_outage_is_reported_after_both_of_its_leaders_events_are_gone(removal: str) -> None:
+    """All nodes were stopped, and n3, which led before and afterwards, was removed.
+
+    Until the removal is committed, no event says that the id 3 belongs to n3.
+    """
     (outage,) = outages_in(
-        scripted_events("""
+        scripted_events(f"""
          1 n1 1 leader.changed from=null to=n3
          1 n2 1 leader.changed from=null to=n3
         10 n1 1 node.stopped
@@ -324,7 +330,7 @@ def test_an_outage_is_reported_after_both_of_its_leaders_events_are_gone() -> No
         19 n2 1 node.started   after=stop
         20 n1 2 leader.changed from=null to=n3
         20 n2 2 leader.changed from=null to=n3
-        30 n1 2 member.removed member=n3 id=3 index=9
+        30 n1 2 {removal}
     """)
     )
     assert (outage.begun, outage.ended, outage.missing) == (11.0, 20.0, ("n3",))
@@ -346,22 +352,46 @@ def test_the_restart_of_the_last_original_member_was_no_outage() -> None:
     )
 
 
-@pytest.mark.parametrize("seed", range(HISTORIES))
-def test_the_outages_of_a_random_history_are_those_of_its_writer(seed: int) -> None:
-    """No outage is false, at any time and in the events of any single node. Each of a second or more is timed."""
-    history = History(seed)
+def false_outages(history: History) -> list[Outage]:
+    """Return the outages during which writes succeeded: in each view, from all events and from each node's own."""
+    found = []
     for now, events in history.views:
         for known in (events, *([event for event in events if event.node == node] for node in ("n1", "n2", "n3"))):
             for outage in outages_in(known):
                 begun, ended = outage.begun + EDGE_S, min(outage.ended, now) - EDGE_S
-                assert not [(a, b) for a, b in history.writable if max(a, begun) < min(b, ended)], outage
+                if any(max(a, begun) < min(b, ended) for a, b in history.writable):
+                    found.append(outage)
+    return found
+
+
+def verdicts(history: History) -> Iterator[str]:
+    """Yield how the final events report each outage of a second or more that the writer measured."""
     _, events = history.views[-1]
-    # n4 is never started if the answer to its addition is lost.
-    assert all(incident.is_over for incident in find_incidents(events) if incident.node != "n4")
     outages = outages_in(events)
     for (_, begun), (ended, _) in pairwise(history.writable):
-        if ended - begun >= 1.0:
-            found = [outage for outage in outages if outage.begun < ended and outage.ended > begun]
-            assert found, (begun, ended)
-            if not any(outage.missing or outage.since_unknown for outage in found):
-                assert sum(outage.seconds for outage in found) == pytest.approx(ended - begun, rel=0.2, abs=1.0)
+        if ended - begun < 1.0:
+            continue
+        found = [outage for outage in outages if outage.begun < ended and outage.ended > begun]
+        if not found:
+            yield "missed"
+        elif any(outage.missing or outage.since_unknown for outage in found):
+            yield "uncertain"
+        elif sum(outage.seconds for outage in found) == pytest.approx(ended - begun, rel=0.2, abs=1.0):
+            yield "timed"
+        else:
+            yield "wrong"
+
+
+@pytest.mark.timeout(60 * HISTORIES)
+def test_the_outages_of_random_histories_are_those_of_their_writers() -> None:
+    """No outage is false or missed. 95% are timed to a second or a fifth, and the rest say "unknown" or "at least"."""
+    counts: Counter[str] = Counter()
+    for seed in range(HISTORIES):
+        history = History(seed)
+        assert not false_outages(history), f"seed {seed}"
+        counts.update(verdicts(history))
+        assert counts["missed"] == counts["wrong"] == 0, f"seed {seed}: {counts}"
+        _, events = history.views[-1]
+        # n4 is never started if the answer to its addition is lost.
+        assert all(incident.is_over for incident in find_incidents(events) if incident.node != "n4"), f"seed {seed}"
+    assert counts["timed"] >= 0.95 * counts.total() > 0, counts
