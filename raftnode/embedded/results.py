@@ -55,6 +55,11 @@ def refused(reason: str) -> bytes:
     return _REFUSED + reason.encode()
 
 
+def is_exception(result: bytes) -> bool:
+    """Return whether a result holds the exception that its command raised."""
+    return result[:1] == _RAISED
+
+
 def read_result(name: str, codec: Codec, result: bytes, home: str) -> Any:
     """Return the value of a result, or raise its exception, CommandRefused or CommandFailed."""
     kind, data = result[:1], result[1:]

@@ -18,6 +18,7 @@ from raftnode.core.errors import RaftError
 from raftnode.embedded.adapter import Adapter
 from raftnode.embedded.errors import CommandFailed
 from raftnode.embedded.machine import Machine
+from raftnode.embedded.results import is_exception
 from raftnode.embedded.version import Version, version_of
 from raftnode.testing.machine_calls import Calls
 from raftnode.testing.machine_constants import Constants
@@ -210,7 +211,7 @@ def _outcome(adapter: Adapter[Machine], call: bytes, result: bytes) -> object:
 
 def _outcome_fault(adapter: Adapter[Machine], call: bytes, result: bytes) -> str:
     outcome = _outcome(adapter, call, result)
-    if isinstance(outcome, CommandFailed) and "was applied, but" in str(outcome):
+    if isinstance(outcome, CommandFailed) and not is_exception(result):
         return str(outcome)
     if isinstance(outcome, AttributeError) and f"'{adapter.cls.__name__}' object has no attribute" in str(outcome):
         return f"{outcome}: declare it as a field, with an annotation and a default"
