@@ -6,15 +6,23 @@ from pathlib import Path
 import pytest
 
 from raftnode.core.types import EntryKind, HardState, LogEntry
+from raftnode.embedded import Machine, command
 from raftnode.embedded.adapter import Adapter
 from raftnode.machine.sessions.machine import SessionMachine, encode_write
 from raftnode.storage.data_dir import DataDir, read_identity
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.storage.wal import Wal
 from raftnode.wire.calls import MachineId, conflict
-from tests.embedded.test_machine import Store
 from tests.raftctl.conftest import Cli
 from tests.raftctl.data_dirs import OLD_CLUSTER, configuration, make_data_dir
+
+
+class Store(Machine):
+    values: dict[str, int] = {}
+
+    @command
+    def add(self, name: str, by: int = 1) -> None:
+        self.values[name] = self.values.get(name, 0) + by
 
 
 def make_snapshot(path: Path, calls: int = 1) -> str:
