@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import math
 from collections.abc import Callable, Iterable
 from datetime import timedelta
@@ -106,9 +107,6 @@ def as_ttl_ms(ttl: Duration) -> int:
 
 def check_callback(name: str, callback: Callable[..., object], *, may_await: bool) -> None:
     """Raise TypeError unless this can be called with one argument. Otherwise the mistake would show too late."""
-    # inspect is slow to import, and few programs pass a callback.
-    import inspect
-
     if not callable(callback):
         raise TypeError(f"{name} must be a function, not {type(callback).__name__}")
     if not may_await and inspect.iscoroutinefunction(callback):
