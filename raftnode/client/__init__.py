@@ -13,16 +13,16 @@
     keep()                                  a key that exists while a `with` block runs
     members(), status(), call()             the cluster itself
 
-A call goes down this list. Begin with client.py.
+A call goes down this list, and so do the imports. Begin with client.py.
 
     client.py       Client; async_client.py has AsyncClient
     operations.py   put, get and the other operations that both share
-    store.py        runs commands and queries within their timeouts
     locks/          locks and ephemeral keys, and their leases
     watches/        watches and mirrors
+    store.py        runs commands and queries within their timeouts
     keys/           transactions, listings and histories
     dispatch/       finds the leader, and retries requests
-    connections/    one connection to one node
+    connections/    connections to single nodes, the connection pool, and the failure detector
 
 All of them use these modules:
 
@@ -99,6 +99,7 @@ if TYPE_CHECKING:
     from raftnode.wire.kv import Transacted as Transacted
     from raftnode.wire.tls import CredentialsError as CredentialsError
 
+# Each name is loaded at its first use (PEP 562), so that the blocking client does not load asyncio.
 _HOMES = {
     "raftnode.client.locks.async_locks": (
         "AsyncKept",

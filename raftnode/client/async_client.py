@@ -19,7 +19,7 @@ from raftnode.client.locks.lease import TTL_S
 from raftnode.client.operations import Operations
 from raftnode.client.store import Store
 from raftnode.client.watches.async_iterators import AsyncListing, AsyncMirror, AsyncWatcher
-from raftnode.client.watches.cache import WatchCache
+from raftnode.client.watches.factory import WatchFactory
 from raftnode.wire.kv import Change
 
 
@@ -47,6 +47,7 @@ class AsyncClient(Operations):
         self._network = AsyncioNetwork(guard)
         self._is_closing = False
         super().__init__(Store(addresses, self._network, timeout))
+        self._watches = WatchFactory(self._store, LoopEvent)
         self._again = partial(AsyncClient, credentials=credentials, token=token, timeout=timeout)
 
     def __reduce__(self) -> tuple[Callable[[], AsyncClient], tuple[()]]:
@@ -153,7 +154,7 @@ class AsyncClient(Operations):
         if no node answers within the client's timeout, or only nodes that are behind; the next step tries again. While
         the nodes know no leader, the watch waits, logs a warning and sets its `failure`.
         """
-        return AsyncWatcher(self._store.events(prefix, after=after, timeout=timeout, silence=silence))
+        return AsyncWatcher(self._watches.queue(prefix, after=after, timeout=timeout, silence=silence))
 
     def mirror(
         self,
@@ -174,8 +175,4 @@ class AsyncClient(Operations):
         that differs. Its exceptions are logged. It runs in the mirror's task and may be a coroutine function. The
         mirror waits for it.
         """
-        return AsyncMirror(
-            partial(
-                WatchCache, self._store, prefix, timeout=timeout, silence=silence, event=LoopEvent, on_change=on_change
-            )
-        )
+        return AsyncMirror(partial(self._watches.cache, prefix, timeout=timeout, silence=silence, on_change=on_change))

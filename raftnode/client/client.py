@@ -24,7 +24,7 @@ from raftnode.client.locks.lease import TTL_S
 from raftnode.client.locks.lock import HeldLock, Lock
 from raftnode.client.operations import Members, Operations, Statuses
 from raftnode.client.store import Store
-from raftnode.client.watches.cache import WatchCache
+from raftnode.client.watches.factory import WatchFactory
 from raftnode.client.watches.iterators import Listing, Watcher
 from raftnode.client.watches.mirror import Mirror
 from raftnode.wire.client import Request
@@ -74,6 +74,7 @@ class Client:
         guard = ClusterGuard(check_text("cluster_id", cluster_id or ""), trust=trust)
         self._network = BlockingNetwork(guard)
         self._store = Store(addresses, self._network, timeout, blocks=True)
+        self._watches = WatchFactory(self._store, ThreadEvent)
         self._again = partial(Client, credentials=credentials, token=token, timeout=timeout)
         self._operations = Operations(self._store)
 
@@ -229,7 +230,7 @@ class Client:
         if no node answers within the client's timeout, or only nodes that are behind; the next step tries again. While
         the nodes know no leader, the watch waits, logs a warning and sets its `failure`.
         """
-        return Watcher(self._store.events(prefix, after=after, timeout=timeout, silence=silence))
+        return Watcher(self._watches.queue(prefix, after=after, timeout=timeout, silence=silence))
 
     def mirror(
         self,
@@ -250,17 +251,7 @@ class Client:
         that differs. Its exceptions are logged. It runs in the mirror's thread, and the mirror waits for it. With
         `on_change`, the keys are read at once, and the mirror runs until it or the client is closed.
         """
-        return Mirror(
-            partial(
-                WatchCache,
-                self._store,
-                prefix,
-                timeout=timeout,
-                silence=silence,
-                event=ThreadEvent,
-                on_change=on_change,
-            )
-        )
+        return Mirror(partial(self._watches.cache, prefix, timeout=timeout, silence=silence, on_change=on_change))
 
     def txn(
         self,

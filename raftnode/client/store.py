@@ -12,10 +12,6 @@ from raftnode.client.dispatch.dispatcher import Dispatcher
 from raftnode.client.dispatch.network import ClientNetwork
 from raftnode.client.errors import NotDone
 from raftnode.client.keys.reading import Paginator, expect
-from raftnode.client.stats import log_warning
-from raftnode.client.watches.iterators import ChangeQueue
-from raftnode.client.watches.lag import LagMonitor
-from raftnode.client.watches.reader import WatchReader
 from raftnode.wire import kv
 from raftnode.wire.client import Consistency, Read, Request
 
@@ -36,7 +32,6 @@ class Store:
         self.timeout = check_seconds("timeout", timeout)
         self.dispatcher = Dispatcher(endpoints, network, explain_s=0.0)
         self.stats = network.guard.stats
-        self._monitor = LagMonitor(self.dispatcher, log_warning)
 
     def deadline(self, timeout: Duration | None) -> Deadline:
         """Return the deadline of a call that begins now."""
@@ -81,17 +76,6 @@ class Store:
         return Paginator(
             lambda part: self.read(part, kv.ListResult, timeout), query, None if limit is None else max(limit, 0)
         )
-
-    def events(self, prefix: Text, *, after: int | None, timeout: Duration | None, silence: Duration) -> ChangeQueue:
-        """Return the changes of keys that begin with `prefix`, one by one."""
-        check_integer("after", after, least=0)
-        until = None if timeout is None else self.deadline(timeout)
-        return ChangeQueue(self.changes(prefix, silence), after, until)
-
-    def changes(self, prefix: Text, silence: Duration) -> WatchReader:
-        """Return a reader for the changes of keys that begin with `prefix`."""
-        silence = check_seconds("silence", silence)
-        return WatchReader(self.dispatcher, self._monitor, as_bytes("prefix", prefix), self.timeout, silence)
 
 
 async def with_permit(dispatcher: Dispatcher, send: Callable[[], Awaitable[T]], deadline: Deadline) -> T:

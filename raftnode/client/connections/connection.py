@@ -1,4 +1,4 @@
-"""A connection to one node over a non-blocking socket, and those that wait for their next request."""
+"""A connection to one node over a non-blocking socket, and the connection pool."""
 
 from __future__ import annotations
 
@@ -19,9 +19,6 @@ from raftnode.client.connections.sockets import RECEIVE_BYTES, host_and_port, os
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import ConnectionFailed
 from raftnode.wire.client import Answer, Failed, Request
-
-# Not `socket`: see dialer.py.
-
 
 POLL_MS_MAX: Final = 2**31 - 1
 """The longest time that the system waits at once, 24 days."""

@@ -7,13 +7,14 @@ from collections.abc import Awaitable, Callable
 from threading import RLock
 from typing import Final
 
-from raftnode.client.arguments import Duration, Text, check_callback, check_seconds
+from raftnode.client.arguments import Duration, check_callback, check_seconds
 from raftnode.client.backoff import Backoff
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import ClientClosed, ClientError, NotAllowed, NotDone
 from raftnode.client.stats import log
 from raftnode.client.store import Store
 from raftnode.client.sync import WakeEvent
+from raftnode.client.watches.reader import WatchReader
 from raftnode.wire import kv
 
 RELOAD_BACKOFF_S: Final = (0.05, 2.0)
@@ -39,10 +40,9 @@ class WatchCache:
     def __init__(
         self,
         store: Store,
-        prefix: Text,
+        changes: WatchReader,
         *,
         timeout: Duration | None,
-        silence: Duration,
         event: type[WakeEvent],
         on_change: OnChange | None,
     ) -> None:
@@ -61,7 +61,7 @@ class WatchCache:
         """Held while `items` and `revision` change."""
         self._store = store
         self._timeout = timeout
-        self._changes = store.changes(prefix, silence)
+        self._changes = changes
         self._event = event
         self._waiting: list[WakeEvent] = []
         self._failure: ClientError | None = None
