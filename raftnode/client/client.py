@@ -185,10 +185,10 @@ class Client:
     ) -> Listing:
         """Iterate over the keys that begin with `prefix`, in byte order: at most `limit`, from the key `start` on.
 
-        Keys are read in parts of a thousand, each at a later revision; `timeout` is for each part. `keys_only`: with
-        empty values. A watch can continue from the iterator's `revision`, which is that of the first part.
+        Keys are read in pages of a thousand, each at a later revision; `timeout` is for each page. `keys_only`: with
+        empty values. A watch can continue from the iterator's `revision`, which is that of the first page.
         """
-        return Listing(self._store.parts(prefix, start=start, limit=limit, keys_only=keys_only, timeout=timeout))
+        return Listing(self._store.pages(prefix, start=start, limit=limit, keys_only=keys_only, timeout=timeout))
 
     def cas(
         self,

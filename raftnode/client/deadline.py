@@ -10,6 +10,7 @@ TIMEOUT_S: Final = 5.0
 
 RETRY_DELAY_S: Final = 0.05
 """How long a client waits before it asks again."""
+
 TRY_S_MIN: Final = 0.5
 """The least time for one try, unless the deadline comes first: an fsync can delay an answer."""
 
@@ -53,7 +54,7 @@ class Deadline:
         """Return a deadline in `seconds`, or earlier to leave half of the remaining time for another try."""
         return Deadline(self._share(seconds))
 
-    def patience(self, seconds: float) -> IdleDeadline:
+    def idle_limit(self, seconds: float) -> IdleDeadline:
         """Return the same as `for_one_try`, but count only the time in which the node is silent."""
         return IdleDeadline(self._share(seconds), self)
 

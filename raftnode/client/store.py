@@ -65,7 +65,7 @@ class Store:
             # A request that waits at its node can take long, so it must not take a permit from other calls.
             return await (with_permit(self.dispatcher, send, deadline) if request.wait_s() == 0.0 else send())
 
-    def parts(
+    def pages(
         self, prefix: Text, *, start: Text, limit: int | None, keys_only: bool, timeout: Duration | None
     ) -> Paginator:
         """Return a reader for the keys that begin with `prefix`, from `start` on."""
@@ -74,7 +74,7 @@ class Store:
             check_seconds("timeout", timeout)
         query = kv.List(as_bytes("prefix", prefix), as_bytes("start", start), keys_only=bool(keys_only))
         return Paginator(
-            lambda part: self.read(part, kv.ListResult, timeout), query, None if limit is None else max(limit, 0)
+            lambda page: self.read(page, kv.ListResult, timeout), query, None if limit is None else max(limit, 0)
         )
 
 

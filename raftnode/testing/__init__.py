@@ -1,5 +1,5 @@
 """Tools for testing programs around `RaftNode`: simulated time, disks that lose unsynced writes, a network to cut, and
-`Stage`, a cluster that a test directs. Deterministic: no threads, no sockets, no files, no sleeps.
+`Stage`, a cluster that a test directs. Deterministic: no threads, no sockets, no files, no sleeps. Begin with stage.py.
 
     stage = Stage(3)
     stage.elect(1)

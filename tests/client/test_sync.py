@@ -140,7 +140,7 @@ def test_a_cancelled_caller_passes_its_permit_on() -> None:
 
 def test_one_thread_works_for_all() -> None:
     """Each gets the result, or an error of its own."""
-    joint: SingleFlight[int] = SingleFlight(ThreadEvent)
+    flight: SingleFlight[int] = SingleFlight(ThreadEvent)
     everybody = threading.Barrier(8)
     done: list[int] = []
 
@@ -152,7 +152,7 @@ def test_one_thread_works_for_all() -> None:
 
     def call() -> int | None:
         everybody.wait()
-        return run(joint.do(work, Deadline(30.0)))
+        return run(flight.do(work, Deadline(30.0)))
 
     assert in_threads(*[call] * 8) == [7] * 8
     assert len(done) < 8
@@ -163,7 +163,7 @@ def test_one_thread_works_for_all() -> None:
 
     def call_in_vain() -> int | None:
         everybody.wait()
-        return run(joint.do(fail, Deadline(30.0)))
+        return run(flight.do(fail, Deadline(30.0)))
 
     errors = in_threads(*[call_in_vain] * 8)
     assert [str(error) for error in errors] == ["no"] * 8
@@ -174,7 +174,7 @@ def test_work_that_ran_out_of_time_is_taken_over() -> None:
     """The others keep to their own deadlines, and all who still wait get the same result."""
 
     async def story() -> None:
-        joint: SingleFlight[str] = SingleFlight(LoopEvent)
+        flight: SingleFlight[str] = SingleFlight(LoopEvent)
         workers: list[str] = []
 
         async def call(name: str, seconds: float) -> str | None:
@@ -185,7 +185,7 @@ def test_work_that_ran_out_of_time_is_taken_over() -> None:
                 await asyncio.sleep(min(0.1, deadline.remaining()))
                 return None if deadline.passed else name
 
-            return await joint.do(work, deadline)
+            return await flight.do(work, deadline)
 
         calls = [call("short", 0.05), call("medium", 0.07), call("long", 30.0), call("other", 20.0)]
         *late, first, second = await asyncio.gather(*calls)
@@ -200,7 +200,7 @@ def test_a_cancelled_worker_leaves_the_work_to_another_caller() -> None:
     """Nobody waits for a result that does not come."""
 
     async def story() -> None:
-        joint: SingleFlight[int] = SingleFlight(LoopEvent)
+        flight: SingleFlight[int] = SingleFlight(LoopEvent)
         never = asyncio.Event()
 
         async def wait() -> int:
@@ -210,14 +210,14 @@ def test_a_cancelled_worker_leaves_the_work_to_another_caller() -> None:
         async def answer() -> int:
             return 2
 
-        working = asyncio.create_task(joint.do(wait, Deadline(30.0)))
+        working = asyncio.create_task(flight.do(wait, Deadline(30.0)))
         await asyncio.sleep(0)
-        waiting = asyncio.create_task(joint.do(answer, Deadline(30.0)))
+        waiting = asyncio.create_task(flight.do(answer, Deadline(30.0)))
         await asyncio.sleep(0)
         working.cancel()
         with pytest.raises(asyncio.CancelledError):
             await working
         assert await waiting == 2
-        assert await joint.do(answer, Deadline(30.0)) == 2
+        assert await flight.do(answer, Deadline(30.0)) == 2
 
     asyncio.run(asyncio.wait_for(story(), 10.0))

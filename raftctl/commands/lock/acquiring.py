@@ -171,13 +171,13 @@ class CommandLock:
 
     def release(self, held: HeldKey, hold_s: float = 0.0) -> bool:
         """Release the lock, or keep it for some more seconds without renewing it. Return False if its key was gone."""
-        limit = Deadline(min(self._ctx.timeout, max(held.time.until - now(), LAST_TRY_S)))
+        limit = Deadline(min(self._ctx.timeout, max(held.lease.until - now(), LAST_TRY_S)))
         try:
             return self._keep(held, hold_s, limit) if hold_s > 0 else self._write(held, kv.Delete(held.key), limit)
         except CommandError as error:
             if hold_s <= 0:
                 self._unreleased = held
-            if now() < held.time.stop_at or hold_s > 0:
+            if now() < held.lease.stop_at or hold_s > 0:
                 step = "kept for the time of --hold" if hold_s > 0 else "released"
                 self._ctx.note(f"{escape_key(held.key)} could not be {step}, and expires: {error.what}")
             return True

@@ -114,11 +114,11 @@ class Runner:
             reason = keeper.why_lost(held) if code is None else ""
             is_over = self._stop(tree, held, keeper)
             keeper.remove(held)
-        if not reason and (held.time.is_deleted or (not is_over and held.time.is_lost(now()))):
+        if not reason and (held.lease.is_deleted or (not is_over and held.lease.is_lost(now()))):
             reason = keeper.why_lost(held)
         if is_over:
             # After its time, the key may have expired, and that says nothing about the time of the program.
-            is_in_time = not held.time.is_lost(now())
+            is_in_time = not held.lease.is_lost(now())
             if not self._lock.release(held, 0.0 if reason else keep_until - now()) and is_in_time:
                 reason = reason or "its key was deleted before the program had ended"
         if code is None or reason:
@@ -134,7 +134,7 @@ class Runner:
             with explained(program, exists=True):
                 environment = environment_for(self._ctx, held.key, held.token)
                 self._signals.check()
-                tree = ProcessTree(self._words, environment, held.time.until)
+                tree = ProcessTree(self._words, environment, held.lease.until)
                 keeper.add(held)
                 try:
                     Thread(target=run, args=(keeper.run(),), daemon=True).start()
@@ -151,12 +151,12 @@ class Runner:
 
     def _watch(self, tree: ProcessTree, held: HeldKey) -> int | None:
         """Wait until the program ends, and return its exit code; None: the lock ends first."""
-        while not held.time.is_lost(moment := now()) and moment < held.time.stop_at:
-            tree.extend(held.time.until)
+        while not held.lease.is_lost(moment := now()) and moment < held.lease.stop_at:
+            tree.extend(held.lease.until)
             # These signals came during the start, or reached a thread that looks up a name.
             while self._signals.pending:
                 tree.pass_on(self._signals.pending.pop(0))
-            if tree.wait(held.time.stop_at - moment) is not None:
+            if tree.wait(held.lease.stop_at - moment) is not None:
                 break
         return None if tree.was_killed else tree.exit_code
 
@@ -165,7 +165,7 @@ class Runner:
 
         The lock is renewed while this waits, so that no other host starts the program beside these processes.
         """
-        if tree.end(min(now() + held.time.grace, held.time.until), KILL_S):
+        if tree.end(min(now() + held.lease.grace, held.lease.until), KILL_S):
             return True
         key, left = escape_key(held.key), self._describe_survivors(tree)
         if self._waits_for(tree):
@@ -177,7 +177,7 @@ class Runner:
             )
         was_lost = False
         while self._waits_for(tree):
-            if not was_lost and (was_lost := held.time.is_lost(now())):
+            if not was_lost and (was_lost := held.lease.is_lost(now())):
                 self._ctx.note(f"{key} was lost while these processes run: {keeper.why_lost(held)}")
             number = tree.wait_for_survivors()
             if tree.is_over():

@@ -44,9 +44,9 @@ async def connect(address: str, guard: ClusterGuard, deadline: Deadline) -> Asyn
         with contextlib.closing(Dialer(*host_and_port(address))) as dialer:
             while True:
                 connected = await dial(dialer, deadline.remaining())
-                patience = deadline.capped(WELCOME_S) if dialer.has_more else deadline
+                welcome_deadline = deadline.capped(WELCOME_S) if dialer.has_more else deadline
                 try:
-                    return await _greet(connected, address, guard, patience)
+                    return await _greet(connected, address, guard, welcome_deadline)
                 except ConnectionFailed as error:
                     if error.is_final or not dialer.has_more or deadline.passed:
                         raise
@@ -70,7 +70,7 @@ async def _greet(connected: socket.socket, address: str, guard: ClusterGuard, de
     except TimeoutError as error:
         raise ConnectionFailed(address, deadline.silence_after_connect()) from error
     finally:
-        # Also close the link if the caller was cancelled just as the Welcome arrived: nothing else closes it.
+        # Also close the connection if the caller was cancelled just as the Welcome arrived: nothing else closes it.
         if not welcomed:
             connection.close()
     return connection

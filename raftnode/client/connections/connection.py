@@ -42,7 +42,7 @@ class Connection:
         """The bytes that the socket has not taken yet."""
         self._dialer: Dialer | None = None
         """None after the node's Welcome, or when no other address is left."""
-        self._patience = Deadline(0)
+        self._welcome_deadline = Deadline(0)
         """When to try the name's next address, if it has one."""
 
     @property
@@ -73,7 +73,7 @@ class Connection:
         """After how many seconds to call `advance()` even if the descriptor is not ready; None: never."""
         if self._dialer is None:
             return None
-        return self._dialer.wait_s if self.socket is None else self._patience.remaining()
+        return self._dialer.wait_s if self.socket is None else self._welcome_deadline.remaining()
 
     def start(self) -> None:
         """Begin to connect. Raises ConnectionFailed."""
@@ -92,7 +92,7 @@ class Connection:
             raise self._failure(error) from error
         if self.socket is not None:
             send_promptly(self.socket)
-            self._patience = Deadline(WELCOME_S)
+            self._welcome_deadline = Deadline(WELCOME_S)
             if not self._dialer.has_more:
                 self._end_dialing()
 
@@ -144,7 +144,7 @@ class Connection:
             return []
         if self.is_welcomed:
             self._end_dialing()
-        elif self._dialer is not None and self._patience.passed:
+        elif self._dialer is not None and self._welcome_deadline.passed:
             self._dial_next()
         return answers
 

@@ -15,7 +15,7 @@ from itertools import chain, zip_longest
 from threading import RLock, Thread
 from typing import Any, Final, TypeAlias
 
-HEAD_START_S: Final = 0.25
+NEXT_ADDRESS_DELAY_S: Final = 0.25
 """How long an address may take before the next address is dialed as well."""
 
 DIAL_POLL_S: Final = 0.01
@@ -97,7 +97,7 @@ class Dialer:
         return None
 
     def _dial(self, family: int, target: tuple[object, ...]) -> None:
-        self._next_at = time.monotonic() + HEAD_START_S
+        self._next_at = time.monotonic() + NEXT_ADDRESS_DELAY_S
         try:
             dialed = socket.socket(family, socket.SOCK_STREAM)
         except OSError as error:

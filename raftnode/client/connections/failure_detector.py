@@ -1,4 +1,4 @@
-"""Decides when the node at the other end of a connection has failed. It counts silence, not time, and does no I/O.
+"""The client's failure detector: decides when a connection's node has failed. It counts silence, and does no I/O.
 
 The owner of the connection reports what it sends and receives. These are signs of life for a request:
 
@@ -26,7 +26,7 @@ from raftnode.wire.client import Answer, GetStatus, StatusResult
 PROBES: Final = 3
 """How many probes in a row may bring no sign of life. They are counted because this process may have been paused."""
 
-DEAD_S: Final = 1.0
+REUSE_SILENCE_S_MAX: Final = 1.0
 """If a node owes an answer and is silent for this long, its connection is not used again after a timeout."""
 
 
@@ -88,7 +88,7 @@ class FailureDetector:
     @property
     def is_transferring(self) -> bool:
         """Whether a large request or answer seems to be under way."""
-        return not self._is_idle and time.monotonic() - self._moved_at < DEAD_S
+        return not self._is_idle and time.monotonic() - self._moved_at < REUSE_SILENCE_S_MAX
 
     def failure(self, deadline: Deadline) -> ConnectionFailed:
         """Return the error for a request whose deadline has passed."""
@@ -102,7 +102,7 @@ class FailureDetector:
 
         After a short silence it stays open: a call with a short timeout must not end other calls.
         """
-        return time.monotonic() - self._silent_since >= wait_s + DEAD_S
+        return time.monotonic() - self._silent_since >= wait_s + REUSE_SILENCE_S_MAX
 
     # While long polls wait.
 

@@ -60,7 +60,7 @@ class AsyncioNetwork:
         scope = self.scope()
         if poll is not None or request.wait_s() != 0.0:
             return self._wait_at(scope, address, request, deadline, dial_s, poll)
-        main = scope.links.get((address, MAIN))
+        main = scope.connections.get((address, MAIN))
         if main is not None and not main.delays(request):
             return main.call(request, deadline)
         return self._call(scope, (address, MAIN if main is None else URGENT), request, deadline, dial_s)
@@ -74,7 +74,7 @@ class AsyncioNetwork:
         dial_s: float,
         poll: LongPoll | None = None,
     ) -> Awaitable[T | Failed]:
-        if (connection := scope.links.get(lane)) is not None:
+        if (connection := scope.connections.get(lane)) is not None:
             return connection.call(request, deadline, poll)
 
         async def connect_and_call() -> T | Failed:
@@ -190,7 +190,7 @@ class LoopScope(Scope):
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         super().__init__(CALLS_MAX, LoopEvent)
         self.loop = loop
-        self.links: dict[Lane, AsyncConnection] = {}
+        self.connections: dict[Lane, AsyncConnection] = {}
         self.waiting: Counter[Lane] = Counter()
         """How many callers wait in each lane, including those whose connection is not open yet."""
         self._dials: dict[Lane, asyncio.Task[AsyncConnection | ClientError]] = {}
@@ -207,7 +207,7 @@ class LoopScope(Scope):
 
     def is_connected(self, address: str) -> bool:
         """Return whether a node has sent its Welcome in a lane for requests that do not wait."""
-        return (address, MAIN) in self.links or (address, URGENT) in self.links
+        return (address, MAIN) in self.connections or (address, URGENT) in self.connections
 
     def waiting_lane(self, address: str) -> Lane:
         """Return the first lane that has room for another waiting request."""
@@ -215,7 +215,7 @@ class LoopScope(Scope):
         return next(lane for lane in lanes if self._open_requests(lane) < POLLS_MAX)
 
     def _open_requests(self, lane: Lane) -> int:
-        connection = self.links.get(lane)
+        connection = self.connections.get(lane)
         return self.waiting[lane] + (0 if connection is None else connection.forgotten)
 
     async def connect(self, lane: Lane, guard: ClusterGuard, deadline: Deadline) -> AsyncConnection:
@@ -225,8 +225,8 @@ class LoopScope(Scope):
         """
         dial = self._dials.get(lane)
         if dial is None:
-            patience = Deadline(min(max(DIAL_S, deadline.remaining()), TIMEOUT_S))
-            dial = self._dials[lane] = asyncio.create_task(self._dial(lane, guard, patience))
+            dial_deadline = Deadline(min(max(DIAL_S, deadline.remaining()), TIMEOUT_S))
+            dial = self._dials[lane] = asyncio.create_task(self._dial(lane, guard, dial_deadline))
             # Not in `_dial()`: an eager task may end before it is stored here.
             dial.add_done_callback(lambda _: self._dials.pop(lane, None))
         done, _ = await asyncio.wait({dial}, timeout=deadline.remaining())
@@ -245,20 +245,20 @@ class LoopScope(Scope):
             connection = await connect(lane[0], guard, deadline)
         except ClientError as error:
             return error
-        connection.on_close = lambda: self.links.pop(lane, None)
-        self.links[lane] = connection
+        connection.on_close = lambda: self.connections.pop(lane, None)
+        self.connections[lane] = connection
         return connection
 
     def close(self) -> None:
         """Close every connection. Calls under way fail."""
         for dial in self._dials.values():
             dial.cancel()
-        for connection in list(self.links.values()):
+        for connection in list(self.connections.values()):
             connection.close()
 
     def close_after_fork(self) -> None:
         """Close this process's copies of its parent's connections."""
-        for connection in self.links.values():
+        for connection in self.connections.values():
             connection.close_after_fork()
 
 

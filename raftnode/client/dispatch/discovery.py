@@ -112,7 +112,7 @@ class KnownNodes:
         self._statuses: dict[str, NodeStatus] = {}
         """The last answers by address, without the nodes that have stopped since."""
         self._failures: dict[str, ConnectionFailed] = {}
-        self._patience: Deadline | None = None
+        self._verify_deadline: Deadline | None = None
         """When to stop waiting for silent endpoints: they may be of another cluster. None: no node has answered."""
         self._left_out: list[str] = []
         """The endpoints of other clusters in the last warning."""
@@ -132,11 +132,11 @@ class KnownNodes:
         """
         skipped = {other: until for other, until in self._skipped.items() if not until.passed}
         others = [other for other in self._known if other != address and other not in skipped]
-        patience = Deadline(wait_s + CONNECT_ROUND_TRIPS * self.round_trip_s)
-        limit = patience if patience.remaining() < deadline.remaining() else deadline
+        wait = Deadline(wait_s + CONNECT_ROUND_TRIPS * self.round_trip_s)
+        limit = wait if wait.remaining() < deadline.remaining() else deadline
         found = await self._network.ask_all(Round(others, limit, enough=enough), request)
         self._note_reached(found.answers)
-        if patience.passed:
+        if wait.passed:
             reached_s, unreached_s = SKIP_S
             for other, failure in found.failures.items():
                 if not failure.refused:
@@ -230,7 +230,7 @@ class KnownNodes:
 
         Raises NotAllowed if only an endpoint's certificate shows this, and the client's own names no cluster.
         """
-        if self._patience is not None and self._patience.passed and found.answers:
+        if self._verify_deadline is not None and self._verify_deadline.passed and found.answers:
             # Later, another cluster may take over a single address. That is no reason to stop.
             return []
         foreign_endpoints = [address for address in self.endpoints if address in found.foreign]
@@ -266,8 +266,8 @@ class KnownNodes:
     async def _resolve_cluster_id(self, found: StatusAnswers, deadline: Deadline) -> str:
         """Return the id of the cluster that the endpoints mean. Raises WrongCluster if that is not clear."""
         every, error = await self._ask_whose(found, deadline)
-        if meant := resolve_cluster_id(self.endpoints, every):
-            return meant
+        if candidates := resolve_cluster_id(self.endpoints, every):
+            return candidates
         raise error
 
     async def _ask_whose(self, found: StatusAnswers, deadline: Deadline) -> tuple[StatusAnswers, WrongCluster]:
@@ -300,16 +300,18 @@ class KnownNodes:
         Raises NoNodeAnswers if no node ever answered and waiting would not help: every address refuses connections,
         speaks another protocol, or is of another cluster.
         """
-        moment = Deadline(UNREACHED_MEMBER_WAIT_S)
+        unreached_deadline = Deadline(UNREACHED_MEMBER_WAIT_S)
         head_start = HEAD_START_S if quick else 0.0
         alone = Deadline(head_start)
 
         def enough(answers: StatusAnswers) -> bool:
             if not found(answers):
                 return False
-            if self._patience is None:
-                self._patience = Deadline(min(DIAL_S, deadline.remaining() / 4))
-            return self._patience.passed or self.endpoints_verified(answers, moment, by_leader=not alone.passed)
+            if self._verify_deadline is None:
+                self._verify_deadline = Deadline(min(DIAL_S, deadline.remaining() / 4))
+            return self._verify_deadline.passed or self.endpoints_verified(
+                answers, unreached_deadline, by_leader=not alone.passed
+            )
 
         answers = await self.survey(deadline.capped(DIAL_S), enough=enough, head_start=head_start)
         guard = self._network.guard
@@ -322,20 +324,20 @@ class KnownNodes:
         return answers
 
     def endpoints_verified(
-        self, found: StatusAnswers, moment: Deadline | None = None, *, by_leader: bool = False
+        self, found: StatusAnswers, unreached_deadline: Deadline | None = None, *, by_leader: bool = False
     ) -> bool:
         """Return whether every endpoint has answered or failed, or is a member in the list of a node that answered.
 
         The first answer must not decide alone, because endpoints of different clusters are an error. A member that the
-        leader lists but never reached may be of another cluster: wait for it until `moment` (None: forever).
-        `by_leader`: ignore the lists of followers, which do not track contact. Also ignore the list of a node that
-        knows no leader: it may never have been a member of that cluster.
+        leader lists but never reached may be of another cluster: wait for it until `unreached_deadline` (None:
+        forever). `by_leader`: ignore the lists of followers, which do not track contact. Also ignore the list of a node
+        that knows no leader: it may never have been a member of that cluster.
         """
         statuses = [a.status for a in found.answers.values() if a.status.leader_address]
         members = [m for s in statuses for m in s.members if s.role == "leader" or not by_leader]
         listed = {m.address for m in members}
-        patient = moment is None or not moment.passed
-        unheard = {m.address for m in members if m.last_contact_ms == NEVER_MS} if patient else set()
+        waits_for_unreached = unreached_deadline is None or not unreached_deadline.passed
+        unheard = {m.address for m in members if m.last_contact_ms == NEVER_MS} if waits_for_unreached else set()
         return all(found.is_settled(e) or (e in listed and e not in unheard) for e in self.endpoints)
 
     async def no_leader(self, deadline: Deadline, last_error: str, reason: str = "") -> NotDone:
@@ -365,8 +367,8 @@ def confirmed_leader(found: StatusAnswers) -> str:
 
 def reported_leader(found: StatusAnswers) -> str:
     """Return the leader's address according to the answer with the highest term; "": unknown."""
-    told = [(a.status.term, a.status.leader_address) for a in found.answers.values() if a.status.leader_address]
-    return max(told, default=(0, ""))[1]
+    reported = [(a.status.term, a.status.leader_address) for a in found.answers.values() if a.status.leader_address]
+    return max(reported, default=(0, ""))[1]
 
 
 def resolve_cluster_id(endpoints: Iterable[str], found: StatusAnswers) -> str:
@@ -378,7 +380,7 @@ def resolve_cluster_id(endpoints: Iterable[str], found: StatusAnswers) -> str:
     clusters: dict[str, list[NodeStatus]] = {}
     for answer in found.answers.values():
         clusters.setdefault(answer.status.cluster_id, []).append(answer.status)
-    meant: list[str] = []
+    candidates: list[str] = []
     for cluster_id, statuses in clusters.items():
         members = max(statuses, key=lambda status: status.configuration_index).members
         voters = {m.id for m in members if m.kind in ("voter", "outgoing")}
@@ -388,8 +390,8 @@ def resolve_cluster_id(endpoints: Iterable[str], found: StatusAnswers) -> str:
         if 2 * len(voters & {s.node_id for s in statuses}) > len(voters) and all(
             any(same_address(endpoint, member.address) for member in members) for endpoint in foreign_endpoints
         ):
-            meant.append(cluster_id)
-    return meant[0] if len(meant) == 1 else ""
+            candidates.append(cluster_id)
+    return candidates[0] if len(candidates) == 1 else ""
 
 
 def _suffices(found: StatusAnswers) -> bool:

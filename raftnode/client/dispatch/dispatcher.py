@@ -179,7 +179,7 @@ class Dispatcher:
                 elif wait_s := request.wait_s():
                     limit = IdleDeadline(wait_s + silence_s, deadline)
                 else:
-                    limit = deadline.patience(silence_s)
+                    limit = deadline.idle_limit(silence_s)
                 try:
                     answer = await self.network.call(address, request, limit, DIAL_S)
                 except ConnectionDenied as error:
@@ -251,8 +251,8 @@ class Dispatcher:
         """
 
         def is_clear(found: StatusAnswers) -> bool:
-            told = found.failures.get(reported_leader(found))
-            return confirmed_leader(found) != "" or isinstance(told, ConnectionDenied)
+            failure = found.failures.get(reported_leader(found))
+            return confirmed_leader(found) != "" or isinstance(failure, ConnectionDenied)
 
         async def search() -> StatusAnswers | None:
             is_first, backoff = quick, Backoff()
@@ -283,7 +283,7 @@ class Dispatcher:
                 address = reported_leader(found)
             is_first = False
             try:
-                answer = await self.network.call(address, GetStatus(0), deadline.patience(ATTEMPT_S), DIAL_S)
+                answer = await self.network.call(address, GetStatus(0), deadline.idle_limit(ATTEMPT_S), DIAL_S)
             except ConnectionDenied as error:
                 self._check_denial(error, again=moved)
                 moved = True
@@ -404,7 +404,7 @@ class Dispatcher:
         if wait_s is None:
             limit = deadline
         elif wait_s == 0.0:
-            limit = deadline.patience(ATTEMPT_S)
+            limit = deadline.idle_limit(ATTEMPT_S)
         elif poll is None:
             limit = IdleDeadline(wait_s + ATTEMPT_S, deadline)
         else:
@@ -423,11 +423,11 @@ class Dispatcher:
 
         def enough(found: StatusAnswers) -> bool:
             able = fit(found)
-            return any(address not in tried for address in able) or (bool(able) and moment.passed)
+            return any(address not in tried for address in able) or (bool(able) and untried_deadline.passed)
 
         is_first, backoff = True, Backoff()
         while True:
-            moment = Deadline(OTHER_NODE_WAIT_S)
+            untried_deadline = Deadline(OTHER_NODE_WAIT_S)
             look = partial(self._nodes.look_for, deadline, enough, quick=is_first)
             found = await (look() if poll is None else self.network.scope().poll_searches.do(look, deadline))
             if poll is not None and self._node and (found is None or not found.answers):

@@ -29,7 +29,7 @@ a node may use the whole deadline.
 HEAD_START_S: Final = 0.05
 """How long to wait for the first address alone, if its answer may be enough."""
 
-REFUSED_S: Final = 0.3
+OTHER_ADMISSION_WAIT_S: Final = 0.3
 """How long to wait for another node to admit this client, after one node has refused it or was refused.
 
 The credentials are probably wrong for all nodes. The caller must learn that soon, even if the others are down.
@@ -180,7 +180,7 @@ class Round(Generic[T]):
         del self.active[failure.address]
         self.answers.failures[failure.address] = failure
         if self._refused is None and isinstance(failure, ConnectionDenied):
-            self._refused = self.deadline.capped(REFUSED_S)
+            self._refused = self.deadline.capped(OTHER_ADMISSION_WAIT_S)
 
     @property
     def is_over(self) -> bool:

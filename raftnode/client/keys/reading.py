@@ -1,4 +1,4 @@
-"""Reads keys part by part, and their changes, over any network. Turns the store's answers into results and errors."""
+"""Reads keys page by page, and their changes, over any network. Turns the store's answers into results and errors."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class ListPage(NamedTuple):
     left: int | None
     """How many more keys are wanted; None: all."""
     first_revision: int | None
-    """The revision of the first part."""
+    """The revision of the first page."""
 
     @property
     def is_last(self) -> bool:
@@ -52,23 +52,23 @@ class ListPage(NamedTuple):
 
 
 class Paginator:
-    """The keys that begin with a prefix, in byte order. Each part is of one revision, the next of a later one."""
+    """The keys that begin with a prefix, in byte order. Each page is of one revision, the next of a later one."""
 
     def __init__(self, read: Callable[[kv.List], Awaitable[kv.ListResult]], query: kv.List, limit: int | None) -> None:
-        self.part = ListPage(None, iter(()), limit, None)
-        """The part that was read last. It is replaced in one step: an exception from a signal handler must not come
+        self.page = ListPage(None, iter(()), limit, None)
+        """The page that was read last. It is replaced in one step: an exception from a signal handler must not come
         between the keys and what follows them."""
         self._read = read
         self._query = query
 
     async def next(self) -> list[kv.KeyValue]:
-        """Return the next part; an empty list if there is none."""
-        part, query = self.part, self._query
-        if part.is_last:
+        """Return the next page; an empty list if there is none."""
+        page, query = self.page, self._query
+        if page.is_last:
             return []
-        if part.found is not None:
-            query = kv.List(query.prefix, part.found.items[-1].key + b"\0", keys_only=query.keys_only)
-        left = part.left
+        if page.found is not None:
+            query = kv.List(query.prefix, page.found.items[-1].key + b"\0", keys_only=query.keys_only)
+        left = page.left
         count = PAGE_KEYS if left is None else min(PAGE_KEYS, left)
         if count:
             found = await self._read(kv.List(query.prefix, query.start, count, query.keys_only))
@@ -78,15 +78,15 @@ class Paginator:
             found = kv.ListResult([], False, one.revision)
         if left is not None:
             left -= len(found.items)
-        first = found.revision if part.first_revision is None else part.first_revision
-        # A signal handler may have read this part while the call was interrupted.
-        if self.part is part:
-            self.part = ListPage(found, iter(found.items), left, first)
+        first = found.revision if page.first_revision is None else page.first_revision
+        # A signal handler may have read this page while the call was interrupted.
+        if self.page is page:
+            self.page = ListPage(found, iter(found.items), left, first)
         return found.items
 
-    async def follow(self, part: ListPage) -> bool:
-        """Read the part after `part`, unless another caller has done so, and return True."""
-        if self.part is part:
+    async def follow(self, page: ListPage) -> bool:
+        """Read the page after `page`, unless another caller has done so, and return True."""
+        if self.page is page:
             await self.next()
         return True
 

@@ -89,12 +89,12 @@ class AsyncKept(KeptKey):
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        if (keeping := self._let_go()) is not None:
-            await keeping.renewer.finish(partial(_end, keeping))
+        if (ephemeral := self._let_go()) is not None:
+            await ephemeral.renewer.finish(partial(_end, ephemeral))
 
 
-async def _end(keeping: EphemeralKey) -> None:
-    if isinstance(task := keeping.restoring, asyncio.Task) and not task.done():
+async def _end(ephemeral: EphemeralKey) -> None:
+    if isinstance(task := ephemeral.restoring, asyncio.Task) and not task.done():
         task.cancel()
         await asyncio.wait({task})
-    await keeping.end()
+    await ephemeral.end()

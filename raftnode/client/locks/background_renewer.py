@@ -102,7 +102,7 @@ class BackgroundRenewer(LeaseRenewer):
             if at_close:
                 self._stopped_by_close.add(held)
             held.on_lost = partial(self._stop, held)
-            self._look_at(held.time.stop_at)
+            self._look_at(held.lease.stop_at)
 
     def remove(self, held: HeldKey) -> None:
         """Stop renewing and guarding a key."""
@@ -138,14 +138,14 @@ class BackgroundRenewer(LeaseRenewer):
                 return
             self._timer_at = math.inf
             soon = now() + STOP_BATCH_S
-            due = [held for held in self._stops if held.time.stop_at <= soon or held.time.is_deleted]
+            due = [held for held in self._stops if held.lease.stop_at <= soon or held.lease.is_deleted]
             if self._is_closed():
                 self.failure = ClientClosed()
                 due += self._stopped_by_close
             for held in due:
                 self._stop(held)
             if self._stops:
-                self._look_at(min(held.time.stop_at for held in self._stops))
+                self._look_at(min(held.lease.stop_at for held in self._stops))
 
     def _is_closed(self) -> bool:
         try:
@@ -159,8 +159,10 @@ class BackgroundRenewer(LeaseRenewer):
     async def release(self, held: HeldKey) -> bool:
         """Delete a key, and return False if it was lost before. If no node answers, the key expires after its TTL."""
         # The key of a lost lock may still exist, and the next holder should not have to wait for it.
-        is_lost = held.time.is_lost(moment := now())
-        limit = Deadline(min(self._store.timeout, LAST_TRY_S if is_lost else max(LAST_TRY_S, held.time.until - moment)))
+        is_lost = held.lease.is_lost(moment := now())
+        limit = Deadline(
+            min(self._store.timeout, LAST_TRY_S if is_lost else max(LAST_TRY_S, held.lease.until - moment))
+        )
         try:
             if not await _delete(self._dispatcher, held, limit) and not is_lost:
                 held.lose()

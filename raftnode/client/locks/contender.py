@@ -41,19 +41,19 @@ class Contender(KeyContender):
         """The leader's offer for the next attempt."""
         self._has_queue = True
 
-    async def _await_turn(self, patience: Deadline, timeout: float) -> bool:
+    async def _await_turn(self, wait_deadline: Deadline, timeout: float) -> bool:
         self._turn, self._has_queue = None, True
-        while self.own is None and not patience.passed:
+        while self.own is None and not wait_deadline.passed:
             try:
-                turn = await self._poll(patience, timeout)
+                turn = await self._poll(wait_deadline, timeout)
             except VersionMismatch:
                 self._has_queue = False
-                return await super()._await_turn(patience, timeout)
+                return await super()._await_turn(wait_deadline, timeout)
             except NotDone:
                 if not self._has_answered:
                     raise
                 # The request may have failed early, because all nodes refuse.
-                await self._dispatcher.network.sleep(min(LOCK_RETRY_S, patience.remaining()))
+                await self._dispatcher.network.sleep(min(LOCK_RETRY_S, wait_deadline.remaining()))
                 continue
             if turn.key:
                 self._turn = turn
@@ -61,12 +61,12 @@ class Contender(KeyContender):
         # If no holder is known, only an attempt can show that the lock is taken.
         return self.own is not None or not self.taken
 
-    async def _poll(self, patience: Deadline, timeout: float) -> LockTurn:
+    async def _poll(self, wait_deadline: Deadline, timeout: float) -> LockTurn:
         """Wait in the queue for a moment. The first request returns at once, so the caller soon knows the holder."""
-        wait_s = 0.0 if self._place == NO_PLACE else min(QUEUE_POLL_S, patience.remaining())
-        stays = patience.remaining() + self.further_wait > wait_s
+        wait_s = 0.0 if self._place == NO_PLACE else min(QUEUE_POLL_S, wait_deadline.remaining())
+        stays = wait_deadline.remaining() + self.further_wait > wait_s
         request = replace(self._request, place=self._place, wait_ms=kv.whole_ms(wait_s), stays=stays)
-        limit = min(wait_s + timeout, patience.remaining() + LAST_TRY_S) if self._has_answered else timeout
+        limit = min(wait_s + timeout, wait_deadline.remaining() + LAST_TRY_S) if self._has_answered else timeout
         turn = await self._ask(request, Deadline(limit))
         self._place = turn.place
         if turn.holders:

@@ -26,14 +26,14 @@ from raftnode.wire import kv
 class EphemeralKey:
     """Keeps a key for one `with` block, and creates it again if it is lost."""
 
-    def __init__(self, store: Store, renewer: BackgroundRenewer, claim: LockOptions) -> None:
-        self._contender = claim.begin()
+    def __init__(self, store: Store, renewer: BackgroundRenewer, options: LockOptions) -> None:
+        self._contender = options.begin()
         self.restoring: object = None
         """The thread or task that has last created the key again, or still tries to."""
         self.process = this_process()
         self.renewer = renewer
         self._store = store
-        self._put = claim.put
+        self._put = options.put
         self._failure: ClientError | None = None
         self._is_in_doubt = False
         """Whether an unanswered write may have created the key again."""
@@ -50,7 +50,7 @@ class EphemeralKey:
         if self.process != this_process():
             return self._failure
         with self._lock:
-            if self._failure is None and self._held is not None and self._held.time.is_lost(now()):
+            if self._failure is None and self._held is not None and self._held.lease.is_lost(now()):
                 return self._lost(self._held)
             return self._failure
 
@@ -154,30 +154,30 @@ class KeptKey:
 
     def __init__(self, store: Store, key: Text, value: Text, *, ttl: Duration) -> None:
         self._store = store
-        self._claim = LockOptions(store, key, value, ttl, 1, is_lock=False)
-        self._keeping: EphemeralKey | None = None
+        self._options = LockOptions(store, key, value, ttl, 1, is_lock=False)
+        self._ephemeral: EphemeralKey | None = None
 
     @property
     def failure(self) -> ClientError | None:
         """Why the key is lost and not created again yet; None: it exists, as far as this client knows."""
-        return None if self._keeping is None else self._keeping.failure
+        return None if self._ephemeral is None else self._ephemeral.failure
 
     async def _begin(self, renewer: BackgroundRenewer) -> None:
-        keeping = self._keeping = EphemeralKey(self._store, renewer, self._claim)
+        ephemeral = self._ephemeral = EphemeralKey(self._store, renewer, self._options)
         try:
-            await keeping.begin()
+            await ephemeral.begin()
         except GeneratorExit:
             raise
         except BaseException:
             self._let_go()
-            await keeping.end()
+            await ephemeral.end()
             raise
 
     def _let_go(self) -> EphemeralKey | None:
         """End the block, and return what has to be ended. A fork leaves the key to its parent."""
-        keeping, self._keeping = self._keeping, None
-        self._claim.end()
-        return keeping if keeping is not None and keeping.process == this_process() else None
+        ephemeral, self._ephemeral = self._ephemeral, None
+        self._options.end()
+        return ephemeral if ephemeral is not None and ephemeral.process == this_process() else None
 
 
 class Kept(KeptKey):
@@ -194,5 +194,5 @@ class Kept(KeptKey):
         return self
 
     def __exit__(self, *_: object) -> None:
-        if (keeping := self._let_go()) is not None:
-            run(keeping.end())
+        if (ephemeral := self._let_go()) is not None:
+            run(ephemeral.end())

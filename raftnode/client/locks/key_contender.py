@@ -63,9 +63,9 @@ class KeyContender:
         await self.remove_own()
         return held
 
-    async def _contend(self, patience: Deadline, timeout: float) -> HeldKey | None:
-        while await self._await_turn(patience, timeout):
-            left = patience.remaining() if self._has_answered else 0.0
+    async def _contend(self, wait_deadline: Deadline, timeout: float) -> HeldKey | None:
+        while await self._await_turn(wait_deadline, timeout):
+            left = wait_deadline.remaining() if self._has_answered else 0.0
             overtime = max(LAST_TRY_S, min(timeout, self.further_wait))
             try:
                 held = await self.attempt(Deadline(left + overtime if self.taken else max(left, timeout)))
@@ -73,10 +73,10 @@ class KeyContender:
                 if isinstance(error, Refused) and error.code is not ErrorCode.NO_SPACE:
                     raise
                 self.failure = error
-                if not self._has_answered or (patience.passed and not self.taken):
+                if not self._has_answered or (wait_deadline.passed and not self.taken):
                     raise
-                await self._dispatcher.network.sleep(min(LOCK_RETRY_S, patience.remaining()))
-                if patience.passed and self.taken:
+                await self._dispatcher.network.sleep(min(LOCK_RETRY_S, wait_deadline.remaining()))
+                if wait_deadline.passed and self.taken:
                     return None
                 continue
             self.failure = None
@@ -87,19 +87,19 @@ class KeyContender:
                 self.on_taken()
         return None
 
-    async def _await_turn(self, patience: Deadline, timeout: float) -> bool:
-        """Wait until an attempt may succeed, and return True; False: the patience ends first."""
+    async def _await_turn(self, wait_deadline: Deadline, timeout: float) -> bool:
+        """Wait until an attempt may succeed, and return True; False: the deadline comes first."""
         try:
-            return not self.taken or self.failure is not None or await self.wait(patience)
+            return not self.taken or self.failure is not None or await self.wait(wait_deadline)
         except NotDone:
-            return not patience.passed
+            return not wait_deadline.passed
 
     async def attempt(self, deadline: Deadline) -> HeldKey | None:
         """Acquire one of the keys, and return it; None: all are taken. Raises as `Dispatcher.write` does.
 
         If a write is not answered, it is repeated until the deadline, and no other key is tried: it may have succeeded.
         """
-        if self.own is not None and (held := await self._claim(*self.own, None, deadline)) is not None:
+        if self.own is not None and (held := await self._confirm(*self.own, None, deadline)) is not None:
             return held
         return await self._try_keys(deadline)
 
@@ -120,8 +120,8 @@ class KeyContender:
             if self.own is None:
                 return None
             # The answer to a repeated write may be old: the key may have expired since then.
-            time = None if applied.was_retried else Lease(self._ttl, self._grace, sent)
-            if (held := await self._claim(*self.own, time, deadline)) is not None:
+            lease = None if applied.was_retried else Lease(self._ttl, self._grace, sent)
+            if (held := await self._confirm(*self.own, lease, deadline)) is not None:
                 return held
 
     def _take_result(self, key: bytes, command: kv.PutExpiring | kv.Transact, result: bytes) -> None:
@@ -137,21 +137,21 @@ class KeyContender:
                 raise OutcomeUnknown("the store refuses to create a key that is absent", ErrorCode.INTERNAL) from None
             self.taken[key] = conflict.current
 
-    async def _claim(self, key: bytes, token: int, time: Lease | None, deadline: Deadline) -> HeldKey | None:
-        """Return the `own` key once enough of its time is certain; None: it has ended."""
-        while time is None or not time.may_start(now()):
+    async def _confirm(self, key: bytes, token: int, lease: Lease | None, deadline: Deadline) -> HeldKey | None:
+        """Return the `own` key once enough of its lease is certain, or None if the key has expired."""
+        while lease is None or not lease.may_start(now()):
             sent = now()
             (ttl,) = await renew(self._dispatcher, [(key, token)], deadline)
             if not ttl:
                 self.own = None
                 return None
-            time = Lease(min(ttl, self._ttl), self._grace, sent)
-        held, self.own = HeldKey(key, token, time), None
+            lease = Lease(min(ttl, self._ttl), self._grace, sent)
+        held, self.own = HeldKey(key, token, lease), None
         return held
 
     async def remove_own(self) -> None:
         """Remove the `own` key, if there is one."""
-        # Forget it first: the removal may arrive late, so the key must never be claimed again.
+        # Forget it first: the removal may arrive late, so the key must never be held again.
         own, self.own = self.own, None
         if own is not None:
             key, token = own

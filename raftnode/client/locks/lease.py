@@ -1,4 +1,4 @@
-"""When the holder of a lock renews it, and when it must have stopped: rules without I/O.
+"""The lease of a lock: when the holder renews it, and when the holder must have stopped. Rules without I/O.
 
     sent -------- answered        until = sent + 0.95 TTL   |   sent + TTL: the leader may end the key
       |  renew after TTL/3   | stop at until - grace        | another holder is possible
@@ -13,8 +13,8 @@ from typing import Final
 
 from raftnode.core.clock import BOOT_CLOCK
 
-HELD_PART: Final = 0.95
-"""The part of its TTL for which a lock is held after a request was sent."""
+HELD_FRACTION: Final = 0.95
+"""The fraction of its TTL for which a lock is held after a request was sent."""
 
 TTL_S: Final = 30.0
 GRACE_S: Final = 5.0
@@ -39,7 +39,7 @@ def grace_max(ttl: float) -> float:
 
 
 class Lease:
-    """The lease of a lock: the time for which it is held.
+    """The time for which a lock is held.
 
     Make it when a request is sent that acquires or renews the key, and use it if that succeeds. `grace` is how long the
     holder needs to stop. If the acquisition is sent several times, the first time counts.
@@ -47,7 +47,7 @@ class Lease:
 
     def __init__(self, ttl: float, grace: float, sent: float) -> None:
         self.grace = grace
-        self.until = sent + HELD_PART * ttl
+        self.until = sent + HELD_FRACTION * ttl
         """When the holder must have stopped."""
         self.renew_at = sent + ttl / 3
         self.is_deleted = False
@@ -63,7 +63,7 @@ class Lease:
         return self.until - self.grace
 
     @property
-    def patience(self) -> float:
+    def renewal_timeout(self) -> float:
         """How long a renewal waits for one node, in seconds."""
         return self.ttl / 12
 
@@ -98,5 +98,5 @@ class Lease:
         # The cluster rounds a TTL to milliseconds.
         self.is_shortened |= ttl < self.ttl - 0.001
         self.ttl = min(self.ttl, ttl)
-        self.until = sent + HELD_PART * self.ttl
+        self.until = sent + HELD_FRACTION * self.ttl
         self.renew_at = sent + self.ttl / 3

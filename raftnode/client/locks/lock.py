@@ -72,7 +72,9 @@ class HeldLock:
     ) -> None:
         self._store = store
         self._wait = math.inf if wait is None else check_seconds("wait", wait)
-        self._claim = LockOptions(store, key, os.uname().nodename if value is None else value, ttl, slots, is_lock=True)
+        self._options = LockOptions(
+            store, key, os.uname().nodename if value is None else value, ttl, slots, is_lock=True
+        )
         if on_lost is not None:
             check_callback("on_lost", on_lost, may_await=not store.blocks)
         self._on_lost = on_lost
@@ -100,9 +102,9 @@ class HeldLock:
         self._checked()
 
     def _checked(self) -> HeldKey:
-        """Return the key with its token and time, for a fenced write. Raises LockLost."""
+        """Return the key with its token and lease, for a fenced write. Raises LockLost."""
         held = self._holding()
-        if held.time.is_lost(now()):
+        if held.lease.is_lost(now()):
             raise self._lost(held, "")
         return held
 
@@ -118,7 +120,7 @@ class HeldLock:
 
     async def _acquire(self, renewer: BackgroundRenewer, wait: float) -> HeldKey:
         """Wait for the lock, begin to renew it, and return what is held. Raises LockTaken."""
-        contender = self._claim.begin()
+        contender = self._options.begin()
         try:
             self._held, self._renewer, self._process = None, renewer, this_process()
             held = self._held = await renewer.acquire(partial(contender.acquire, wait, self._store.timeout))
@@ -154,7 +156,7 @@ class HeldLock:
     def _stop(self, held: HeldKey) -> None:
         """Report that the lock is lost or about to be. After `on_lost` it is not renewed, so that it cannot linger."""
         if (callback := self._callbacks.pop(held, None)) is not None:
-            held.time.give_up()
+            held.lease.give_up()
             self._renewer.remove(held)
             self._renewer.report(callback, self._lost(held, ""))
 
@@ -185,7 +187,7 @@ class HeldLock:
         if held is not None:
             self._renewer.remove(held)
         self._held = None
-        self._claim.end()
+        self._options.end()
         return held
 
 

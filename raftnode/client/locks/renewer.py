@@ -35,7 +35,7 @@ CHECKED_KEYS: Final = 100
 
 DELETED: Final = "its key was deleted, or another client has it"
 
-LOOKUP_S: Final = 0.25
+LOSS_REASON_WAIT_S: Final = 0.25
 """How long the report of lost keys may wait for the reads that find the reason."""
 
 
@@ -46,10 +46,10 @@ def _nothing() -> None:
 class HeldKey:
     """A key that this client holds."""
 
-    def __init__(self, key: bytes, token: int, time: Lease) -> None:
+    def __init__(self, key: bytes, token: int, lease: Lease) -> None:
         self.key = key
         self.token = token
-        self.time = time
+        self.lease = lease
         self.seen = token
         """The revision up to which its changes are known."""
         self.watch_at = now() + WATCH_AFTER_S
@@ -57,15 +57,15 @@ class HeldKey:
         self.failure: ClientError | None = None
         """Why its last renewal had no answer in time; None if it had one."""
         self.refusal = "its key was deleted or overwritten"
-        """Why the cluster no longer renews it, as far as that is known. Valid if `time.is_deleted`."""
+        """Why the cluster no longer renews it, as far as that is known. Valid if `lease.is_deleted`."""
         self.on_lost: Callable[[], object] = _nothing
         """Called by its renewer, which no longer renews it. It must not wait."""
 
     def lose(self) -> None:
         """Record that the key is gone. If its time was over before, that remains the reason."""
-        if not self.time.is_lost(now()):
+        if not self.lease.is_lost(now()):
             self.refusal = DELETED
-            self.time.lose()
+            self.lease.lose()
 
 
 class LeaseRenewer:
@@ -95,7 +95,7 @@ class LeaseRenewer:
         with self._lock:
             self._held.add(held)
             self._enqueue(held)
-            if held.time.renew_at < self._wakes_at:
+            if held.lease.renew_at < self._wakes_at:
                 self._interrupt()
             return not self._is_running
 
@@ -108,17 +108,17 @@ class LeaseRenewer:
 
     def why_lost(self, held: HeldKey) -> str:
         """Return why a key is lost, or about to be. A lost key may still exist, even without a TTL: release it."""
-        if held.time.is_deleted:
+        if held.lease.is_deleted:
             return held.refusal
         reasons = []
-        if held.time.is_shortened:
-            reasons.append(f"its key was overwritten with a shorter TTL of {held.time.ttl:g}s")
+        if held.lease.is_shortened:
+            reasons.append(f"its key was overwritten with a shorter TTL of {held.lease.ttl:g}s")
         if (failure := held.failure or self.failure) is not None:
             reasons.append(f"no node has renewed it: {failure}")
         return ", and ".join(reasons) or "it was not renewed in time, because this process stood still"
 
     def _enqueue(self, held: HeldKey) -> None:
-        heappush(self._queue, (held.time.renew_at, next(self._numbers), held))
+        heappush(self._queue, (held.lease.renew_at, next(self._numbers), held))
 
     def _interrupt(self) -> None:
         wake, self._wake = self._wake, _nothing
@@ -153,7 +153,7 @@ class LeaseRenewer:
                 return None
             moment = now()
             watch_at = first.watch_at if len(self._held) == 1 else math.inf
-            renew_at = first.time.renew_at if watch_at <= moment else min(first.time.renew_at, self._check_at)
+            renew_at = first.lease.renew_at if watch_at <= moment else min(first.lease.renew_at, self._check_at)
             if renew_at <= moment:
                 return self._renew
             if watch_at <= moment:
@@ -167,7 +167,7 @@ class LeaseRenewer:
         """Return the key that must be renewed first. Forget the keys before it, which are removed or lost."""
         while self._queue:
             held = self._queue[0][2]
-            if held in self._held and not held.time.is_lost(now()):
+            if held in self._held and not held.lease.is_lost(now()):
                 return held
             heappop(self._queue)
             self._forget(held)
@@ -185,7 +185,7 @@ class LeaseRenewer:
         with self._lock:
             while len(batch) < KEPT_KEYS_MAX and size < kv.CHANGED_KEY_BYTES_MAX:
                 held = self._first()
-                if held is None or (len(batch) >= CHECKED_KEYS and held.time.renew_at > moment):
+                if held is None or (len(batch) >= CHECKED_KEYS and held.lease.renew_at > moment):
                     break
                 batch.append(heappop(self._queue)[2])
                 size += len(held.key)
@@ -194,30 +194,30 @@ class LeaseRenewer:
     async def _renew(self) -> None:
         if not (batch := self._take_batch()):
             return
-        patience = Deadline(min(held.time.patience for held in batch))
+        deadline = Deadline(min(held.lease.renewal_timeout for held in batch))
         sent = now()
         try:
-            ttls = await renew(self._dispatcher, [(held.key, held.token) for held in batch], patience)
+            ttls = await renew(self._dispatcher, [(held.key, held.token) for held in batch], deadline)
             self.failure, self._check_at = None, sent + EXISTENCE_CHECK_S
-            lookup = Deadline(LOOKUP_S)
+            lookup = Deadline(LOSS_REASON_WAIT_S)
             # The renewed keys come first, so that no lookup delays them.
             for held, ttl in sorted(zip(batch, ttls, strict=True), key=lambda answer: not answer[1]):
                 if not ttl and held in self._held and not lookup.passed:
                     await self._explain_refusal(held, lookup)
-                held.time.take_answer(sent, ttl, now())
+                held.lease.take_answer(sent, ttl, now())
                 held.watch_at = min(held.watch_at, sent)
-                if held.failure is not None and not held.time.is_lost(now()):
+                if held.failure is not None and not held.lease.is_lost(now()):
                     held.failure = None
         except ClientError as error:
             self.failure = error
             for held in batch:
                 held.failure = error
             # A refusal may have come at once.
-            await self._dispatcher.network.sleep(min(max(patience.remaining(), RETRY_DELAY_S), LOCK_RETRY_S))
+            await self._dispatcher.network.sleep(min(max(deadline.remaining(), RETRY_DELAY_S), LOCK_RETRY_S))
         finally:
             with self._lock:
                 for held in batch:
-                    if held.time.is_lost(now()):
+                    if held.lease.is_lost(now()):
                         self._forget(held)
                     else:
                         self._enqueue(held)

@@ -18,7 +18,7 @@ from raftnode.client.keys.reading import Gap, Paginator
 from raftnode.client.sync import SingleFlight
 from raftnode.client.watches.cache import WatchCache
 from raftnode.client.watches.iterators import AsyncSteps, ChangeQueue
-from raftnode.client.watches.mirror import CopiedMapping
+from raftnode.client.watches.mirror import CacheMapping
 from raftnode.wire.kv import Change, KeyValue
 
 
@@ -26,25 +26,25 @@ class AsyncListing(AsyncSteps[KeyValue]):
     """`Listing` for `async for`. Tasks that share a listing each get a part of the keys."""
 
     def __init__(self, parts: Paginator) -> None:
-        self._parts = parts
+        self._paginator = parts
         self._reading: SingleFlight[bool] = SingleFlight(LoopEvent)
         self._is_closed = False
 
     @property
     def revision(self) -> int:
-        """The store's revision when the first part was read. Raises RuntimeError before the iteration has begun."""
-        if (revision := self._parts.part.first_revision) is None:
+        """The store's revision when the first page was read. Raises RuntimeError before the iteration has begun."""
+        if (revision := self._paginator.page.first_revision) is None:
             raise RuntimeError("the revision is known after the first step of the iteration")
         return revision
 
     async def __anext__(self) -> KeyValue:
         while not self._is_closed:
-            part = self._parts.part
-            for item in part.untaken:
+            page = self._paginator.page
+            for item in page.untaken:
                 return item
-            if part.is_last:
+            if page.is_last:
                 break
-            await self._reading.do(partial(self._parts.follow, part), Deadline(math.inf))
+            await self._reading.do(partial(self._paginator.follow, page), Deadline(math.inf))
         raise StopAsyncIteration
 
     async def aclose(self) -> None:
@@ -117,7 +117,7 @@ class AsyncWatcher(AsyncSteps[Change | Gap]):
         self.stop()
 
 
-class AsyncMirror(CopiedMapping):
+class AsyncMirror(CacheMapping):
     """The keys that begin with a prefix, as a mapping in this process. A task keeps it up to date.
 
         async with client.mirror("flags/") as flags:
@@ -130,7 +130,7 @@ class AsyncMirror(CopiedMapping):
     """
 
     def __init__(self, new_copy: Callable[[], WatchCache]) -> None:
-        self._new_copy = new_copy
+        self._new_cache = new_copy
         # A wrong argument raises an error now, not at the beginning of the block.
         self._source = new_copy()
         self._task: asyncio.Task[None] | None = None
@@ -138,14 +138,14 @@ class AsyncMirror(CopiedMapping):
         """How many `async with` use this mirror now."""
         self._forks = forks()
 
-    def _copy(self) -> WatchCache:
+    def _cache(self) -> WatchCache:
         if self._task is None or self._forks != forks():
             raise RuntimeError("a mirror is read inside its block: async with client.mirror(...) as copy")
         return self._source
 
     async def __aenter__(self) -> Self:
         if self._source.is_stopped:
-            self._source = self._new_copy()
+            self._source = self._new_cache()
         await self._source.load()
         if self._task is None or self._task.done() or self._forks != forks():
             self._task, self._forks = asyncio.create_task(self._source.follow()), forks()
@@ -164,7 +164,7 @@ class AsyncMirror(CopiedMapping):
         Return False if it does not have them after `timeout` seconds.
         """
         check_integer("revision", revision)
-        return await self._readable_copy().reach(revision, Deadline(check_seconds("timeout", timeout)))
+        return await self._readable_cache().reach(revision, Deadline(check_seconds("timeout", timeout)))
 
     async def aclose(self) -> None:
         """Stop following the store. The copy can still be read."""

@@ -1,4 +1,4 @@
-"""Keeps a copy of the keys that begin with a prefix: reads them, then follows their changes, over any network."""
+"""Caches the keys that begin with a prefix: reads them, then follows their changes, over any network."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ OnChange = Callable[[kv.Change], object]
 class WatchCache:
     """The keys as they were at `revision`.
 
-    Keys can change while the parts are read. So after each part, the changes since the last one are applied:
+    Keys can change while the pages are read. So after each page, the changes since the last one are applied:
 
-        part 1 at revision 7   part 2 at revision 12
+        page 1 at revision 7   page 2 at revision 12
         a b c d e              f g h              then the changes after revision 7 of the keys a to h
 
-    However many keys there are, the node only has to remember the changes that happen while one part is read.
+    However many keys there are, the node only has to remember the changes that happen while one page is read.
     """
 
     def __init__(
@@ -46,7 +46,7 @@ class WatchCache:
         event: type[WakeEvent],
         on_change: OnChange | None,
     ) -> None:
-        """The copy is empty until `load()`. `timeout` is for each part that it reads.
+        """The cache is empty until `load()`. `timeout` is for each page that it reads.
 
         `follow()` calls `on_change` for each change after the first read, and awaits its result if it can.
         """
@@ -71,7 +71,7 @@ class WatchCache:
 
     @property
     def failure(self) -> ClientError | None:
-        """Why the copy does not follow the changes now; None: it does."""
+        """Why the cache does not follow the changes now; None: it does."""
         if self._changes.is_stopped:
             return self.denial or ClientClosed("this mirror was closed")
         if self._failure is None or (isinstance(self._failure, NotDone) and self._changes.is_waiting):
@@ -80,11 +80,11 @@ class WatchCache:
 
     @property
     def denial(self) -> ClientError | None:
-        """Why the copy must not be read: the client was closed, or may no longer read these keys."""
+        """Why the cache must not be read: the client was closed, or may no longer read these keys."""
         return self._failure if isinstance(self._failure, ClientClosed | NotAllowed) else None
 
     async def load(self) -> bool:
-        """Read all keys, and return True. Until that is done, the copy stays as it was."""
+        """Read all keys, and return True. Until that is done, the cache stays as it was."""
         backoff = Backoff(*RELOAD_BACKOFF_S)
         while (found := await self._read_all()) is None:
             # Keys change faster than they can be read: reading again at once would make it worse.
@@ -102,13 +102,13 @@ class WatchCache:
     async def _read_all(self) -> tuple[dict[bytes, bytes], int] | None:
         """Return all keys at one revision, and the revision; None: the node forgot changes before they were read."""
         items: dict[bytes, bytes] = {}
-        parts = self._store.parts(self._changes.prefix, start=b"", limit=None, keys_only=False, timeout=self._timeout)
+        pages = self._store.pages(self._changes.prefix, start=b"", limit=None, keys_only=False, timeout=self._timeout)
         through = -1
         while True:
-            part = await parts.next()
-            items.update((item.key, item.value) for item in part)
-            last = parts.part.found
-            assert last is not None, "a part was read"
+            page = await pages.next()
+            items.update((item.key, item.value) for item in page)
+            last = pages.page.found
+            assert last is not None, "a page was read"
             if through < 0:
                 through = last.revision
             while through < last.revision:
@@ -116,7 +116,7 @@ class WatchCache:
                 if result.lost_before > through:
                     return None
                 for change in result.changes:
-                    if not last.more or change.key <= part[-1].key:
+                    if not last.more or change.key <= page[-1].key:
                         _apply(items, change)
                 through = max(through, result.through)
             if not last.more:
@@ -128,7 +128,7 @@ class WatchCache:
     async def follow(self) -> None:
         """Apply all changes until `stop()`, or until the client is closed.
 
-        After an error, the copy stays as it is, `failure` has the error, and another try follows.
+        After an error, the cache stays as it is, `failure` has the error, and another try follows.
         """
         backoff = Backoff(*RELOAD_BACKOFF_S)
         while not self._changes.is_stopped and not isinstance(self._failure, ClientClosed):
@@ -141,7 +141,7 @@ class WatchCache:
                 backoff.reset()
             except ClientError as error:
                 if self._changes.is_stopped:
-                    # The error only says that the copy was stopped. It can still be read.
+                    # The error only says that the cache was stopped. It can still be read.
                     break
                 self._failure = error
                 await self._store.dispatcher.network.sleep(backoff.next_delay())
@@ -154,7 +154,7 @@ class WatchCache:
             await self._report()
 
     async def _report(self) -> None:
-        """Call `on_change` for the changes that were applied. Log its exceptions, so that the copy continues."""
+        """Call `on_change` for the changes that were applied. Log its exceptions, so that the cache continues."""
         while self.on_change is not None and self._unreported and not self.is_stopped:
             change = self._unreported.popleft()
             try:
@@ -164,7 +164,7 @@ class WatchCache:
                 log.exception("on_change of a mirror failed for the key %r", change.key)
 
     def _take(self, result: kv.ChangesResult) -> bool:
-        """Apply changes that continue this copy. Return False if the node no longer knows some of them."""
+        """Apply changes that continue this cache. Return False if the node no longer knows some of them."""
         with self.lock:
             if result.lost_before > self.revision:
                 return False
@@ -178,7 +178,7 @@ class WatchCache:
         return True
 
     async def reach(self, revision: int | None, deadline: Deadline) -> bool:
-        """Wait until the copy has all changes up to a revision, or up to now. Return whether it has by the deadline."""
+        """Wait until the cache has all changes up to a revision, or up to now. Return False at the deadline."""
         if revision is None:
             try:
                 revision = await self._changes.now(deadline)
@@ -204,7 +204,7 @@ class WatchCache:
         return self._changes.is_stopped
 
     def could_have(self, key: bytes) -> bool:
-        """Return whether a key begins with the prefix of this copy."""
+        """Return whether a key begins with the prefix of this cache."""
         return key.startswith(self._changes.prefix)
 
     def stop(self) -> None:

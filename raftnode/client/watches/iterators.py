@@ -62,7 +62,7 @@ class AsyncSteps(AsyncGenerator[T, None]):
 
 
 class Listing(Steps[KeyValue]):
-    """Keys in byte order, read in parts of a thousand, each at a later revision.
+    """Keys in byte order, read in pages of a thousand, each at a later revision.
 
     Threads that share a listing each get a part of the keys.
 
@@ -74,35 +74,35 @@ class Listing(Steps[KeyValue]):
     """
 
     def __init__(self, parts: Paginator) -> None:
-        self._parts = parts
+        self._paginator = parts
         self._reading: SingleFlight[bool] = SingleFlight(ThreadEvent)
         self._forks = forks()
         self._is_closed = False
 
     @property
     def revision(self) -> int:
-        """The store's revision when the first part was read. If necessary, this reads the first part."""
-        while (revision := self._parts.part.first_revision) is None:
-            self._read(self._parts.part)
+        """The store's revision when the first page was read. If necessary, this reads the first page."""
+        while (revision := self._paginator.page.first_revision) is None:
+            self._read(self._paginator.page)
         return revision
 
     def __next__(self) -> KeyValue:
         while not self._is_closed:
-            part = self._parts.part
+            page = self._paginator.page
             # A loop, not next(): between next() and the return, an exception from a signal handler would lose a key.
-            for item in part.untaken:
+            for item in page.untaken:
                 return item
-            if part.is_last:
+            if page.is_last:
                 break
-            self._read(part)
+            self._read(page)
         raise StopIteration
 
-    def _read(self, part: ListPage) -> None:
-        """Read the part after `part`. If threads share the listing, one of them reads for all."""
+    def _read(self, page: ListPage) -> None:
+        """Read the page after `page`. If threads share the listing, one of them reads for all."""
         if self._forks != forks():
             # The thread that did this work exists only in the parent process.
             self._reading, self._forks = SingleFlight(ThreadEvent), forks()
-        run(self._reading.do(partial(self._parts.follow, part), Deadline(math.inf)))
+        run(self._reading.do(partial(self._paginator.follow, page), Deadline(math.inf)))
 
     def close(self) -> None:
         """End the iteration."""
@@ -126,12 +126,12 @@ class ChangeQueue:
         self._until = until
         self._given = after
         # Replaced in one step: an exception from a signal handler must not come between the changes and the revision.
-        self._page = _Batch(deque(), after)
+        self._batch = _Batch(deque(), after)
 
     @property
     def revision(self) -> int | None:
         """All changes up to this revision were returned; None: the watch has not begun."""
-        return self._given if self._page.events else self._page.revision
+        return self._given if self._batch.events else self._batch.revision
 
     @property
     def failure(self) -> NotDone | None:
@@ -140,8 +140,8 @@ class ChangeQueue:
 
     async def begin(self) -> None:
         """Begin now, if the watch has not begun."""
-        if self._page.revision is None:
-            self._page = _Batch(deque(), await self.changes.now())
+        if self._batch.revision is None:
+            self._batch = _Batch(deque(), await self.changes.now())
 
     @property
     def has_ended(self) -> bool:
@@ -156,7 +156,7 @@ class ChangeQueue:
 
     def take(self) -> Change | Gap | None:
         """Return the next change or gap that has already arrived, if there is one."""
-        events = self._page.events
+        events = self._batch.events
         if not events or self.changes.is_stopped:
             return None
         try:
@@ -171,8 +171,8 @@ class ChangeQueue:
         deadline = self._until if timeout is None else Deadline(timeout)
         if self._until is not None and deadline is not None:
             deadline = deadline.capped(self._until.remaining())
-        while not self._page.events and not self.changes.is_stopped:
-            after = self._page.revision
+        while not self._batch.events and not self.changes.is_stopped:
+            after = self._batch.revision
             try:
                 result = await self.changes.next(after, deadline)
             except ClientClosed:
@@ -184,7 +184,7 @@ class ChangeQueue:
                 if after is not None and result.lost_before > after:
                     events.appendleft((Gap(after, result.lost_before), result.lost_before))
                 self._given = after
-                self._page = _Batch(events, result.through if after is None else max(after, result.through))
+                self._batch = _Batch(events, result.through if after is None else max(after, result.through))
             if deadline is not None and deadline.passed:
                 break
         return True

@@ -17,58 +17,58 @@ from raftnode.client.sync import SingleFlight
 from raftnode.client.watches.cache import WatchCache
 
 
-class CopiedMapping(Mapping[Text, bytes]):
+class CacheMapping(Mapping[Text, bytes]):
     """A mapping that reads a `WatchCache`. An iteration goes through the keys as they were when it began."""
 
-    def _copy(self) -> WatchCache:
+    def _cache(self) -> WatchCache:
         raise NotImplementedError
 
-    def _readable_copy(self) -> WatchCache:
-        """Return the copy. Raises NotAllowed or ClientClosed if it must not be read."""
-        copy = self._copy()
-        if copy.denial is not None:
-            raise copy.denial.copy()
-        return copy
+    def _readable_cache(self) -> WatchCache:
+        """Return the cache. Raises NotAllowed or ClientClosed if it must not be read."""
+        cache = self._cache()
+        if cache.denial is not None:
+            raise cache.denial.copy()
+        return cache
 
     @property
     def revision(self) -> int:
         """The revision of the store that this copy has."""
-        return self._copy().revision
+        return self._cache().revision
 
     @property
     def failure(self) -> ClientError | None:
         """Why the copy cannot follow the store now, and may be behind; None: it follows."""
-        return self._copy().failure
+        return self._cache().failure
 
     def snapshot(self) -> tuple[int, dict[bytes, bytes]]:
         """Return a revision and all keys with their values at it."""
-        copy = self._readable_copy()
-        with copy.lock:
-            return copy.revision, copy.items.copy()
+        cache = self._readable_cache()
+        with cache.lock:
+            return cache.revision, cache.items.copy()
 
     def __getitem__(self, key: Text) -> bytes:
         """Return the value of a key. Raises KeyError, and ValueError for a key that does not begin with the prefix."""
-        wanted, copy = as_bytes("key", key), self._readable_copy()
-        if not copy.could_have(wanted):
+        wanted, cache = as_bytes("key", key), self._readable_cache()
+        if not cache.could_have(wanted):
             raise ValueError(f"{key!r} does not begin with the prefix of this mirror")
         # Without the lock, another thread could see one change of a transaction, and then miss the next.
-        with copy.lock:
-            return copy.items[wanted]
+        with cache.lock:
+            return cache.items[wanted]
 
     def __contains__(self, key: object) -> bool:
-        copy = self._readable_copy()
-        with copy.lock:
-            return (key.encode() if isinstance(key, str) else key) in copy.items
+        cache = self._readable_cache()
+        with cache.lock:
+            return (key.encode() if isinstance(key, str) else key) in cache.items
 
     def __iter__(self) -> Iterator[bytes]:
-        copy = self._readable_copy()
-        with copy.lock:
-            return iter(list(copy.items))
+        cache = self._readable_cache()
+        with cache.lock:
+            return iter(list(cache.items))
 
     def __len__(self) -> int:
-        copy = self._readable_copy()
-        with copy.lock:
-            return len(copy.items)
+        cache = self._readable_cache()
+        with cache.lock:
+            return len(cache.items)
 
     def keys(self) -> KeysView[bytes]:
         """Return all keys, at one revision."""
@@ -83,7 +83,7 @@ class CopiedMapping(Mapping[Text, bytes]):
         return self.snapshot()[1].values()
 
 
-class Mirror(CopiedMapping):
+class Mirror(CacheMapping):
     """The keys that begin with a prefix, as a mapping in this process. A thread keeps it up to date.
 
         flags = client.mirror("flags/")
@@ -97,31 +97,31 @@ class Mirror(CopiedMapping):
     """
 
     def __init__(self, new_copy: Callable[[], WatchCache]) -> None:
-        self._new_copy = new_copy
-        self._copies: dict[tuple[int, int], _Followed] = {}
+        self._new_cache = new_copy
+        self._caches: dict[tuple[int, int], _FollowedCache] = {}
         self._blocks: list[None] = []
         """One item for each `with` that uses this mirror now."""
         # A wrong argument raises an error now, not at the first use.
         followed = self._begin()
         if followed.has_callback:
             # The program may never read this mirror.
-            followed.copy()
+            followed.cache()
 
-    def _begin(self) -> _Followed:
-        """Make a new copy for this process, and return it."""
-        followed = self._copies[this_process()] = _Followed(self._new_copy())
+    def _begin(self) -> _FollowedCache:
+        """Make a new cache for this process, and return it."""
+        followed = self._caches[this_process()] = _FollowedCache(self._new_cache())
         if not followed.has_callback:
             # The thread must end if the program drops the mirror without closing it.
             weakref.finalize(self, followed.stop).atexit = False
         return followed
 
-    def _copy(self) -> WatchCache:
-        return (self._copies.get(this_process()) or self._begin()).copy()
+    def _cache(self) -> WatchCache:
+        return (self._caches.get(this_process()) or self._begin()).cache()
 
     def __enter__(self) -> Self:
-        copy = self._copy()
-        if copy.is_stopped or isinstance(copy.denial, ClientClosed):
-            self._begin().copy()
+        cache = self._cache()
+        if cache.is_stopped or isinstance(cache.denial, ClientClosed):
+            self._begin().cache()
         self._blocks.append(None)
         return self
 
@@ -136,45 +136,45 @@ class Mirror(CopiedMapping):
         Return False if it does not have them after `timeout` seconds.
         """
         check_integer("revision", revision)
-        return run(self._readable_copy().reach(revision, Deadline(check_seconds("timeout", timeout))))
+        return run(self._readable_cache().reach(revision, Deadline(check_seconds("timeout", timeout))))
 
     def close(self) -> None:
         """Stop following the store. The copy can still be read."""
-        if (followed := self._copies.get(this_process())) is not None:
+        if (followed := self._caches.get(this_process())) is not None:
             followed.stop()
 
 
-class _Followed:
-    """A copy, and the thread that applies changes to it after all keys were read."""
+class _FollowedCache:
+    """A cache, and the thread that applies changes to it after all keys were read."""
 
-    def __init__(self, copy: WatchCache) -> None:
-        self.has_callback = copy.on_change is not None
-        self._copy = copy
+    def __init__(self, cache: WatchCache) -> None:
+        self.has_callback = cache.on_change is not None
+        self._cache = cache
         self._loading: SingleFlight[bool] = SingleFlight(ThreadEvent)
         self._has_begun = False
         self._is_followed = False
 
-    def copy(self) -> WatchCache:
-        """Return the copy, after all keys were read."""
+    def cache(self) -> WatchCache:
+        """Return the cache, after all keys were read."""
         if not self._has_begun:
-            # Each part that is read has its own deadline, and threads that wait get the same error.
+            # Each page that is read has its own deadline, and threads that wait get the same error.
             run(self._loading.do(self._begin, Deadline(math.inf)))
-        return self._copy
+        return self._cache
 
     async def _begin(self) -> bool:
         if not self._has_begun:
-            await self._copy.load()
+            await self._cache.load()
             Thread(target=self._follow, name="raftnode-mirror", daemon=True).start()
             self._has_begun = True
         return True
 
     def _follow(self) -> None:
-        with self._copy.lock:
+        with self._cache.lock:
             # If a signal handler used the mirror during the first read, there are two such threads.
             if self._is_followed:
                 return
             self._is_followed = True
-        run(self._copy.follow())
+        run(self._cache.follow())
 
     def stop(self) -> None:
-        self._copy.stop()
+        self._cache.stop()

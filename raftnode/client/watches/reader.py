@@ -15,7 +15,7 @@ from raftnode.client.watches.lag import NO_LEADER, LagMonitor
 from raftnode.wire import kv
 from raftnode.wire.client import Consistency, Read, ReadResult
 
-GAP_S: Final = 1.0
+GAP_CONFIRM_S: Final = 1.0
 """How long to wait for the other nodes before a gap is reported. Their answers may be large."""
 
 REBOOT_PAUSE_S: Final = 0.25
@@ -102,7 +102,7 @@ class WatchReader(ChangeReader):
             return any(not result.lost_before for result in results(found))
 
         request = Read(0, kv.encode(kv.Changes(self.prefix, after)), Consistency.LOCAL)
-        found = await self._dispatcher.ask_others("", request, self._limit(deadline), enough, GAP_S)
+        found = await self._dispatcher.ask_others("", request, self._limit(deadline), enough, GAP_CONFIRM_S)
         return min([gap, *results(found)], key=lambda result: result.lost_before)
 
     async def _has_leader(self, deadline: Deadline | None) -> bool:

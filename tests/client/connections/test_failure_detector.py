@@ -29,7 +29,7 @@ class Conversation:
     def ask(self, timeout: float = 60.0) -> int:
         number = self.protocol.send(Read(0, b""))
         self.detector.on_request()
-        self.deadlines[number] = Deadline(timeout).patience(2.0)
+        self.deadlines[number] = Deadline(timeout).idle_limit(2.0)
         return number
 
     def receive(self, data: bytes, *, after: float) -> None:

@@ -91,7 +91,7 @@ def test_an_address_that_leads_nowhere_does_not_hold_up_the_next(
     resolver: Resolver, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its packets are lost, as behind a firewall: the next address is dialed beside it."""
-    monkeypatch.setattr("raftnode.client.connections.dialer.HEAD_START_S", 0.01)
+    monkeypatch.setattr("raftnode.client.connections.dialer.NEXT_ADDRESS_DELAY_S", 0.01)
     with FakeCluster(1) as cluster:
         port = int(cluster.endpoints.rpartition(":")[2])
         resolver.names["two"] = addresses("127.0.0.7", "127.0.0.1")

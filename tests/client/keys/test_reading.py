@@ -524,7 +524,7 @@ def test_the_revision_of_a_watch_never_goes_back(nodes: FakeCluster) -> None:
             assert await watch.next(timeout=0.05) is None
             put(nodes, b"k", b"")
             async with asyncio.timeout(5.0):
-                while not watch._events._page.events:
+                while not watch._events._batch.events:
                     assert watch.revision == 7
                     await asyncio.sleep(0.001)
             assert watch.revision == 7

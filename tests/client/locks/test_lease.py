@@ -77,7 +77,7 @@ def test_no_key_ends_while_its_holder_believes_to_have_it(seed: int) -> None:
             was_there = arrival < key_ends
             if was_there:
                 key_ends = arrival + ttl / leaders_speed
-        time = arrival + delay() if is_answered else sent + hold.patience / holders_speed
+        time = arrival + delay() if is_answered else sent + hold.renewal_timeout / holders_speed
         if is_answered:
             hold.take_answer(sent * holders_speed, ttl if was_there else 0, time * holders_speed)
     assert hold.until / holders_speed <= key_ends

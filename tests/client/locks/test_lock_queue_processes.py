@@ -16,9 +16,9 @@ def test_a_hundred_waiters_get_the_lock_in_order_and_write_little(tmp_path: Path
     async def wait(number: int, queued: asyncio.Event) -> None:
         async with AsyncClient(cluster.endpoints, timeout=30) as client:
             lock = client.lock("job")
-            contender = lock._claim.contender()
+            contender = lock._options.contender()
             contender.on_taken = queued.set
-            lock._claim.contender = lambda: contender
+            lock._options.contender = lambda: contender
             async with lock:
                 order.append(number)
 

@@ -163,7 +163,7 @@ def test_an_acquisition_with_a_late_answer_is_renewed_before_it_counts(
     nodes.interfere = be_late
     held = acquire(dispatcher)
     assert nodes.count(wire.KeepAlive) == 1
-    assert held.time.until == clock[0] + 28.5
+    assert held.lease.until == clock[0] + 28.5
 
 
 def test_a_wait_ends_with_the_deletion_of_this_key_only(nodes: FakeCluster, dispatcher: Dispatcher) -> None:
@@ -226,8 +226,8 @@ def test_a_held_key_is_renewed(
     renewed = after(nodes, wire.KeepAlive, 4)
     thread = keep(renewer, keys[0], keys[1])
     assert renewed.wait(10)
-    assert not keys[0].time.is_lost(now())
-    assert not keys[1].time.is_lost(now())
+    assert not keys[0].lease.is_lost(now())
+    assert not keys[1].lease.is_lost(now())
     asked = [
         request for node in nodes.nodes.values() for request in node.requests if isinstance(request, wire.KeepAlive)
     ]
@@ -250,7 +250,7 @@ def test_a_key_that_somebody_deletes_is_lost_at_once(
     acquire(dispatcher)
     thread.join(10)
     assert not thread.is_alive()
-    assert held.time.is_lost(now())
+    assert held.lease.is_lost(now())
 
 
 def test_a_silent_leader_does_not_cost_the_lock(
@@ -262,15 +262,15 @@ def test_a_silent_leader_does_not_cost_the_lock(
     answered = threading.Event()
 
     def interfere(node: int, request: Any) -> Reply | None:
-        if isinstance(request, wire.Watch) and held.time.renew_at > first_renewal:
+        if isinstance(request, wire.Watch) and held.lease.renew_at > first_renewal:
             answered.set()
         return SILENCE if node == first else None
 
-    first_renewal = held.time.renew_at
+    first_renewal = held.lease.renew_at
     nodes.interfere = interfere
     keep(renewer, held)
     assert answered.wait(10)
-    assert not held.time.is_lost(now())
+    assert not held.lease.is_lost(now())
 
 
 def test_without_an_answer_the_lock_is_lost_in_time(
@@ -282,7 +282,7 @@ def test_without_an_answer_the_lock_is_lost_in_time(
     thread.join(10)
     assert not thread.is_alive()
     assert renewer.failure is not None
-    assert held.time.is_lost(now())
+    assert held.lease.is_lost(now())
 
 
 def test_only_the_holder_can_write(nodes: FakeCluster, dispatcher: Dispatcher) -> None:
@@ -411,8 +411,8 @@ def test_the_deletion_of_any_of_several_keys_is_noticed(
     assert not renewer.add(second)
     delete(nodes, second.key)
     assert lost.wait(10)
-    assert second.time.is_lost(now())
-    assert not first.time.is_lost(now())
+    assert second.lease.is_lost(now())
+    assert not first.lease.is_lost(now())
 
 
 def test_a_shorter_ttl_that_somebody_sets_is_noticed(
@@ -423,7 +423,7 @@ def test_a_shorter_ttl_that_somebody_sets_is_noticed(
     watched_again = after(nodes, wire.Watch, 2)
     keep(renewer, held)
     assert watched_again.wait(10)
-    assert held.time.until < now() + 60
+    assert held.lease.until < now() + 60
 
 
 def test_a_keeper_can_run_again_after_any_exception(

@@ -76,7 +76,7 @@ def test_locks_are_renewed_while_their_blocks_run(client: Client, skip: Callable
     with client.lock("a") as one, client.lock("b") as two:
         for _ in range(4):
             skip(10)
-            until(lambda: all(lock._holding().time.renew_at > now() + 5 for lock in (one, two)))
+            until(lambda: all(lock._holding().lease.renew_at > now() + 5 for lock in (one, two)))
         one.check()
         two.check()
 
@@ -202,11 +202,11 @@ def test_a_kept_key_is_removed_if_its_block_ends_while_it_is_created_again(
     nodes: FakeCluster, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The node has created it, but the client does not know the new token yet."""
-    released, claim, release = threading.Event(), KeyContender._claim, BackgroundRenewer.release
+    released, confirm, release = threading.Event(), KeyContender._confirm, BackgroundRenewer.release
 
-    async def late_claim(*arguments):
+    async def late_confirm(*arguments):
         assert released.wait(30)
-        return await claim(*arguments)
+        return await confirm(*arguments)
 
     async def noted_release(*arguments):
         try:
@@ -217,7 +217,9 @@ def test_a_kept_key_is_removed_if_its_block_ends_while_it_is_created_again(
     with client.keep("api/h1", "127.0.0.1:80"):
         until(lambda: nodes.count(wire.Watch))
         monkeypatch.setattr(BackgroundRenewer, "release", noted_release)
-        monkeypatch.setattr(KeyContender, "_claim", lambda *given: (claim if given[3] is None else late_claim)(*given))
+        monkeypatch.setattr(
+            KeyContender, "_confirm", lambda *given: (confirm if given[3] is None else late_confirm)(*given)
+        )
         change(nodes, kv.Delete(b"api/h1"))
         until(lambda: has(nodes, b"api/h1"))
     assert has(nodes, b"api/h1") is None
@@ -369,7 +371,7 @@ def test_a_cancelled_acquisition_leaves_no_key(nodes: FakeCluster) -> None:
 def test_the_key_of_a_lost_lock_is_released_too(nodes: FakeCluster, client: Client) -> None:
     """It can outlive an outage, and the next holder would wait for a whole TTL."""
     with pytest.raises(LockLost, match="stood still"), client.lock(KEY) as lock:
-        lock._holding().time.until = now()
+        lock._holding().lease.until = now()
     assert has(nodes, KEY) is None
 
 

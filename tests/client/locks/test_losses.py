@@ -22,7 +22,7 @@ from tests.support.fake_node import FakeCluster
 def nodes(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeCluster]:
     monkeypatch.setattr("raftnode.client.locks.renewer.EXISTENCE_CHECK_S", 0.01)
     monkeypatch.setattr("raftnode.client.locks.renewer.WATCH_AFTER_S", 0.0)
-    monkeypatch.setattr("raftnode.client.locks.renewer.LOOKUP_S", 30.0)
+    monkeypatch.setattr("raftnode.client.locks.renewer.LOSS_REASON_WAIT_S", 30.0)
     monkeypatch.setattr("raftnode.client.locks.background_renewer.CLOCK_POLL_S", 0.01)
     with FakeCluster(level=2) as found:
         yield found
@@ -45,7 +45,7 @@ def test_a_holder_learns_what_was_done_to_its_key(
         for number in range(others):
             stack.enter_context(client.lock(f"other/{number}"))
         with pytest.raises(LockLost, match=f"{reason}$"), client.lock(KEY) as lock:  # noqa: PT012
-            time = lock._holding().time
+            time = lock._holding().lease
             change(nodes, command)
             until(lambda: time.is_deleted or time.until < now() + 6)
             time.give_up()
@@ -91,7 +91,7 @@ def test_on_lost_is_called_once_and_in_time(
     calls: list[LockLost] = []
     lock = client.lock(KEY, on_lost=calls.append)
     lock.acquire()
-    time = lock._holding().time
+    time = lock._holding().lease
     if cause == "hanging":
         time.until = now() + time.grace
     elif cause == "closed":
