@@ -42,7 +42,7 @@ from raftnode.config import data_files
 from raftnode.config.cluster_file import join_command, move_away
 from raftnode.config.tls_path import tls_dir_of
 from raftnode.config.values import parse_duration
-from raftnode.storage.address_overrides import read_moves
+from raftnode.storage.address_overrides import read_overrides
 from raftnode.storage.data_dir import DataDirError
 from raftnode.wire import legacy
 from raftnode.wire.address import cannot_connect, normal_address, parse_address, same_address
@@ -225,7 +225,7 @@ def _decode(details: bytes) -> NodeDetails | None:
 
 def _known_address(process: NodeProcess) -> str:
     try:
-        move = read_moves(process.data_dir).get(process.node_id)
+        move = read_overrides(process.data_dir).get(process.node_id)
     except DataDirError:
         return process.address
     return process.address if move is None else move.new

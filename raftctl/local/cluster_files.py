@@ -21,9 +21,9 @@ from raftnode.config.paths import exists, is_directory
 from raftnode.config.settings import NodeSettings, SettingsError
 from raftnode.config.tls_path import tls_dir_of
 from raftnode.provisioning.format import existing_identity
-from raftnode.provisioning.lost_data import ASK_S, LostData, lost_data, no_data_advice
+from raftnode.provisioning.lost_data import PEER_QUERY_TIMEOUT_S, LostData, lost_data, no_data_advice
 from raftnode.provisioning.peer_records import cluster_beside, is_without_data, local_peer_records
-from raftnode.storage.address_overrides import read_moves
+from raftnode.storage.address_overrides import read_overrides
 from raftnode.storage.data_dir import DataDirError, read_identity
 from raftnode.storage.inspect import StorageError
 from raftnode.wire.address import parse_address, parse_member_address
@@ -121,7 +121,9 @@ def made_for_other_machines(file: ClusterFile) -> tuple[ClusterNode, ...]:
 
 def answering_for(nodes: Sequence[ClusterNode], deadline: Deadline, trust: TlsConfig | None) -> list[ClusterNode]:
     """Return the nodes at whose addresses a process answers with the identity that their data directories here have."""
-    answers = ask_all([n.address for n in nodes], GetStatus(0), deadline.capped(ASK_S), trust=trust).answers
+    answers = ask_all(
+        [n.address for n in nodes], GetStatus(0), deadline.capped(PEER_QUERY_TIMEOUT_S), trust=trust
+    ).answers
     found = {address: (a.status.cluster_id, a.status.node_id) for address, a in answers.items()}
     owners = ((n, existing_identity(Path(n.data_path))) for n in nodes if n.address in found)
     return [n for n, owner in owners if owner is not None and (owner.cluster_id, owner.node_id) == found[n.address]]
@@ -132,7 +134,7 @@ def listening_address(node: ClusterNode) -> str:
     assert node.data_dir is not None, "a node that is started has a data directory"
     try:
         identity = existing_identity(node.data_dir)
-        move = None if identity is None else read_moves(node.data_path).get(identity.node_id)
+        move = None if identity is None else read_overrides(node.data_path).get(identity.node_id)
         listen = NodeSettings.load(node.data_dir / data_files.SETTINGS).listen
     except (CommandError, DataDirError):
         # The node will not start, and will report the reason itself.
@@ -195,7 +197,9 @@ def holder_of(data_dir: str) -> tuple[str, str] | None:
 def find_lost_data(cluster: ClusterFile, node: ClusterNode, path: Path | None = None) -> LostData:
     """Return what is left of the cluster of `node`, whose data directory is `path`, or the one in the cluster file."""
     trust = _usable_credentials(cluster)
-    asked = ask_all([voter.address for voter in cluster.voters], GetStatus(0), Deadline(ASK_S), trust=trust)
+    asked = ask_all(
+        [voter.address for voter in cluster.voters], GetStatus(0), Deadline(PEER_QUERY_TIMEOUT_S), trust=trust
+    )
     path = path or node.data_dir
     assert path is not None, "the cluster file was read with its data directories"
     return lost_data(cluster, node, path, local_peer_records(cluster, node), asked.answers.values())

@@ -14,7 +14,7 @@ from typing import Final, NoReturn
 
 from raftnode.cli_common.errors import EXIT_INTERRUPTED, CommandError
 
-SAME_S: Final = 1.0
+DUPLICATE_SIGNAL_S: Final = 1.0
 """A second signal within this time is ignored, because timeout(1) sends each signal twice."""
 
 
@@ -61,7 +61,7 @@ def interruptible() -> Iterator[None]:
     def interrupt(number: int, _frame: object) -> None:
         nonlocal last
         before, last = last, time.monotonic()
-        if last - before > SAME_S:
+        if last - before > DUPLICATE_SIGNAL_S:
             raise KeyboardInterrupt if number == signal.SIGINT else Terminated
 
     numbers = [signal.SIGINT, signal.SIGTERM, signal.SIGHUP]

@@ -8,9 +8,9 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Final
 
-WAIT_S: Final = 10.0
+LOCK_TIMEOUT_S: Final = 10.0
 """Commands hold this lock briefly. After this time, the holder is stuck or is not one of ours."""
-POLL_S: Final = 0.005
+LOCK_POLL_S: Final = 0.005
 
 
 @contextmanager
@@ -21,11 +21,11 @@ def locked_directory(path: str) -> Iterator[None]:
     """
     descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
-        until = time.monotonic() + WAIT_S
+        until = time.monotonic() + LOCK_TIMEOUT_S
         while not _lock(descriptor):
             if time.monotonic() > until:
-                raise TimeoutError(f"another process has locked {path} for {WAIT_S:g} s")
-            time.sleep(POLL_S)
+                raise TimeoutError(f"another process has locked {path} for {LOCK_TIMEOUT_S:g} s")
+            time.sleep(LOCK_POLL_S)
         yield
     finally:
         os.close(descriptor)

@@ -11,7 +11,7 @@ from typing import Final
 from raftnode.core.errors import StorageError
 from raftnode.storage.filesystem import PART_SUFFIX, File, RealFilesystem
 
-ROOM_BYTES_MIN: Final = 256 << 20
+FREE_BYTES_MIN: Final = 256 << 20
 """With less free space than this, the node waits until a file's space is free."""
 
 
@@ -32,7 +32,7 @@ class DeferredUnlinkFilesystem(RealFilesystem):
     def _keep_open(self, path: str) -> File | None:
         """Open a file that is about to be removed. None: its space must be freed at once."""
         free = self.free_bytes(posixpath.dirname(path))
-        if path.endswith(PART_SUFFIX) or free is None or free < ROOM_BYTES_MIN:
+        if path.endswith(PART_SUFFIX) or free is None or free < FREE_BYTES_MIN:
             # The next write may need this space. An unfinished file may have reached a quota, which `free` omits.
             return None
         try:

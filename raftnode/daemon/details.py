@@ -77,7 +77,7 @@ class SelfDescription:
             snapshot_at="" if newest is None else newest.created_at,
             peer_data_dirs=self._runtime.peer_directories(),
             recent_sync=self._replica.durability.recent_sync_times.total(),
-            copies=self._runtime.copies.places(),
+            copies=self._runtime.duplicate_nodes.places(),
             tls_dir=self._tls_dir,
             peer_tls_dirs=self._runtime.peer_tls_directories(),
         )

@@ -10,9 +10,9 @@ every reason has ended:
     HANDSHAKE               a TLS handshake is queued (`handshakes.py`)     its step is done
     DRAINING                the connection must close                       never
 
-Requests that were already read could still produce many large answers. So the replica asks `has_room()` before it
+Requests that were already read could still produce many large answers. So the replica asks `is_writable()` before it
 makes the answer to a read, and holds the request back while the client is behind (`replica/requests/replies.py`).
-If a client reads nothing for STALL_SECONDS, its connection is closed.
+If a client reads nothing for WRITE_TIMEOUT, its connection is closed.
 
 The first three reasons do not apply to members, because a paused member would delay heartbeats. The leader limits what
 it sends to them (`core/progress.py`). Writes of all clients together are limited in `replica/requests/writes.py`.
@@ -35,14 +35,14 @@ class Pause(enum.Enum):
 class FlowControl:
     """Whether one connection may read, and whether it may write more."""
 
-    __slots__ = ("_transport", "has_held_answers", "is_write_buffer_full", "pauses")
+    __slots__ = ("_transport", "has_deferred_answers", "is_write_buffer_full", "pauses")
 
     def __init__(self, transport: asyncio.Transport) -> None:
         self._transport = transport
         self.pauses: set[Pause] = set()
         """Why the connection is not read; empty: it is read."""
         self.is_write_buffer_full = False
-        self.has_held_answers = False
+        self.has_deferred_answers = False
         """Whether the replica holds answers back until there is room for them."""
 
     def set_paused(self, reason: Pause, applies: bool) -> None:

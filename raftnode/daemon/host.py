@@ -33,7 +33,7 @@ class Host(Protocol):
     tls_directory: Path | None
     """The directory with the node's files for TLS; None: `tls` in the data directory."""
 
-    def stood_still(self, since: float) -> float:
+    def paused_seconds(self, since: float) -> float:
         """Return for how many seconds this process did not run since a time of BOOT_CLOCK."""
 
     def attach(self, runtime: Runtime, replica: Replica, on_settings: Callable[[NodeSettings], None]) -> SettingsSource:

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from raftnode.client.connections.tls import TlsConfig
 
 RETRY_PAUSE_S: Final = 0.2
-CHANGE_S: Final = 5.0
+CHANGE_TIMEOUT_S: Final = 5.0
 """How long to wait for a leader's answer before looking for the leader again, because it may be frozen."""
 MEMBERSHIP_CHECK_S: Final = 3.0
 """How long to wait for the cluster's answer when a data directory already exists."""
@@ -228,7 +228,7 @@ async def _ensure_member(
             # Its addition may still be rolled back. A repeated request is answered when the addition is committed.
     action = MemberAction.ADD_OBSERVER if request.observer else MemberAction.ADD_LEARNER
     operation = MemberOperation(action, name=request.name, address=request.address)
-    change = await dispatcher.call_leader(ChangeMembers(0, [operation]), deadline.capped(CHANGE_S))
+    change = await dispatcher.call_leader(ChangeMembers(0, [operation]), deadline.capped(CHANGE_TIMEOUT_S))
     return leader, change.members
 
 

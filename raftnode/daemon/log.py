@@ -188,7 +188,7 @@ class RepeatedLog:
             more = {"repeated": held} if held else {}
             self._log.line(level, event, **({"remote": remote} if remote else {}), **fields, **dict([kind]), **more)
 
-    def tell_held(self) -> None:
+    def log_suppressed(self) -> None:
         """Write how many lines were held back, once a minute."""
         for (event, host, kind), held in self._repeats.ended():
             self._log.line("warn", event, **({"remote": host} if host else {}), **dict([kind]), repeated=held)
@@ -197,7 +197,7 @@ class RepeatedLog:
 WAITING_MAX: Final = 1 << 20
 """If this many characters wait, new lines are dropped until all waiting lines are written."""
 
-LAST_WORDS_TIMEOUT: Final = 1.0
+EXIT_FLUSH_TIMEOUT: Final = 1.0
 """How many seconds the process waits at its end until the last lines are written."""
 
 STANDARD_ERROR: Final = 2
@@ -282,4 +282,4 @@ def background_stderr() -> Iterator[BackgroundStream]:
         yield stream
     finally:
         sys.stderr = before
-        stream.drain(LAST_WORDS_TIMEOUT)
+        stream.drain(EXIT_FLUSH_TIMEOUT)

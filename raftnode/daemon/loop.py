@@ -37,7 +37,7 @@ from raftnode.wire.hello import Hello, Rejected, Welcome
 from raftnode.wire.identity import Caller
 from raftnode.wire.peer import PeerMessage, PeerRequest, PeerResponse
 
-CHECK_SECONDS: Final = 1.0
+SLOW_CLIENT_CHECK_SECONDS: Final = 1.0
 """How often the node looks for clients that are too slow. A turn begins at least this often."""
 
 DRAIN_TIMEOUT: Final = 2.0
@@ -99,9 +99,9 @@ class Runtime:
         self._hello = hello
         self._listener = Listener(listen)
         self._further: list[Listener] = []
-        self._callers = InboundConnections(clock, settings)
-        self.copies = DuplicateNodes(clock)
-        self.backlog = BufferBudget(clock)
+        self._inbound = InboundConnections(clock, settings)
+        self.duplicate_nodes = DuplicateNodes(clock)
+        self.buffer_budget = BufferBudget(clock)
         self.handshakes = Handshakes(self._send_due_heartbeats)
         self.set_limits(settings)
         self.heartbeat_interval = settings.heartbeat_interval
@@ -141,8 +141,8 @@ class Runtime:
         `connections_possible`: how many connections of all kinds this process may accept; None: any number.
         """
         self.requests_in_flight_max = settings.requests_in_flight_max
-        self._callers.set_limits(settings, connections_possible)
-        return self._callers.places.clients_max
+        self._inbound.set_limits(settings, connections_possible)
+        return self._inbound.limiter.clients_max
 
     async def listen(self) -> None:
         """Bind the port. Raises OSError if it is in use, or if the address is unknown or not of this machine."""
@@ -209,7 +209,7 @@ class Runtime:
         """Check all open connections again, as if they were new. Requests that have arrived are still answered."""
         for link in self._links.values():
             link.check()
-        for connection in self._callers:
+        for connection in self._inbound:
             refusal = connection.recheck()
             if refusal is not None:
                 self.accepted_refused(connection, refusal)
@@ -217,7 +217,7 @@ class Runtime:
 
     def tls_status(self) -> TlsStatus:
         """Return how this node protects its connections, and how many clients are connected with and without TLS."""
-        return self._callers.status(self.security)
+        return self._inbound.status(self.security)
 
     def round_trips(self) -> dict[int, int]:
         """Return the known round trips to the other members, by their ids, in microseconds."""
@@ -249,9 +249,9 @@ class Runtime:
             delay = self._replica.turn()
             done = self._stopping and self._replica.shutdown_ready
             if begun >= self._check_at:
-                self._check_at = begun + CHECK_SECONDS
-                self.backlog.check()
-                self._repeated.tell_held()
+                self._check_at = begun + SLOW_CLIENT_CHECK_SECONDS
+                self.buffer_budget.check()
+                self._repeated.log_suppressed()
         except Exception as error:
             self.on_fatal(error)
             return
@@ -262,7 +262,7 @@ class Runtime:
         elif delay <= 0:
             self._schedule_turn()
         else:
-            self._arm_timer(min(delay, CHECK_SECONDS))
+            self._arm_timer(min(delay, SLOW_CLIENT_CHECK_SECONDS))
 
     def _send_due_heartbeats(self) -> None:
         self._replica.send_due_heartbeats()
@@ -307,15 +307,15 @@ class Runtime:
         self._stop_listening()
         failed = self._finished.done() and self._finished.exception() is not None
         links = [link.stop(at_once=failed) for link in self._links.values()]
-        for connection in self._callers:
+        for connection in self._inbound:
             if failed:
                 connection.abort()
             else:
                 connection.close()
         deadline = self._loop.time() + (0 if failed else DRAIN_TIMEOUT)
-        while self._callers and self._loop.time() < deadline:
+        while self._inbound and self._loop.time() < deadline:
             await asyncio.sleep(0.01)
-        for connection in self._callers:
+        for connection in self._inbound:
             connection.abort()
         await asyncio.gather(*links, return_exceptions=True)
         # Transports close on the loop's next turn.
@@ -330,7 +330,7 @@ class Runtime:
 
     def send_response(self, peer: int, message: PeerResponse) -> None:
         """Send on the connection accepted from `peer`; dropped if that is closed."""
-        connection = self._callers.peers.get(peer)
+        connection = self._inbound.peers.get(peer)
         if connection is not None:
             # Send it now, so that the leader can commit while this turn applies entries.
             connection.send_now(message)
@@ -344,7 +344,7 @@ class Runtime:
 
     # A client is represented by its connection, which saves one or two calls for each request.
     answer: Callable[[Any, Answer], None] = staticmethod(InboundConnection.answer)
-    has_room: Callable[[Any], bool] = staticmethod(InboundConnection.has_room)
+    is_writable: Callable[[Any], bool] = staticmethod(InboundConnection.is_writable)
     caller: Callable[[Any], Caller | None] = staticmethod(attrgetter("caller"))
 
     def set_members(self, addresses: dict[int, str]) -> None:
@@ -355,29 +355,29 @@ class Runtime:
             if addresses.get(peer) != self._links[peer].address:
                 self._links.pop(peer).stop()
             if peer not in addresses:
-                self.copies.forget(peer)
+                self.duplicate_nodes.forget(peer)
         for peer, address in addresses.items():
             if peer not in self._links and peer != self._node_id:
                 hello = replace(self._hello, target_id=peer)
                 self._links[peer] = link = PeerLink(self, address, hello, self.log, self._rng)
-                inbound = self._callers.peers.get(peer)
+                inbound = self._inbound.peers.get(peer)
                 if (known := former.get(peer) if inbound is None else inbound.hello) is not None:
                     link.data_dir, link.tls_dir = known.data_dir, known.tls_dir
-                self._callers.welcome_member(peer)
+                self._inbound.welcome_member(peer)
 
     def close_peer(self, peer: int) -> None:
         """Close the connection accepted from `peer`, if there is one."""
-        if (connection := self._callers.peers.get(peer)) is not None:
+        if (connection := self._inbound.peers.get(peer)) is not None:
             connection.close()
 
     # The ConnectionHandler of its connections.
 
     def accepted_opened(self, connection: InboundConnection) -> None:
         connection.is_expected = any(connection.host in link.hosts for link in self._links.values())
-        self._callers.opened(connection)
+        self._inbound.opened(connection)
 
     def accepted_handshake(self, connection: InboundConnection) -> None:
-        self._callers.begins_handshake(connection)
+        self._inbound.begins_handshake(connection)
 
     def accepted_hello(self, connection: InboundConnection, hello: Hello) -> Welcome | Rejected:
         refusal = connection.identify(hello.token)
@@ -387,7 +387,7 @@ class Runtime:
         elif hello.node_id:
             self._take_over(hello.node_id, connection)
         else:
-            self._callers.welcome_client(connection)
+            self._inbound.welcome_client(connection)
             if connection.caller is None:
                 self.security.note_plain_client(connection.remote)
         return answer
@@ -405,24 +405,24 @@ class Runtime:
 
     def _take_over(self, peer: int, connection: InboundConnection) -> None:
         """Answer `peer` on `connection` from now on."""
-        self._callers.welcome_peer(peer, connection)
+        self._inbound.welcome_peer(peer, connection)
         link = self._links.get(peer)
         if link is not None:
-            self.copies.note(peer, connection.hello.run, connection.host, connection.hello.data_dir)
-            self._callers.welcome_member(peer)
-            if connection.host == link.hosts[0] or not link.is_at_home:
+            self.duplicate_nodes.note(peer, connection.hello.run, connection.host, connection.hello.data_dir)
+            self._inbound.welcome_member(peer)
+            if connection.host == link.hosts[0] or not link.is_at_member_address:
                 # A copy elsewhere must not hide the directory of the node at the member's address.
                 link.data_dir, link.tls_dir = connection.hello.data_dir, connection.hello.tls_dir
-                link.is_at_home = connection.host == link.hosts[0]
+                link.is_at_member_address = connection.host == link.hosts[0]
             link.hosts[1] = connection.host
             link.redial_now()
             if connection.tls is not None and link.is_plain:
                 link.renew()
 
     def accepted_closed(self, connection: InboundConnection) -> None:
-        if connection.peer and self._callers.peers.get(connection.peer) is connection:
-            self.copies.ended(connection.peer, connection.hello.run)
-        self._callers.closed(connection)
+        if connection.peer and self._inbound.peers.get(connection.peer) is connection:
+            self.duplicate_nodes.ended(connection.peer, connection.hello.run)
+        self._inbound.closed(connection)
         if connection.peer == 0 and not self._stopped:
             self._call(lambda: self._replica.client_gone(connection))
 
@@ -439,9 +439,9 @@ class Runtime:
     def client_requests(self, connection: InboundConnection, requests: list[AnyRequest]) -> None:
         if self._stopped:
             return
-        replica, has_place = self._replica, self._callers.places.holds(connection)
+        replica, has_slot = self._replica, self._inbound.limiter.has_client_slot(connection)
         for request in requests:
-            if has_place or self._may_ask(connection, request):
+            if has_slot or self._may_ask(connection, request):
                 replica.receive_client(connection, request)
         replica.send_due_heartbeats()
         if not self._turn_soon:
@@ -449,10 +449,10 @@ class Runtime:
 
     def _may_ask(self, connection: InboundConnection, request: AnyRequest) -> bool:
         """Return whether to serve a client beyond the limit. If not, answer it."""
-        places = self._callers.places
-        if places.may_ask(connection, request):
+        limiter = self._inbound.limiter
+        if limiter.may_ask(connection, request):
             return True
-        limit = f"{places.clients_max} clients are connected, which is the limit (limits.connections)"
+        limit = f"{limiter.clients_max} clients are connected, which is the limit (limits.connections)"
         connection.answer(Failed(request.id, ErrorCode.BUSY, f"{limit}: only operators are served beyond it"))
         return False
 
@@ -494,8 +494,8 @@ class Runtime:
         if self._stopped:
             return
         heartbeat = self._replica.peer_receiving(connection.peer)
-        other = self._callers.peers.get(connection.peer)
-        if heartbeat is not None and other is not None and other.has_room():
+        other = self._inbound.peers.get(connection.peer)
+        if heartbeat is not None and other is not None and other.is_writable():
             other.send_now(heartbeat)
 
     def dialed_closed(self, connection: OutboundConnection, error: Exception | None) -> None:
@@ -511,7 +511,7 @@ class Runtime:
             self._call(lambda: self._replica.peer_disconnected(connection.peer, is_alive=is_alive))
             self._schedule_turn()
 
-    def has_room_again(self) -> None:
+    def on_writable(self) -> None:
         self._schedule_turn()
 
     def connection_failed(self, connection: FramedConnection, counter: str, reason: str) -> None:

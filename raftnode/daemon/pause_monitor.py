@@ -9,10 +9,10 @@ from typing import Final, Self
 
 from raftnode.core.clock import BOOT_CLOCK
 
-BEAT_SECONDS: Final = 0.25
+WAKE_INTERVAL_SECONDS: Final = 0.25
 """How often the thread wakes up."""
 
-GAP_SECONDS: Final = 0.5
+PAUSE_SECONDS_MIN: Final = 0.5
 """A wake-up that is this late is remembered."""
 
 BEATS_KEPT: Final = 240
@@ -72,16 +72,16 @@ class PauseMonitor:
     def _missing(self) -> float:
         """Return how late the thread's next wake-up is, without the processor time that was used."""
         at, used = self._beat
-        return BOOT_CLOCK() - at - BEAT_SECONDS - (time.process_time() - used)
+        return BOOT_CLOCK() - at - WAKE_INTERVAL_SECONDS - (time.process_time() - used)
 
     def _run(self) -> None:
-        while not self._over.wait(BEAT_SECONDS):
+        while not self._over.wait(WAKE_INTERVAL_SECONDS):
             self.beat()
 
     def beat(self) -> None:
         """Note a wake-up. The thread calls this."""
         missing, now = self._missing(), BOOT_CLOCK()
-        if missing >= GAP_SECONDS:
+        if missing >= PAUSE_SECONDS_MIN:
             self._latest = now - missing, now
         self._beat = now, time.process_time()
         if (waited := _waited(self._counters)) is not None:

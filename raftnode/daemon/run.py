@@ -46,7 +46,7 @@ def _run_node(data_path: Path, config: Path | None) -> int:
     config = config or data_path / data_files.SETTINGS
     settings = NodeSettings.load(config, missing_ok=is_default(config, data_path))
     data_dir = open_data_dir(data_path)
-    with background_stderr() as stderr, PauseMonitor() as standstill:
+    with background_stderr() as stderr, PauseMonitor() as pause_monitor:
         log = LogWriter(
             data_dir.identity.node_name,
             level=settings.log_level,
@@ -58,7 +58,7 @@ def _run_node(data_path: Path, config: Path | None) -> int:
         stderr.notice = lambda count: log.text("warn", "log.lines_dropped", {"lines": count})
         try:
             with asyncio.Runner(loop_factory=new_event_loop) as runner:
-                daemon = Daemon(data_dir, config, settings, log, standstill)
+                daemon = Daemon(data_dir, config, settings, log, pause_monitor)
                 return _exit_code(runner.run(serve(data_dir, config, settings, log, daemon)))
         except DataDirLost as lost:
             raise lost_while_running(lost, data_dir.identity) from lost
@@ -85,17 +85,17 @@ class Daemon:
     _controls: Controls
 
     def __init__(
-        self, data_dir: DataDir, config: Path, settings: NodeSettings, log: LogWriter, standstill: PauseMonitor
+        self, data_dir: DataDir, config: Path, settings: NodeSettings, log: LogWriter, pause_monitor: PauseMonitor
     ) -> None:
         self.machine = SessionMachine(KvMachine())
-        self._config, self._settings, self._log, self._standstill = config, settings, log, standstill
+        self._config, self._settings, self._log, self._pause_monitor = config, settings, log, pause_monitor
         self._data_dir = Path(data_dir.path)
         self._missing_ok = is_default(config, self._data_dir)
         self._supervisor = Supervisor(log)
         prepare_open_files()
 
-    def stood_still(self, since: float) -> float:
-        return self._standstill.seconds_since(since)
+    def paused_seconds(self, since: float) -> float:
+        return self._pause_monitor.seconds_since(since)
 
     def attach(self, runtime: Runtime, replica: Replica, on_settings: Callable[[NodeSettings], None]) -> SettingsSource:
         self._controls = Controls(

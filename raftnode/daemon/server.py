@@ -32,7 +32,7 @@ from raftnode.daemon.network.listener import check_free, check_own_address, chec
 from raftnode.daemon.network.new_address import NewAddress
 from raftnode.daemon.reload import Reloaded, serve_reloads
 from raftnode.daemon.start_check import open_security, own_address
-from raftnode.daemon.startup import check_machine, keep_past, log_start, open_events, open_storage
+from raftnode.daemon.startup import check_machine, keep_legacy_plaintext, log_start, open_events, open_storage
 from raftnode.daemon.tls.files import TlsFiles
 from raftnode.daemon.tls.security import OFF
 from raftnode.daemon.tls.watch import TlsWatch
@@ -40,7 +40,7 @@ from raftnode.provisioning.format import data_dir_problem
 from raftnode.replica.process import Process
 from raftnode.replica.replica import Replica
 from raftnode.replica.reporting.events import EventValue
-from raftnode.storage.address_overrides import read_moves
+from raftnode.storage.address_overrides import read_overrides
 from raftnode.storage.data_dir import DataDir, DataDirError
 from raftnode.storage.data_dir_check import DataDirCheck, DataDirLost
 from raftnode.storage.wal import Wal
@@ -90,10 +90,10 @@ class Server(Process):
             identity = replace(identity, machine=own.as_tuple(), declarations=own.declarations)
         self._identity = identity
         try:
-            self._moves = read_moves(data_dir.path)
+            self._overrides = read_overrides(data_dir.path)
         except DataDirError as error:
             raise data_dir_problem(error) from error
-        self._listen = settings.listen or own_address(identity, self._moves)
+        self._listen = settings.listen or own_address(identity, self._overrides)
         check_ports(self._listen, settings.http_listen)
         self._tls_files = TlsFiles(data_dir.path, identity.cluster_name, identity.node_name, config, host.tls_directory)
         self._tls_dir = encodable(os.path.abspath(self._tls_files.directory))
@@ -109,7 +109,7 @@ class Server(Process):
             hello=self._hello(), listen=listen, settings=settings, log=log, rng=rng, security=security
         )
         if security.inherited:
-            keep_past(self._tls_files.past, listen, log)
+            keep_legacy_plaintext(self._tls_files.legacy_plaintext, listen, log)
         # Check before this start is counted: a node that cannot listen has not run.
         await check_free(listen, settings.http_listen)
         self._wal, snapshots, boot = open_storage(data_dir, settings)
@@ -138,7 +138,7 @@ class Server(Process):
             clock=BOOT_CLOCK,
             wall_clock=time.time,
             rng=rng,
-            moves=self._moves,
+            overrides=self._overrides,
         )
         cleanup.callback(self._replica.snapshots.abandon)
         await self._open_for_operators()
@@ -182,13 +182,13 @@ class Server(Process):
         """Load the data and serve. Return why the node failed; None: it was stopped. Raises DataDirLost."""
         runtime, replica = self._runtime, self._replica
         self._host.before_loading()
-        presence = DataDirCheck(self._data_dir, self._wal)
-        runtime.cause_of = presence.cause_of
+        data_dir_check = DataDirCheck(self._data_dir, self._wal)
+        runtime.cause_of = data_dir_check.cause_of
         tasks = [
             self._start_task(self._follow_address),
             address_check := self._start_task(self._check_address),
             self._start_task(self._tls_watch.run),
-            self._start_task(partial(self._watch_data, presence)),
+            self._start_task(partial(self._watch_data, data_dir_check)),
             self._start_task(self._answer_reloads),
             self._start_task(partial(self._host.serving, replica)),
         ]
@@ -224,20 +224,24 @@ class Server(Process):
 
     async def _follow_address(self) -> None:
         if not self._settings.listen:
-            new_address = NewAddress(self._runtime, self._replica.directory, self._tls_files, self._listen, self._log)
+            new_address = NewAddress(
+                self._runtime, self._replica.address_book, self._tls_files, self._listen, self._log
+            )
             await new_address.follow(lambda: self._controls.settings)
 
     async def _check_address(self) -> None:
         if self._settings.listen:
             # If an operator changed the address while the node was stopped, the leader sends it the new one.
             await asyncio.sleep(self._settings.election_timeout_max)
-        directory = self._replica.directory
-        await check_own_address(directory.address_of(self._identity.node_id), directory.others().values(), self._log)
+        address_book = self._replica.address_book
+        await check_own_address(
+            address_book.address_of(self._identity.node_id), address_book.others().values(), self._log
+        )
 
-    async def _watch_data(self, presence: DataDirCheck) -> None:
+    async def _watch_data(self, data_dir_check: DataDirCheck) -> None:
         while True:
             try:
-                presence.check()
+                data_dir_check.check()
                 self._replica.snapshots.replace_missing()
             except StorageError as error:
                 self._runtime.on_fatal(error)
@@ -273,7 +277,7 @@ class Server(Process):
     # The replica's Process.
 
     def paused_seconds(self, since: float) -> float:
-        return self._host.stood_still(since)
+        return self._host.paused_seconds(since)
 
     def tls_status(self) -> TlsStatus:
         return self._runtime.tls_status()
@@ -282,7 +286,7 @@ class Server(Process):
         return [*self._controls.failures, *self._tls_watch.failures, *self._http.failures]
 
     def duplicate_nodes(self) -> dict[int, list[str]]:
-        return self._runtime.copies.hosts()
+        return self._runtime.duplicate_nodes.hosts()
 
     def details(self, log_lines: int) -> NodeDetails:
         return self._describe(log_lines)

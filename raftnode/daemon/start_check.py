@@ -16,9 +16,16 @@ from raftnode.daemon.network.listener import check_free, check_ports, listen_add
 from raftnode.daemon.tls.files import TlsFiles, is_inherited
 from raftnode.daemon.tls.security import OFF, Security
 from raftnode.provisioning.format import data_dir_problem
-from raftnode.provisioning.lost_data import AS_NEW_MEMBER, ASK_S, LostData, check_never_ran, lost_data, no_data_advice
+from raftnode.provisioning.lost_data import (
+    AS_NEW_MEMBER,
+    PEER_QUERY_TIMEOUT_S,
+    LostData,
+    check_never_ran,
+    lost_data,
+    no_data_advice,
+)
 from raftnode.provisioning.peer_records import cluster_beside, cluster_of, is_without_data, local_peer_records
-from raftnode.storage.address_overrides import Moves, read_moves
+from raftnode.storage.address_overrides import Overrides, read_overrides
 from raftnode.storage.data_dir import DataDirError, NodeIdentity, read_identity
 from raftnode.storage.data_dir_check import DataDirLost
 from raftnode.wire.client import GetStatus
@@ -48,10 +55,10 @@ def check_start(data_path: Path, settings: NodeSettings) -> None:
 async def _check_security(data_path: Path, settings: NodeSettings) -> str:
     """Return where the node listens. Raises CommandError."""
     try:
-        identity, moves = read_identity(data_path), read_moves(str(data_path))
+        identity, overrides = read_identity(data_path), read_overrides(str(data_path))
     except DataDirError as error:
         raise data_dir_problem(error) from error
-    listen = settings.listen or own_address(identity, moves)
+    listen = settings.listen or own_address(identity, overrides)
     recorded = recorded_tls_dir(data_path)
     files = TlsFiles(data_path, identity.cluster_name, identity.node_name, directory=recorded)
     if identity.machine is None:
@@ -64,10 +71,10 @@ async def _check_security(data_path: Path, settings: NodeSettings) -> str:
     return listen
 
 
-def own_address(identity: NodeIdentity, moves: Moves) -> str:
+def own_address(identity: NodeIdentity, overrides: Overrides) -> str:
     """Return where a node listens if its settings do not say it: at the address that the members know."""
-    move = moves.get(identity.node_id)
-    return identity.address if move is None else move.new
+    override = overrides.get(identity.node_id)
+    return identity.address if override is None else override.new
 
 
 async def open_security(files: TlsFiles, settings: NodeSettings, listen: str) -> Security:
@@ -96,7 +103,9 @@ def find_lost_data(cluster: ClusterFile, node: ClusterNode, path: Path, tls: Seq
     others = [voter for voter in cluster.voters if voter.id != node.id]
     if tls is None:
         tls = [tls_dir_of(directory) for directory in (path, *_directories(others))]
-    asked = ask_all([other.address for other in others], GetStatus(0), Deadline(ASK_S), trust=_find_trust(tls))
+    asked = ask_all(
+        [other.address for other in others], GetStatus(0), Deadline(PEER_QUERY_TIMEOUT_S), trust=_find_trust(tls)
+    )
     return lost_data(cluster, node, path, local_peer_records(cluster, node), asked.answers.values())
 
 

@@ -50,7 +50,7 @@ def check_machine(data_dir: DataDir, own: MachineId | None) -> None:
         raise ConflictError(f"cannot use the data directory {data_dir.path}", reason, advice, code="E_MACHINE")
 
 
-def keep_past(past: LegacyPlaintext, listen: str, log: LogWriter) -> None:
+def keep_legacy_plaintext(legacy_plaintext: LegacyPlaintext, listen: str, log: LogWriter) -> None:
     """Let the node start without TLS next time as well, and warn."""
     log.line(
         "warn",
@@ -61,7 +61,7 @@ def keep_past(past: LegacyPlaintext, listen: str, log: LogWriter) -> None:
         'write mode = "off" under [tls] in node.toml',
     )
     try:
-        past.keep()
+        legacy_plaintext.keep()
     except StorageError as error:
         advice = 'write mode = "off" under [tls] in node.toml: the next start needs that, or certificates'
         log.line("warn", "tls.past_not_kept", reason=str(error), advice=advice)

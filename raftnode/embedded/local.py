@@ -110,7 +110,7 @@ class LocalRuntime(Runtime):
     def __init__(self, **arguments: Any) -> None:
         super().__init__(**arguments)
         self._answered: list[LocalCall] = []
-        self.answer, self.has_room = self._answer, self._has_room
+        self.answer, self.is_writable = self._answer, self._is_writable
 
     @property
     def is_running(self) -> bool:
@@ -139,8 +139,8 @@ class LocalRuntime(Runtime):
         else:
             client.answer(answer)
 
-    def _has_room(self, client: Any) -> bool:
-        return type(client) is LocalCall or bool(client.has_room())
+    def _is_writable(self, client: Any) -> bool:
+        return type(client) is LocalCall or bool(client.is_writable())
 
     def _end_turn(self) -> None:
         super()._end_turn()

@@ -102,7 +102,7 @@ class NodeThread:
         self.failures: list[str] = []
         self._values: dict[str, Any] = {}
         self._opened = contextlib.ExitStack()
-        self._standstill = PauseMonitor()
+        self._pause_monitor = PauseMonitor()
         self.started: asyncio.Future[None] = self._program.create_future()
         """Done when the node has applied all that its disk shows to be committed."""
         self.ended: asyncio.Future[NodeFailed | None] = self._program.create_future()
@@ -208,7 +208,7 @@ class NodeThread:
         self.log.configure(self.settings.log_level, self.settings.log_format)
         with (
             contextlib.closing(self._opening.open(self._adapter, self.settings)) as data_dir,
-            self._standstill,
+            self._pause_monitor,
             asyncio.Runner(loop_factory=new_event_loop) as runner,
         ):
             self._data_dir, self._loop = data_dir, runner.get_loop()
@@ -218,8 +218,8 @@ class NodeThread:
         with self._opened:
             return await serve(data_dir, Path(data_dir.path, data_files.SETTINGS), self.settings, self.log, self)
 
-    def stood_still(self, since: float) -> float:
-        return self._standstill.seconds_since(since)
+    def paused_seconds(self, since: float) -> float:
+        return self._pause_monitor.seconds_since(since)
 
     def attach(self, runtime: Runtime, replica: Replica, on_settings: Callable[[NodeSettings], None]) -> SettingsSource:
         assert isinstance(runtime, LocalRuntime)
@@ -250,8 +250,8 @@ class NodeThread:
     def _obstacle(self, version: int) -> str | None:
         """Return why the cluster must not switch to this version of the machine: a member could not go on."""
         replica = self._replica
-        for member in replica.directory.others():
-            name, known = replica.directory.name_of(member), replica.admission.machines.get(member)
+        for member in replica.address_book.others():
+            name, known = replica.address_book.name_of(member), replica.admission.machines.get(member)
             if known is not None and not known.version - len(known.shapes) < version <= known.version:
                 return f"{name} has {known}, and this call needs version {version}: start the new program there first"
             # A new cluster works with a majority, so its first call does not wait for the others.
@@ -285,7 +285,7 @@ class NodeThread:
     def _essentials(self) -> tuple[object, ...]:
         replica, node = self._replica, self._replica.node
         leadership = node.role, node.leader_id, node.current_term
-        return leadership, node.configuration, replica.snapshots.newest, replica.directory.shut_out
+        return leadership, node.configuration, replica.snapshots.newest, replica.address_book.shut_out
 
     def _show_figures(self) -> None:
         self._shows_later = False
@@ -294,7 +294,7 @@ class NodeThread:
 
     def _show(self) -> None:
         self._shown = self._essentials()
-        was_shut_out, self.shut_out = self.shut_out, self._replica.directory.shut_out
+        was_shut_out, self.shut_out = self.shut_out, self._replica.address_book.shut_out
         self.status = status = self._replica.status(None)
         leader = next((member.name for member in status.members if member.id == status.leader_id), None)
         if leader != self.leader or (leader is not None and status.term != self._leader_term):

@@ -17,7 +17,7 @@ from raftnode.config.cluster_file import ClusterFile, ClusterNode, join_command
 from raftnode.storage.data_dir import MOUNT
 from raftnode.wire.client import MemberStatus, NodeStatus, StatusResult
 
-ASK_S: Final = 1.5
+PEER_QUERY_TIMEOUT_S: Final = 1.5
 """How long to wait for other nodes before a directory is formatted. If none answers, it is allowed."""
 
 AS_NEW_MEMBER: Final = "it must come back as a new member: see RECOVER FROM A DEAD DISK in raft-operations(7)"

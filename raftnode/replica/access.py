@@ -69,11 +69,11 @@ class Denial(NamedTuple):
 class Access(Component):
     """Checks the requests of callers that have a name. A refused request is answered and has no effect."""
 
-    def __init__(self, home: ReplicaContext, *, machine: SessionMachine, replies: Replies, audit: Audit) -> None:
-        super().__init__(home)
+    def __init__(self, context: ReplicaContext, *, machine: SessionMachine, replies: Replies, audit: Audit) -> None:
+        super().__init__(context)
         self._machine = machine
         self._keyed = machine.inner if isinstance(machine.inner, KeyedMachine) else None
-        self._caller = home.transport.caller
+        self._caller = context.transport.caller
         self._replies = replies
         self._audit = audit
 

@@ -34,7 +34,7 @@ class Transport(Protocol):
     def flush(self) -> None:
         """Send the answers now. The program of an embedded node still gets its own at the end of the turn."""
 
-    def has_room(self, client: Hashable) -> bool:
+    def is_writable(self, client: Hashable) -> bool:
         """Return whether `client` has read enough for another answer. If not, a turn follows as soon as it has."""
 
     def caller(self, client: Hashable) -> Caller | None:
@@ -53,7 +53,7 @@ class ReplicaContext(NamedTuple):
     node: RaftNode
     settings: NodeSettings
     clock: Callable[[], float]
-    directory: AddressBook
+    address_book: AddressBook
     events: EventLog
     timers: Timers
     transport: Transport
@@ -64,11 +64,11 @@ class ReplicaContext(NamedTuple):
 class Component:
     """One of the objects that a replica consists of."""
 
-    def __init__(self, home: ReplicaContext) -> None:
-        self._node = home.node
-        self._settings = home.settings
-        self._clock = home.clock
-        self._directory = home.directory
-        self._events = home.events
-        self._transport = home.transport
-        self._counters = home.counters
+    def __init__(self, context: ReplicaContext) -> None:
+        self._node = context.node
+        self._settings = context.settings
+        self._clock = context.clock
+        self._address_book = context.address_book
+        self._events = context.events
+        self._transport = context.transport
+        self._counters = context.counters

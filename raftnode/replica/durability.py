@@ -37,13 +37,13 @@ from raftnode.storage.wal import LogFullError, Wal
 from raftnode.wire.details import Durations
 from raftnode.wire.peer import PeerResponse
 
-RETRY_SECONDS: Final = 1.0
+DISK_FULL_RETRY_SECONDS: Final = 1.0
 """How long a node waits for room before it tries to write again."""
 
 SLOW_SYNC_SECONDS: Final = 1.0
 """An fsync of this length is recorded as an event: the node does nothing else, and a leader may be deposed."""
 
-STALL_SECONDS: Final = 5.0
+SLOW_SYNC_BLAME_SECONDS: Final = 5.0
 """For how long after a slow fsync it counts as the cause if the node loses the leadership."""
 
 WATERMARK_SECONDS: Final = 1.0
@@ -55,27 +55,27 @@ class Durability(Component):
 
     def __init__(
         self,
-        home: ReplicaContext,
+        context: ReplicaContext,
         *,
         storage: Wal,
-        pauses: StallDetector,
+        stall_detector: StallDetector,
         keep_level: Callable[[int], None] = lambda level: None,
     ) -> None:
         """`keep_level` is `DataDir.raise_level()`."""
-        super().__init__(home)
+        super().__init__(context)
         self._storage = storage
         self._keep_level = keep_level
-        self._level = self._kept_level = home.directory.identity.level
+        self._level = self._kept_level = context.address_book.identity.level
         """The feature level that this node promises to know, and the one that its identity.json has."""
-        self._pauses = pauses
+        self._stall_detector = stall_detector
         self._retry_at = 0.0
         self._slow_sync = (float("-inf"), 0.0)
         self.sync_times = Durations.none()
         """Each write and fsync of the log."""
-        self.recent_sync_times = RecentDurations(home.clock)
+        self.recent_sync_times = RecentDurations(context.clock)
         # The alarm only starts a turn, which writes again.
-        self._alarm = home.timers.alarm(lambda now: None)
-        self._watermark_alarm = home.timers.alarm(self._save_watermark)
+        self._timer = context.timers.timer(lambda now: None)
+        self._watermark_timer = context.timers.timer(self._save_watermark)
         self._watermark_due = False
         self.full = False
         """Whether the last write failed because the disk was full."""
@@ -115,11 +115,11 @@ class Durability(Component):
             self._save_level()
             self._storage.sync()
         except LogFullError as error:
-            self._retry_at = self._clock() + RETRY_SECONDS
-            self._alarm.set(self._retry_at)
+            self._retry_at = self._clock() + DISK_FULL_RETRY_SECONDS
+            self._timer.set(self._retry_at)
             if not self.full:
                 self.full = True
-                self._note_room(str(error))
+                self._note_disk_full(str(error))
                 self.on_full()
             return False
         self._note_duration(begun)
@@ -127,7 +127,7 @@ class Durability(Component):
             self.full = False
             # A short record may fit on a disk that is still full. `cannot_store` then checks it again.
             if self._storage.has_room():
-                self._note_room("")
+                self._note_disk_full("")
         self.note_progress()
         return True
 
@@ -140,7 +140,7 @@ class Durability(Component):
                 raise LogFullError(str(error)) from error
             self._kept_level = self._level
 
-    def _note_room(self, reason: str) -> None:
+    def _note_disk_full(self, reason: str) -> None:
         """Note why the disk takes no entries; empty: it takes them."""
         if reason and not self._reason:
             self._events.emit("storage.full", self._node.current_term, reason=reason)
@@ -153,7 +153,7 @@ class Durability(Component):
         seconds = now - begun
         if seconds >= SLOW_SYNC_SECONDS:
             # The disk may have finished long before this process ran again.
-            seconds -= self._pauses.note_since(begun)
+            seconds -= self._stall_detector.note_since(begun)
         self.sync_times.add(seconds)
         self.recent_sync_times.add(seconds)
         if seconds >= SLOW_SYNC_SECONDS:
@@ -165,7 +165,7 @@ class Durability(Component):
         if self.full:
             return RoleReason(RoleCause.FULL_DISK, self._reason)
         ended, seconds = self._slow_sync
-        if ended < since or self._clock() - ended >= STALL_SECONDS:
+        if ended < since or self._clock() - ended >= SLOW_SYNC_BLAME_SECONDS:
             return None
         return RoleReason(RoleCause.SLOW_DISK, f"an fsync took {seconds:.1f} s")
 
@@ -173,7 +173,7 @@ class Durability(Component):
         """Write the log's watermark within a second, because the log or the commit index has moved."""
         if not self._watermark_due:
             self._watermark_due = True
-            self._watermark_alarm.set(self._clock() + WATERMARK_SECONDS)
+            self._watermark_timer.set(self._clock() + WATERMARK_SECONDS)
 
     def _save_watermark(self, now: float) -> None:
         self._watermark_due = False
@@ -185,12 +185,12 @@ class Durability(Component):
     def cannot_store(self) -> str:
         """Why no entry can be stored now: the last write did not fit, or the disk reports that it is full.
 
-        Empty: no reason is known. The disk is checked once in RETRY_SECONDS.
+        Empty: no reason is known. The disk is checked once in DISK_FULL_RETRY_SECONDS.
         """
         now = self._clock()
-        if not self.full and now >= self._asked_at + RETRY_SECONDS:
+        if not self.full and now >= self._asked_at + DISK_FULL_RETRY_SECONDS:
             self._asked_at = now
-            self._note_room("" if self._storage.has_room() else "no space is left on its disk")
+            self._note_disk_full("" if self._storage.has_room() else "no space is left on its disk")
         return self._reason
 
     def cap_ack_to_stable(self, response: PeerResponse) -> PeerResponse:
@@ -217,12 +217,12 @@ class Durability(Component):
         return promised <= storage.stable_index and response.term >= storage.load_hard_state().current_term
 
 
-SPAN_S: Final = 10.0
+SYNC_TIMES_WINDOW_S: Final = 10.0
 """Durations are forgotten after this time, at the latest after twice this time."""
 
 
 class RecentDurations:
-    """Counts the durations of the last SPAN_S seconds, or up to twice as long."""
+    """Counts the durations of the last SYNC_TIMES_WINDOW_S seconds, or up to twice as long."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
@@ -244,7 +244,7 @@ class RecentDurations:
 
     def _forget(self) -> None:
         age = self._clock() - self._began
-        if age >= SPAN_S:
-            self._before = self._now if age < 2 * SPAN_S else Durations.none()
+        if age >= SYNC_TIMES_WINDOW_S:
+            self._before = self._now if age < 2 * SYNC_TIMES_WINDOW_S else Durations.none()
             self._now = Durations.none()
             self._began += age

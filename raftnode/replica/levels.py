@@ -47,14 +47,14 @@ class Levels(Component):
 
     def __init__(
         self,
-        home: ReplicaContext,
+        context: ReplicaContext,
         *,
         machine: SessionMachine,
         admission: Admission,
         durability: Durability,
         has_snapshot: Callable[[], bool],
     ) -> None:
-        super().__init__(home)
+        super().__init__(context)
         self._machine = machine
         self._admission = admission
         self._durability = durability
@@ -103,7 +103,7 @@ class Levels(Component):
 
     def obstacle(self, needed: LevelNeeded) -> tuple[Refusal, str] | None:
         """Return why the cluster cannot have a level now; None: it can."""
-        members, name_of = self._others(), self._directory.name_of
+        members, name_of = self._others(), self._address_book.name_of
         for member in members:
             if 0 < self._said.get(member, 0) < needed.level:
                 return Refusal.OLD_MEMBER, f"{name_of(member)} runs an older version {_LACKS[needed.level]}: upgrade it"
@@ -112,7 +112,7 @@ class Levels(Component):
             return None
         for member in members:
             if member not in self._said:
-                reason = f"{name_of(member)} has not been up since {self._directory.own_name} started"
+                reason = f"{name_of(member)} has not been up since {self._address_book.own_name} started"
                 return Refusal.UNKNOWN_MEMBER, f"{reason}: start it, or remove it"
         return None
 
@@ -186,7 +186,7 @@ class Levels(Component):
         self._admission.level = max(self._admission.level, level)
         older = [peer for peer, said in self._said.items() if said < level]
         if older:
-            others = self._directory.others()
+            others = self._address_book.others()
             self._transport.set_members({peer: address for peer, address in others.items() if peer not in older})
             self._transport.set_members(others)
         for peer in older:

@@ -36,19 +36,19 @@ class Peers(Component):
 
     def __init__(
         self,
-        home: ReplicaContext,
+        context: ReplicaContext,
         *,
         durability: Durability,
         snapshots: Snapshots,
-        reach: Connectivity,
+        connectivity: Connectivity,
         levels: Levels,
         refusals: Refusals,
         heard: MutableMapping[NodeId, float],
     ) -> None:
-        super().__init__(home)
+        super().__init__(context)
         self._durability = durability
         self._snapshots = snapshots
-        self._reach = reach
+        self._connectivity = connectivity
         self._levels = levels
         self._refusals = refusals
         self._heard = heard
@@ -78,7 +78,7 @@ class Peers(Component):
             case AppendEntriesRequest():
                 return self._take_entries(message)
             case AppendEntriesResponse():
-                self._reach.take_report(peer, message.cannot_dial)
+                self._connectivity.take_report(peer, message.cannot_dial)
                 self._node.handle_append_entries_response(peer, message)
                 return None
             case InstallSnapshotRequest():
@@ -114,18 +114,22 @@ class Peers(Component):
                 )
             if request.receiver_fault != self._fault:
                 self._note_fault(request)
-        return replace(response, cannot_dial=self._reach.cannot_dial) if self._reach.cannot_dial else response
+        return (
+            replace(response, cannot_dial=self._connectivity.cannot_dial)
+            if self._connectivity.cannot_dial
+            else response
+        )
 
     def _take_over(self, leader: NodeId, message: TimeoutNowRequest) -> None:
         """Campaign at the leader's request. Record it here too: the old leader may be unreachable later."""
         term = self._node.current_term
         self._node.handle_timeout_now(message)
         if self._node.current_term > term:
-            self._events.emit("transfer.requested", term, leader=self._directory.name_of(leader))
+            self._events.emit("transfer.requested", term, leader=self._address_book.name_of(leader))
 
     def _note_fault(self, message: AppendEntriesRequest) -> None:
         self._fault = message.receiver_fault
-        leader = self._directory.name_of(message.leader_id)
+        leader = self._address_book.name_of(message.leader_id)
         if self._fault:
             self._events.emit("node.impaired", message.term, leader=leader, reason=self._fault)
         else:

@@ -42,7 +42,7 @@ from raftnode.replica.snapshots.scrubbing import Scrubber
 from raftnode.replica.stalls import Heartbeats, StallDetector
 from raftnode.replica.timers import Timers
 from raftnode.replica.transitions import Transitions
-from raftnode.storage.address_overrides import Moves, save_moves_if_room
+from raftnode.storage.address_overrides import Overrides, try_save_overrides
 from raftnode.storage.data_dir import DataDir, NodeIdentity
 from raftnode.storage.snapshot_file import StoredSnapshot
 from raftnode.storage.snapshots import SnapshotStore
@@ -107,9 +107,9 @@ class Replica:
         clock: Callable[[], float],
         wall_clock: Callable[[], float],
         rng: random.Random,
-        moves: Moves = MappingProxyType({}),
+        overrides: Overrides = MappingProxyType({}),
     ) -> None:
-        """`moves` are new addresses of members, which an operator set while this node was stopped."""
+        """`overrides` are new addresses of members, which an operator set while this node was stopped."""
         self.settings = settings
         self.machine = machine
         self.snapshot_store = snapshot_store
@@ -130,69 +130,75 @@ class Replica:
         self.admission = Admission(identity, data_dir.known_instances(), data_dir.remember_instance)
         self.node = RaftNode(core_config(identity, settings), storage, clock=clock, rng=rng)
         self._timers = Timers()
-        self.directory = AddressBook(identity, self.node, moves, partial(save_moves_if_room, data_dir))
-        home = ReplicaContext(
-            self.node, settings, clock, self.directory, events, self._timers, transport, self.counters
+        self.address_book = AddressBook(identity, self.node, overrides, partial(try_save_overrides, data_dir))
+        context = ReplicaContext(
+            self.node, settings, clock, self.address_book, events, self._timers, transport, self.counters
         )
-        self._pauses = StallDetector(home, stood_still=process.paused_seconds)
-        self._heartbeats = Heartbeats(home)
+        self._stall_detector = StallDetector(context, paused_seconds=process.paused_seconds)
+        self._heartbeats = Heartbeats(context)
         self.send_due_heartbeats = self._heartbeats.repeat
         """Sends heartbeats if they are due. Call it during any other work that delays the next turn."""
-        self._build_storage_parts(home, data_dir)
-        self._build_peer_parts(home)
-        self._build_client_parts(home, process, started_wall=wall_clock())
-        self._build_role_parts(home)
+        self._build_storage(context, data_dir)
+        self._build_peer_handling(context)
+        self._build_request_handling(context, process, started_wall=wall_clock())
+        self._build_role_handling(context)
 
-    def _build_storage_parts(self, home: ReplicaContext, data_dir: DataDir) -> None:
+    def _build_storage(self, context: ReplicaContext, data_dir: DataDir) -> None:
         """Build the parts that write the log and the snapshots, and that find and repair damage."""
         wal, store, machine = self._storage, self.snapshot_store, self.machine
-        self.durability = Durability(home, storage=wal, pauses=self._pauses, keep_level=data_dir.raise_level)
+        self.durability = Durability(
+            context, storage=wal, stall_detector=self._stall_detector, keep_level=data_dir.raise_level
+        )
         self.levels = Levels(
-            home, machine=machine, admission=self.admission, durability=self.durability, has_snapshot=self._has_snapshot
+            context,
+            machine=machine,
+            admission=self.admission,
+            durability=self.durability,
+            has_snapshot=self._has_snapshot,
         )
-        self._removals = Removals(home)
-        self.members = AppliedMembers(self.directory.identity, self.events, self._removals.committed)
-        self.snapshots = Snapshots(home, machine=machine, members=self.members, store=store, wal=wal, listener=self)
-        self._scrubber = Scrubber(home, wal=wal, store=store, snapshots=self.snapshots)
-        self.healer = Healer(home, wal=wal, store=store, snapshots=self.snapshots, scrubber=self._scrubber)
+        self._removals = Removals(context)
+        self.members = AppliedMembers(self.address_book.identity, self.events, self._removals.committed)
+        self.snapshots = Snapshots(context, machine=machine, members=self.members, store=store, wal=wal, listener=self)
+        self._scrubber = Scrubber(context, wal=wal, store=store, snapshots=self.snapshots)
+        self.healer = Healer(context, wal=wal, store=store, snapshots=self.snapshots, scrubber=self._scrubber)
 
-    def _build_peer_parts(self, home: ReplicaContext) -> None:
+    def _build_peer_handling(self, context: ReplicaContext) -> None:
         """Build the parts that handle the messages of other members, and that track their health."""
-        self._reach = reach = Connectivity(home)
+        self._connectivity = connectivity = Connectivity(context)
         self._failure_detector = failure_detector = FailureDetector(
-            home, durability=self.durability, sent_to=self.snapshots.sent_to, connected=reach.connected
+            context, durability=self.durability, sent_to=self.snapshots.sent_to, connected=connectivity.connected
         )
-        self._transfers = Transfers(home)
-        self.transferees = TransfereePicker(home, failure_detector=failure_detector, reach=reach)
-        self._refusals = Refusals(home)
-        self._write_watch = WriteWatch(home, failure_detector=failure_detector, pauses=self._pauses)
-        self._failover_timer = FailoverTimer(home, heard=self._heard, on_ready=self._write_watch.leader_ready)
+        self._transfers = Transfers(context)
+        self.transferees = TransfereePicker(context, failure_detector=failure_detector, connectivity=connectivity)
+        self._refusals = Refusals(context)
+        self._write_watch = WriteWatch(context, failure_detector=failure_detector, stall_detector=self._stall_detector)
+        self._failover_timer = FailoverTimer(context, heard=self._heard, on_ready=self._write_watch.leader_ready)
         self._peers = Peers(
-            home,
+            context,
             durability=self.durability,
             snapshots=self.snapshots,
-            reach=reach,
+            connectivity=connectivity,
             levels=self.levels,
             refusals=self._refusals,
             heard=self._heard,
         )
 
-    def _build_client_parts(self, home: ReplicaContext, process: Process, started_wall: float) -> None:
+    def _build_request_handling(self, context: ReplicaContext, process: Process, started_wall: float) -> None:
         """Build the parts that answer clients."""
         self.status = StatusReport(
-            home,
+            context,
             machine=self.machine,
             process=process,
             durability=self.durability,
             snapshots=self.snapshots,
             healer=self.healer,
-            reach=self._reach,
+            connectivity=self._connectivity,
             heard=self._heard,
             instances=self.admission.known,
             started_wall=started_wall,
         )
         self.requests = Router(
-            home,
+            context,
             machine=self.machine,
             process=process,
             durability=self.durability,
@@ -206,38 +212,40 @@ class Replica:
             transfers=self._transfers,
         )
 
-    def _build_role_parts(self, home: ReplicaContext) -> None:
+    def _build_role_handling(self, context: ReplicaContext) -> None:
         """Build the parts that react to a new role or leader, and that give up the leadership."""
-        durability, failure_detector, reach = self.durability, self._failure_detector, self._reach
+        durability, failure_detector, connectivity = self.durability, self._failure_detector, self._connectivity
         requests, transferees, transfers = self.requests, self.transferees, self._transfers
-        handover = AutoTransfer(
-            home,
+        auto_transfer = AutoTransfer(
+            context,
             durability=durability,
-            reach=reach,
+            connectivity=connectivity,
             failure_detector=failure_detector,
             transferees=transferees,
             transfers=transfers,
         )
-        durability.on_full = handover.disk_full
+        durability.on_full = auto_transfer.disk_full
         transfers.before_begin = requests.expiry.flush_clock
-        self._quorum_watch = QuorumWatch(home, failure_detector=failure_detector, pauses=self._pauses)
+        self._quorum_watch = QuorumWatch(
+            context, failure_detector=failure_detector, stall_detector=self._stall_detector
+        )
         self._transitions = Transitions(
-            home,
+            context,
             requests=requests,
             snapshots=self.snapshots,
             failure_detector=failure_detector,
-            reach=reach,
-            handover=handover,
-            relocation=AddressUpdater(home),
+            connectivity=connectivity,
+            auto_transfer=auto_transfer,
+            address_updater=AddressUpdater(context),
             transfers=transfers,
             durability=durability,
             quorum_watch=self._quorum_watch,
             failover_timer=self._failover_timer,
             write_watch=self._write_watch,
-            pauses=self._pauses,
+            stall_detector=self._stall_detector,
         )
         self._shutdown = Shutdown(
-            home,
+            context,
             requests=requests,
             snapshots=self.snapshots,
             healer=self.healer,
@@ -293,7 +301,7 @@ class Replica:
 
     def summary(self) -> str:
         """Return a few words about this node: its role, its term and its last applied entry."""
-        node, leader = self.node, self.directory.name_of(self.node.leader_id)
+        node, leader = self.node, self.address_book.name_of(self.node.leader_id)
         does = node.role.value if node.role is NodeRole.LEADER or leader is None else f"{node.role.value} of {leader}"
         return f"{does}, term {node.current_term}, entry {node.last_applied}"
 
@@ -341,14 +349,14 @@ class Replica:
         """Return why the node at `peer`'s address is not `peer`; None: it is."""
         refusal = self.admission.check_welcome(peer, welcome)
         self._failure_detector.note_admission(peer, refusal)
-        self._refusals.note_admission(peer, refusal, self.directory.address_of(peer))
+        self._refusals.note_admission(peer, refusal, self.address_book.address_of(peer))
         if refusal is None:
             self.levels.welcomed(peer, welcome)
         return refusal
 
     def name_of(self, peer: NodeId) -> str:
         """Return the name that the certificate of the node at `peer`'s address must have."""
-        return self.directory.name_of(peer) or ""
+        return self.address_book.name_of(peer) or ""
 
     # Input.
 
@@ -367,8 +375,8 @@ class Replica:
 
     def peer_connected(self, peer: NodeId) -> None:
         """Note that the connection dialed to `peer` is open."""
-        self._reach.opened(peer)
-        self.events.emit("peer.connected", self.node.current_term, peer=self.directory.name_of(peer))
+        self._connectivity.opened(peer)
+        self.events.emit("peer.connected", self.node.current_term, peer=self.address_book.name_of(peer))
 
     def peer_receiving(self, peer: NodeId) -> PeerRequest | None:
         """Note that this node's requests are reaching `peer` slowly. If it leads, return a heartbeat for `peer`.
@@ -384,14 +392,14 @@ class Replica:
 
         If a living leader only renews its connection, an early election would interrupt writes for nothing.
         """
-        self._reach.closed(peer)
-        self.events.emit("peer.disconnected", self.node.current_term, peer=self.directory.name_of(peer))
+        self._connectivity.closed(peer)
+        self.events.emit("peer.disconnected", self.node.current_term, peer=self.address_book.name_of(peer))
         if self.node.leader_id == peer and not is_alive:
             self.node.on_leader_unreachable()
 
     def peer_unreachable(self, peer: NodeId, reason: str, code: str = "") -> None:
         """Note that an attempt to connect to `peer` failed; `code` is the code of a refusal."""
-        self._reach.failed(peer, reason, code)
+        self._connectivity.failed(peer, reason, code)
 
     def dial_refused(self, refusal: Rejected) -> None:
         """Note why a member did not accept this node."""
@@ -405,7 +413,7 @@ class Replica:
 
     def turn(self) -> float:
         """Do one batch of work. Return the seconds until the next turn at the latest; 0: there is more to do."""
-        timeouts_enabled = self._pauses.turn_begins()
+        timeouts_enabled = self._stall_detector.turn_begins()
         self._heartbeats.repeat()
         messages, self._peer_inbox = self._peer_inbox, []
         if messages:
@@ -415,25 +423,27 @@ class Replica:
             self.snapshots.busy = True
         if rest := self.requests.handle(inbox):
             self._client_inbox[:0] = rest
-        if timeouts_enabled and self._pauses.turn_at >= self._tick_at:
-            self.node.tick(as_of=self._pauses.turn_at)
+        if timeouts_enabled and self._stall_detector.turn_at >= self._tick_at:
+            self.node.tick(as_of=self._stall_detector.turn_at)
         more = self._drain_ready()
         self._transitions.notice()
         self.requests.end_turn()
         now = self.clock()
         self._timers.expire(now)
-        if timeouts_enabled and not self._pauses.turn_is_long:
+        if timeouts_enabled and not self._stall_detector.turn_is_long:
             self._failure_detector.watch(now)
         if self.snapshots.has_work:
             more = self.snapshots.advance_taking() or more
         self._tick_at = self.node.next_deadline()
         if more or self.requests.has_work or self._peer_inbox or self._client_inbox:
-            return self._pauses.turn_ends(0.0)
+            return self._stall_detector.turn_ends(0.0)
         core_due = self._tick_at
         if not timeouts_enabled:
-            core_due = min(self._pauses.judges_at, self._heartbeats.due, self.node.next_send_deadline())
+            core_due = min(
+                self._stall_detector.timeouts_enabled_at, self._heartbeats.due, self.node.next_send_deadline()
+            )
         due = min(core_due, self._timers.next_deadline())
-        return self._pauses.turn_ends(max(0.0, due - self.clock()))
+        return self._stall_detector.turn_ends(max(0.0, due - self.clock()))
 
     def _drain_ready(self) -> bool:
         """Act on what the core wants. Return whether it wants more."""
@@ -443,7 +453,7 @@ class Replica:
                 return False
             if not self._handle_ready(ready):
                 return False
-            if len(ready.committed_entries) > APPLIED_AT_ONCE and self._pauses.turn_seconds > APPLYING_SECONDS:
+            if len(ready.committed_entries) > APPLIED_AT_ONCE and self._stall_detector.turn_seconds > APPLYING_SECONDS:
                 # While a node applies a long log, it still has to answer a Hello in time.
                 break
         return True
@@ -520,12 +530,12 @@ class Replica:
             if awaited >= entries[0].index:
                 count = min(count, awaited - entries[0].index + 1)
             count = min(count, APPLIED_AT_ONCE)
-            part, entries = entries[:count], entries[count:]
-            self._apply_part(part)
-            snapshots.bytes_since += data_bytes(part)
-            if every and part[-1].index % every == 0:
-                snapshots.take_at(part[-1].index)
-            if part[-1].index == awaited:
+            batch, entries = entries[:count], entries[count:]
+            self._apply_batch(batch)
+            snapshots.bytes_since += data_bytes(batch)
+            if every and batch[-1].index % every == 0:
+                snapshots.take_at(batch[-1].index)
+            if batch[-1].index == awaited:
                 self.requests.digests.read_keys()
             self._heartbeats.repeat()
         snapshots.has_work = True
@@ -533,7 +543,7 @@ class Replica:
         self._failover_timer.entry_applied()
         self.durability.note_progress()
 
-    def _apply_part(self, entries: list[LogEntry]) -> None:
+    def _apply_batch(self, entries: list[LogEntry]) -> None:
         """Apply committed entries in order, and answer the requests that wait for them."""
         members, writes = self.requests.members, self.requests.writes
         # No request is handled while entries are applied, so these values hold for all of them.

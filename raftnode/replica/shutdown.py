@@ -10,7 +10,7 @@ from raftnode.replica.snapshots.healing import Healer
 from raftnode.replica.snapshots.scheduler import Snapshots
 from raftnode.replica.timers import NEVER
 
-HEALING_SECONDS: Final = 20.0
+HEALING_TIMEOUT: Final = 20.0
 """How long a stop waits for damaged files to be healed. The systemd unit allows 30 s."""
 
 
@@ -19,7 +19,7 @@ class Shutdown(Component):
 
     def __init__(
         self,
-        home: ReplicaContext,
+        context: ReplicaContext,
         *,
         requests: Router,
         snapshots: Snapshots,
@@ -27,16 +27,16 @@ class Shutdown(Component):
         transferees: TransfereePicker,
         transfers: Transfers,
     ) -> None:
-        super().__init__(home)
+        super().__init__(context)
         self._requests = requests
         self._snapshots = snapshots
         self._healer = healer
         self._heals_until = float("-inf")
         self._transferees = transferees
         self._transfers = transfers
-        self._patience = home.settings.election_timeout_max
-        self._alarm = home.timers.alarm(self._give_up)
-        self._watch = home.timers.alarm(self._look)
+        self._patience = context.settings.election_timeout_max
+        self._timer = context.timers.timer(self._give_up)
+        self._watch = context.timers.timer(self._look)
         self._begun_at = 0.0
         self._deadline: float | None = None
         self._is_recorded = False
@@ -47,12 +47,12 @@ class Shutdown(Component):
             return
         self._begun_at = self._clock()
         self._deadline = self._begun_at + self._patience
-        self._alarm.set(self._deadline)
+        self._timer.set(self._deadline)
         self._watch.set(self._begun_at + self._settings.heartbeat_interval)
         self._requests.close()
         self._requests.expiry.flush_clock()
         if self._healer.damaged_files:
-            self._heals_until = self._begun_at + HEALING_SECONDS
+            self._heals_until = self._begun_at + HEALING_TIMEOUT
         else:
             self._snapshots.close()
         self._hand_over()

@@ -13,7 +13,7 @@ from raftnode.replica.component import Component, ReplicaContext
 PAUSE_SECONDS: Final = 1.0
 """A turn that is this late is recorded as an event: the node did nothing, and a leader may be deposed."""
 
-BLAMED_SECONDS: Final = 5.0
+PAUSE_BLAME_SECONDS: Final = 5.0
 """For how long after a pause it counts as the cause if the node loses the leadership."""
 
 DELAYS_EXCUSED: Final = 3
@@ -21,18 +21,18 @@ DELAYS_EXCUSED: Final = 3
 
 
 class StallDetector(Component):
-    """Compares the start of each turn with the time when it was due, and checks long turns with `stood_still`."""
+    """Compares the start of each turn with the time when it was due, and checks long turns with `paused_seconds`."""
 
-    def __init__(self, home: ReplicaContext, *, stood_still: Callable[[float], float]) -> None:
-        """`stood_still` returns for how many seconds this process did not run since a time of `clock`."""
-        super().__init__(home)
-        self._stood_still = stood_still
-        self._patience = home.settings.election_timeout_min / 2
+    def __init__(self, context: ReplicaContext, *, paused_seconds: Callable[[float], float]) -> None:
+        """`paused_seconds` returns for how many seconds this process did not run since a time of `clock`."""
+        super().__init__(context)
+        self._paused_seconds = paused_seconds
+        self._patience = context.settings.election_timeout_min / 2
         """After a delay of this many seconds, the other nodes get the same time to be heard again."""
-        self.judges_at = float("-inf")
+        self.timeouts_enabled_at = float("-inf")
         """The time from which the silence of other nodes counts."""
         self._due = float("inf")
-        self._begun = home.clock()
+        self._begun = context.clock()
         """When this turn began, or its latest pause ended."""
         self.turn_at = self._begun
         """When this turn began. Messages that have arrived since then are unread."""
@@ -63,9 +63,9 @@ class StallDetector(Component):
             is_first = self._ran_until - self._delayed_at >= self._patience
             self._delays = 1 if is_first else self._delays + 1
             if self._delays <= DELAYS_EXCUSED:
-                self.judges_at = self.turn_at + self._patience
+                self.timeouts_enabled_at = self.turn_at + self._patience
             self._delayed_at = self.turn_at
-        return self.turn_at >= self.judges_at
+        return self.turn_at >= self.timeouts_enabled_at
 
     @property
     def turn_seconds(self) -> float:
@@ -79,7 +79,7 @@ class StallDetector(Component):
 
     def note_since(self, moment: float) -> float:
         """Return for how many seconds this process did not run after `moment` of this turn. Record a long pause."""
-        seconds = self._stood_still(max(moment, self._begun))
+        seconds = self._paused_seconds(max(moment, self._begun))
         if seconds >= PAUSE_SECONDS:
             self._record(seconds)
         return seconds
@@ -108,7 +108,7 @@ class StallDetector(Component):
     def stalled(self, since: float) -> RoleReason | None:
         """Return the pause that has just held up this node; None if there was none after `since`."""
         ended, seconds = self._latest
-        if ended < since or self._clock() - ended >= BLAMED_SECONDS:
+        if ended < since or self._clock() - ended >= PAUSE_BLAME_SECONDS:
             return None
         return RoleReason(RoleCause.PAUSED, f"this process did not run for {seconds:.1f} s")
 
@@ -121,9 +121,9 @@ class Heartbeats(Component):
     promises nothing new.
     """
 
-    def __init__(self, home: ReplicaContext) -> None:
-        super().__init__(home)
-        self._interval = home.settings.heartbeat_interval
+    def __init__(self, context: ReplicaContext) -> None:
+        super().__init__(context)
+        self._interval = context.settings.heartbeat_interval
         self._latest: dict[NodeId, AppendEntriesRequest] = {}
         self.due = float("inf")
         """When the followers need another heartbeat."""

@@ -17,11 +17,11 @@ LENGTH_MIN: Final = 64
 class Timer:
     """Calls `callback(now)` at its deadline, or earlier: `callback` must accept that nothing is due yet."""
 
-    __slots__ = ("_at", "_ring", "_timers")
+    __slots__ = ("_at", "_callback", "_timers")
 
     def __init__(self, timers: "Timers", callback: Callable[[float], None]) -> None:
         self._timers = timers
-        self._ring = callback
+        self._callback = callback
         self._at = NEVER
 
     def set(self, deadline: float) -> None:
@@ -37,12 +37,12 @@ class Timer:
     def cancel(self) -> None:
         """Never ring again, and release the objects that `callback` refers to."""
         self._at = NEVER
-        self._ring = _cancelled
+        self._callback = _cancelled
 
-    def callback(self, now: float) -> None:
+    def fire(self, now: float) -> None:
         """Switch the alarm off, and call its function."""
         self._at = NEVER
-        self._ring(now)
+        self._callback(now)
 
 
 def _cancelled(now: float) -> None:
@@ -61,15 +61,15 @@ class Timers:
         """Return the length of the heap, which may include replaced deadlines."""
         return len(self._heap)
 
-    def alarm(self, callback: Callable[[float], None]) -> Timer:
+    def timer(self, callback: Callable[[float], None]) -> Timer:
         """Return a new alarm, which is off."""
         return Timer(self, callback)
 
-    def push(self, deadline: float, alarm: Timer) -> None:
+    def push(self, deadline: float, timer: Timer) -> None:
         """Add a deadline. Alarms call this."""
         self._count += 1
         heap = self._heap
-        heapq.heappush(heap, (deadline, self._count, alarm))
+        heapq.heappush(heap, (deadline, self._count, timer))
         if len(heap) > self._length_max:
             heap[:] = [entry for entry in heap if entry[2].is_set_to(entry[0])]
             heapq.heapify(heap)
@@ -89,8 +89,8 @@ class Timers:
             return
         due: list[tuple[float, Timer]] = []
         while heap and heap[0][0] <= now:
-            deadline, _, alarm = heapq.heappop(heap)
-            due.append((deadline, alarm))
-        for deadline, alarm in due:
-            if alarm.is_set_to(deadline):
-                alarm.callback(now)
+            deadline, _, timer = heapq.heappop(heap)
+            due.append((deadline, timer))
+        for deadline, timer in due:
+            if timer.is_set_to(deadline):
+                timer.fire(now)

@@ -26,36 +26,36 @@ class Transitions(Component):
 
     def __init__(
         self,
-        home: ReplicaContext,
+        context: ReplicaContext,
         *,
         requests: Router,
         snapshots: Snapshots,
         failure_detector: FailureDetector,
-        reach: Connectivity,
-        handover: AutoTransfer,
-        relocation: AddressUpdater,
+        connectivity: Connectivity,
+        auto_transfer: AutoTransfer,
+        address_updater: AddressUpdater,
         transfers: Transfers,
         durability: Durability,
         quorum_watch: QuorumWatch,
         failover_timer: FailoverTimer,
         write_watch: WriteWatch,
-        pauses: StallDetector,
+        stall_detector: StallDetector,
     ) -> None:
         """`settings.priority` is this node's priority in elections while it is not drained."""
-        super().__init__(home)
-        self._priority = home.settings.priority
+        super().__init__(context)
+        self._priority = context.settings.priority
         self._requests = requests
         self._snapshots = snapshots
         self._failure_detector = failure_detector
-        self._reach = reach
-        self._handover = handover
-        self._relocation = relocation
+        self._connectivity = connectivity
+        self._auto_transfer = auto_transfer
+        self._address_updater = address_updater
         self._transfers = transfers
         self._durability = durability
         self._quorum_watch = quorum_watch
         self._failover_timer = failover_timer
         self._write_watch = write_watch
-        self._pauses = pauses
+        self._stall_detector = stall_detector
         self._seen: tuple[NodeRole, int, NodeId | None] = (NodeRole.FOLLOWER, 0, None)
         self._configuration: Configuration | None = None
         self._elected_at = 0.0
@@ -75,7 +75,7 @@ class Transitions(Component):
         if role is not old_role:
             self._role_changed(old_role, role)
         if leader != old_leader:
-            name_of = self._directory.name_of
+            name_of = self._address_book.name_of
             data: dict[str, EventValue] = {"from": name_of(old_leader), "to": name_of(leader)}
             if (silent := self._failover_timer.silence_of(old_leader)) is not None:
                 data["silent_seconds"] = round(silent, 3)
@@ -94,7 +94,9 @@ class Transitions(Component):
         if was is NodeRole.LEADER:
             if by_transfer:
                 data["by"] = self._transfers.latest_by
-            elif stalled := self._durability.stalled(self._elected_at) or self._pauses.stalled(self._elected_at):
+            elif stalled := self._durability.stalled(self._elected_at) or self._stall_detector.stalled(
+                self._elected_at
+            ):
                 data |= {"reason": f"{stalled}; then {reason}", "code": stalled.cause.value}
             transfer_at = self._transfers.latest_at if by_transfer else None
             if (seconds := self._write_watch.leadership_lost(transfer_at)) is not None:
@@ -103,23 +105,23 @@ class Transitions(Component):
         if was is NodeRole.LEADER:
             self._requests.leadership_lost()
             self._snapshots.stop_sending()
-            self._reach.forget_reports()
+            self._connectivity.forget_reports()
         if was is NodeRole.FOLLOWER and now in _CAMPAIGNS:
             self._counters["elections_transfer" if by_transfer else "elections_no_leader"] += 1
         if now is NodeRole.LEADER:
             self._counters["elections_won"] += 1
-            self._elected_at = self._pauses.turn_at
-            self._handover.leadership_won()
-            self._relocation.leadership_won()
+            self._elected_at = self._stall_detector.turn_at
+            self._auto_transfer.leadership_won()
+            self._address_updater.leadership_won()
 
     def members_changed(self) -> None:
         """Connect to the core's present members, and to no other node. If drained, lead only if no other voter can."""
         self._configuration = self._node.configuration
-        others = self._directory.others()
+        others = self._address_book.others()
         self._transport.set_members(others)
-        self._reach.members_changed(others)
+        self._connectivity.members_changed(others)
         self._snapshots.members_changed()
         drained = member_context(self._configuration, self._node.node_id).drained
-        if not self._directory.shut_out:
+        if not self._address_book.shut_out:
             self._node.set_priority(DRAINED_PRIORITY if drained else self._priority)
-        self._handover.members_changed()
+        self._auto_transfer.members_changed()

@@ -36,17 +36,17 @@ class AddressOverride(msgspec.Struct, frozen=True):
         return self if known in (self.old, "") else None
 
 
-Moves = Mapping[int, AddressOverride]
+Overrides = Mapping[int, AddressOverride]
 """The moves of members, by their ids."""
 
 
-def current_address(moves: Moves, node: int, known: str) -> str:
+def current_address(overrides: Overrides, node: int, known: str) -> str:
     """Return a member's new address if it moved away from `known`, the one in the configuration; else `known`."""
-    move = moves.get(node)
-    return move.new if move is not None and move.old == known else known
+    override = overrides.get(node)
+    return override.new if override is not None and override.old == known else known
 
 
-def read_moves(data_dir: str) -> dict[int, AddressOverride]:
+def read_overrides(data_dir: str) -> dict[int, AddressOverride]:
     """Return the moves that a data directory has. Raises DataDirError."""
     fs, path = RealFilesystem(), posixpath.join(data_dir, FILE_NAME)
     if not fs.exists(path):
@@ -59,13 +59,13 @@ def read_moves(data_dir: str) -> dict[int, AddressOverride]:
         raise DataDirError(data_dir, f"{FILE_NAME} cannot be read: {error}", advice) from error
 
 
-def save_moves(data_dir: DataDir, moves: Moves) -> None:
+def save_overrides(data_dir: DataDir, overrides: Overrides) -> None:
     """Replace the moves of a locked data directory. Raises StorageError."""
     path = posixpath.join(data_dir.path, FILE_NAME)
-    write_atomically(RealFilesystem(), path, msgspec.json.format(msgspec.json.encode(dict(moves))) + b"\n")
+    write_atomically(RealFilesystem(), path, msgspec.json.format(msgspec.json.encode(dict(overrides))) + b"\n")
 
 
-def save_moves_if_room(data_dir: DataDir, moves: Moves) -> None:
-    """Like `save_moves()`, but a full disk is no error, because the next change or the next start tries again."""
+def try_save_overrides(data_dir: DataDir, overrides: Overrides) -> None:
+    """Like `save_overrides()`, but a full disk is no error, because the next change or the next start tries again."""
     with suppress(NoSpaceError):
-        save_moves(data_dir, moves)
+        save_overrides(data_dir, overrides)

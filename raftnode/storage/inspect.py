@@ -32,8 +32,8 @@ from raftnode.storage.wal import Cut, Wal, WalDamaged
 
 __all__ = ["Damage", "DataDirError", "DataDirReader", "SnapshotDamaged", "StorageError", "Verification", "WalDamaged"]
 
-LOOKS: Final = 3
-PAUSE_S: Final = 0.05
+READS_MAX: Final = 3
+REREAD_DELAY_S: Final = 0.05
 NEW_MEMBER: Final = (
     "do not repair it by hand: remove the node from the cluster and bring it back as a new member with an empty "
     "data directory"
@@ -109,13 +109,13 @@ class DataDirReader:
         check_place(self.path, self._fs)
         self.identity = self._document(data_files.IDENTITY, read_identity)
         found = self.damage
-        for look in range(LOOKS):
+        for look in range(READS_MAX):
             self.damage = [*found]
             # Read the log first: a snapshot is durable before the log is cut, and an old one is removed after that.
             self.wal = self._examine_wal()
             self.snapshots = self._snapshot_heads()
             # Between the two, a running node may have taken a snapshot of entries that were not in the log yet.
-            if self._fit_together() or look == LOOKS - 1:
+            if self._fit_together() or look == READS_MAX - 1:
                 break
             self.wal.close()
 
@@ -187,13 +187,13 @@ class DataDirReader:
     def _examine_wal(self) -> Wal:
         path = posixpath.join(self.path, data_files.WAL)
         before = ""
-        for _ in range(LOOKS):
+        for _ in range(READS_MAX):
             wal, stopped = Wal.examine(path, self._fs)
             if stopped is None or str(stopped) == before:
                 break
             before = str(stopped)
             wal.close()
-            time.sleep(PAUSE_S)
+            time.sleep(REREAD_DELAY_S)
         else:
             wal, stopped = Wal.examine(path, self._fs)
         if stopped is not None:
@@ -312,9 +312,9 @@ class DataDirReader:
 
 def _settled(read: Callable[[], _T], failure: type[Exception]) -> _T:
     """Return what `read` returns; if it fails, try again a little later."""
-    for _ in range(LOOKS - 1):
+    for _ in range(READS_MAX - 1):
         try:
             return read()
         except failure:
-            time.sleep(PAUSE_S)
+            time.sleep(REREAD_DELAY_S)
     return read()

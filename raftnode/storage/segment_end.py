@@ -15,10 +15,10 @@ from typing import Final
 from raftnode.storage.filesystem import File, NoSpaceError
 from raftnode.storage.segment import HEAD_BYTES
 
-ROOM_BYTES: Final = 256 * 1024
+PREALLOCATE_BYTES: Final = 256 * 1024
 """How much is written ahead of the batches. `segment.py` reads further than this, to find the log's end."""
 
-ROOM_PER_WRITE: Final = 8
+WRITES_PER_PREALLOCATION: Final = 8
 """A write gets room after it only if this many writes of its size fit there."""
 
 
@@ -29,10 +29,10 @@ class LogFullError(NoSpaceError):
 class SegmentEnd:
     """The end of the segment that is written to. `offset` is where the next write begins."""
 
-    def __init__(self, segment_bytes: int, room_bytes: int) -> None:
+    def __init__(self, segment_bytes: int, preallocate_bytes: int) -> None:
         """No room reaches beyond `segment_bytes`, so that a full segment ends with its last batch."""
         self._segment_bytes = segment_bytes
-        self._room_bytes = room_bytes
+        self._preallocate_bytes = preallocate_bytes
         self.offset = self._size = HEAD_BYTES
 
     def begin(self, offset: int) -> None:
@@ -56,24 +56,24 @@ class SegmentEnd:
             raise LogFullError(str(error)) from error
         if end > self._size:
             self._size = end
-            self._add_room(file, len(data))
+            self._preallocate(file, len(data))
         file.sync()
         self.offset = end
 
-    def _add_room(self, file: File, written_bytes: int) -> None:
+    def _preallocate(self, file: File, written_bytes: int) -> None:
         end = self._size
-        room = min(self._room_bytes, self._segment_bytes - end)
-        if room <= 0 or written_bytes * ROOM_PER_WRITE > self._room_bytes:
+        size = min(self._preallocate_bytes, self._segment_bytes - end)
+        if size <= 0 or written_bytes * WRITES_PER_PREALLOCATION > self._preallocate_bytes:
             return
         try:
-            file.pwrite(bytes(room), end)
+            file.pwrite(bytes(size), end)
         except NoSpaceError:
             # Do not preallocate when the disk is nearly full.
             file.truncate(end)
         else:
-            self._size = end + room
+            self._size = end + size
 
-    def remove_room(self, file: File) -> None:
+    def trim(self, file: File) -> None:
         """Cut the file after the last batch. This need not be durable."""
         if self._size > self.offset:
             file.truncate(self.offset)

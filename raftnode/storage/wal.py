@@ -39,7 +39,7 @@ from raftnode.storage.segment import (
     scrub_segment,
     split_batches,
 )
-from raftnode.storage.segment_end import ROOM_BYTES, LogFullError, SegmentEnd
+from raftnode.storage.segment_end import PREALLOCATE_BYTES, LogFullError, SegmentEnd
 from raftnode.storage.wal_open import Cut, LogOpening, Recovery, Segment, segment_path
 from raftnode.storage.watermark import Watermark, WatermarkFile
 
@@ -103,7 +103,7 @@ class Wal(LogStorage):
         path: StrPath,
         fs: Filesystem | None = None,
         segment_bytes: int = SEGMENT_BYTES,
-        room_bytes: int = ROOM_BYTES,
+        room_bytes: int = PREALLOCATE_BYTES,
         *,
         read_only: bool = False,
     ) -> "Wal":
@@ -130,7 +130,7 @@ class Wal(LogStorage):
 
         Use it to inspect a log that may be damaged, or that another process writes to.
         """
-        wal = cls(fspath(path), fs or RealFilesystem(), SEGMENT_BYTES, ROOM_BYTES, read_only=True)
+        wal = cls(fspath(path), fs or RealFilesystem(), SEGMENT_BYTES, PREALLOCATE_BYTES, read_only=True)
         stopped: StorageError | None = None
         try:
             wal._open()
@@ -339,7 +339,7 @@ class Wal(LogStorage):
         try:
             if self.is_damaged(newest.file.path):
                 # Only the newest segment may end in zeros.
-                self._end.remove_room(newest.file)
+                self._end.trim(newest.file)
                 newest.file.sync()
                 self._begin_segment(sequence + 1)
             self._remove_unneeded()
@@ -553,7 +553,7 @@ class Wal(LogStorage):
         if self._failure is None and self.recovery.segments and not self._read_only:
             # Synced data is safe even if this fails.
             with suppress(StorageError):
-                self._end.remove_room(self._newest()[1].file)
+                self._end.trim(self._newest()[1].file)
                 self.save_watermark()
         self.abandon()
 

@@ -51,7 +51,7 @@ class NoPeers:
     def flush(self) -> None:
         """Answers are not buffered here."""
 
-    def has_room(self, client: Hashable) -> bool:
+    def is_writable(self, client: Hashable) -> bool:
         return True
 
     def caller(self, client: Hashable) -> None:

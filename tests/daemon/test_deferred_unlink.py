@@ -8,7 +8,7 @@ from queue import SimpleQueue
 import pytest
 
 from raftnode.core.errors import StorageError
-from raftnode.daemon.deferred_unlink import ROOM_BYTES_MIN, DeferredUnlinkFilesystem
+from raftnode.daemon.deferred_unlink import FREE_BYTES_MIN, DeferredUnlinkFilesystem
 from raftnode.storage.filesystem import PART_SUFFIX, RealFile
 
 Closed = SimpleQueue[tuple[threading.Thread, int]]
@@ -31,7 +31,7 @@ def closed(monkeypatch: pytest.MonkeyPatch) -> Closed:
 
 @pytest.fixture(autouse=True)
 def much_room(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(DeferredUnlinkFilesystem, "free_bytes", lambda *_: ROOM_BYTES_MIN)
+    monkeypatch.setattr(DeferredUnlinkFilesystem, "free_bytes", lambda *_: FREE_BYTES_MIN)
 
 
 def remove_new_file(path: Path) -> None:
@@ -58,7 +58,7 @@ def test_the_space_is_freed_at_once_if_no_thread_can_start(
 
 
 @pytest.mark.parametrize(
-    ("name", "free"), [(f"snapshot{PART_SUFFIX}", ROOM_BYTES_MIN), ("segment", ROOM_BYTES_MIN - 1), ("segment", None)]
+    ("name", "free"), [(f"snapshot{PART_SUFFIX}", FREE_BYTES_MIN), ("segment", FREE_BYTES_MIN - 1), ("segment", None)]
 )
 def test_no_file_is_held_open_if_the_disk_may_be_full(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, free: int | None

@@ -1,6 +1,6 @@
 """Two processes that run as one member."""
 
-from raftnode.daemon.network.duplicate_nodes import COPY_SECONDS, DuplicateNodes
+from raftnode.daemon.network.duplicate_nodes import DUPLICATE_EXPIRY_SECONDS, DuplicateNodes
 from raftnode.wire.details import Place
 
 
@@ -17,7 +17,7 @@ def test_only_a_former_run_that_comes_back_shows_a_copy() -> None:
     copies.note(4, "f", "10.0.0.4", "/data")
     assert copies.hosts() == {4: ["10.0.0.4", "10.0.0.9"]}
     assert copies.places() == {4: [Place("10.0.0.4", "/data"), Place("10.0.0.9", "/copy")]}
-    now[0] += COPY_SECONDS + 1
+    now[0] += DUPLICATE_EXPIRY_SECONDS + 1
     assert copies.hosts() == {}, "one of them has ended"
 
 

@@ -180,7 +180,7 @@ def test_others_have_their_turn_between_the_parts_of_an_answer(version: bytes, b
 
 
 def test_silent_callers_leave_no_room_for_more_and_are_hung_up_on(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("raftnode.daemon.http.connection.REQUEST_SECONDS", 0.2)
+    monkeypatch.setattr("raftnode.daemon.http.connection.FIRST_REQUEST_TIMEOUT", 0.2)
 
     async def main() -> None:
         server, port = await serving(lambda target, accept: Response(200, b"yes"))

@@ -32,7 +32,7 @@ def test_the_status_counts_callers_with_and_without_tls(run: Run, files: Files) 
             assert status.last_plain.endswith(address(wires[-1]))
             for wire in wires:
                 await wire.close()
-            await until(lambda: not runtime._callers)
+            await until(lambda: not runtime._inbound)
             assert (runtime.tls_status().clients, runtime.tls_status().plain_clients) == (0, 0)
 
     run(main())

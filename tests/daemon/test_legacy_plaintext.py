@@ -12,7 +12,7 @@ from raftnode.cli_common.errors import CommandError
 from raftnode.config.settings import NodeSettings
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.start_check import open_security
-from raftnode.daemon.startup import keep_past
+from raftnode.daemon.startup import keep_legacy_plaintext
 from raftnode.daemon.tls.files import TlsFiles
 from raftnode.daemon.tls.security import Security
 from raftnode.storage.data_dir import DataDir
@@ -43,7 +43,7 @@ def log_to(stream: io.StringIO) -> LogWriter:
 def run_once(directory: Path) -> None:
     """Leave what a start leaves."""
     if security(directory).inherited:
-        keep_past(LegacyPlaintext(directory), "0.0.0.0:7001", log_to(io.StringIO()))
+        keep_legacy_plaintext(LegacyPlaintext(directory), "0.0.0.0:7001", log_to(io.StringIO()))
     data_dir = DataDir.open(directory)
     Wal.open(data_dir.wal_path).close()
     data_dir.close()
@@ -92,8 +92,8 @@ def test_a_running_node_that_is_told_a_mode_inherits_none(old: Path) -> None:
 def test_the_log_says_why_and_what_to_do(old: Path) -> None:
     """And if the mark cannot be left, what the next start will need."""
     lines = io.StringIO()
-    keep_past(LegacyPlaintext(old), "0.0.0.0:7001", log_to(lines))
-    keep_past(LegacyPlaintext(old / "missing"), "0.0.0.0:7001", log_to(lines))
+    keep_legacy_plaintext(LegacyPlaintext(old), "0.0.0.0:7001", log_to(lines))
+    keep_legacy_plaintext(LegacyPlaintext(old / "missing"), "0.0.0.0:7001", log_to(lines))
     first, _, last = map(json.loads, lines.getvalue().splitlines())
     assert (first["event"], first["level"], first["listen"]) == ("tls.missing", "warn", "0.0.0.0:7001")
     assert "MOVE A RUNNING CLUSTER TO TLS" in first["advice"]

@@ -180,7 +180,7 @@ def test_a_request_that_waits_for_the_turn_is_answered_before_its_connection_is_
         async with running() as node:
             wire = await client(node)
             echo(node)
-            (connection,) = node.runtime._callers
+            (connection,) = node.runtime._inbound
             connection.data_received(encode_frame(GetStatus(1)))
             assert connection.idle_since is None
             connection.retire(Rejected("tls_required", "this node speaks TLS only"))
@@ -263,7 +263,7 @@ def test_a_client_over_the_limit_is_served_as_an_operator_only(run: Run) -> None
 
 def test_one_line_for_whatever_a_stranger_says_and_then_their_number(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     """A refusal names the other side's cluster, and it may name another one each time."""
-    monkeypatch.setattr(loop, "CHECK_SECONDS", 0.01)
+    monkeypatch.setattr(loop, "SLOW_CLIENT_CHECK_SECONDS", 0.01)
 
     async def main() -> None:
         now = time.monotonic()
@@ -333,9 +333,9 @@ def test_requests_wait_while_answers_are_unread(run: Run) -> None:
             wire.writer.write(encode_frame(GetStatus(0)))
             await until(lambda: node.replica.requests)
             ((handle, _),) = node.replica.requests
-            assert node.runtime.has_room(handle)
+            assert node.runtime.is_writable(handle)
             node.runtime.answer(handle, ReadResult(0, 0, bytes(12 * 1024 * 1024)))
-            assert not node.runtime.has_room(handle)
+            assert not node.runtime.is_writable(handle)
             node.replica.requests.clear()
             node.runtime._schedule_turn()
             turns = node.replica.turns
@@ -347,7 +347,7 @@ def test_requests_wait_while_answers_are_unread(run: Run) -> None:
             turns = node.replica.turns
             assert decode_answer(await wire.body() or b"").id == 0
             await until(lambda: len(node.replica.requests) == 99)
-            assert node.runtime.has_room(handle)
+            assert node.runtime.is_writable(handle)
             assert node.replica.turns > turns, "what the replica held back is asked for again"
             await wire.close()
 
@@ -366,7 +366,7 @@ async def with_an_answer_of_8_mib(node: Node) -> Wire:
 
 def test_a_client_that_reads_nothing_for_a_time_is_closed(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     """Counted and logged. Whoever goes on reading may take as long as it likes."""
-    monkeypatch.setattr(accepted, "STALL_SECONDS", 0.2)
+    monkeypatch.setattr(accepted, "WRITE_TIMEOUT", 0.2)
 
     async def main() -> None:
         async with running() as node:
@@ -477,10 +477,10 @@ def test_nothing_waits_for_a_client_that_left_without_reading(run: Run) -> None:
         async with running() as node:
             wire = await with_an_answer_of_8_mib(node)
             handle = node.replica.requests[0][0]
-            await until(lambda: not node.runtime.has_room(handle))
+            await until(lambda: not node.runtime.is_writable(handle))
             wire.writer.transport.abort()
             await until(lambda: node.replica.gone == [handle])
-            assert node.runtime.has_room(handle)
+            assert node.runtime.is_writable(handle)
 
     run(main())
 
@@ -712,10 +712,10 @@ def test_members_that_are_dropped_are_hung_up(run: Run) -> None:
             one.runtime.set_members({2: two.address})
             await until(lambda: one.replica.connected == [2])
             for process in ("one", "copy", "one"):
-                one.runtime.copies.note(2, process, "127.0.0.1", "/data")
-            assert 2 in one.runtime.copies.hosts()
+                one.runtime.duplicate_nodes.note(2, process, "127.0.0.1", "/data")
+            assert 2 in one.runtime.duplicate_nodes.hosts()
             one.runtime.set_members({})
-            assert one.runtime.copies.hosts() == {}, "nothing is kept of those that have left"
+            assert one.runtime.duplicate_nodes.hosts() == {}, "nothing is kept of those that have left"
             await until(lambda: one.replica.disconnected == [2])
             assert not one.runtime.send_request(2, TimeoutNowRequest(1, 1))
 
@@ -724,7 +724,7 @@ def test_members_that_are_dropped_are_hung_up(run: Run) -> None:
 
 def test_a_copy_of_a_member_that_ends_is_forgotten_at_once(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     """Its connection closes without another one in its place. One that was replaced says nothing."""
-    monkeypatch.setattr(duplicate_nodes, "COPY_SECONDS", 1000.0)
+    monkeypatch.setattr(duplicate_nodes, "DUPLICATE_EXPIRY_SECONDS", 1000.0)
 
     async def main() -> None:
         async with running(1) as one, running(2) as two:
@@ -736,9 +736,9 @@ def test_a_copy_of_a_member_that_ends_is_forgotten_at_once(run: Run, monkeypatch
             *replaced, latest = wires
             for wire in replaced:
                 await wire.close()
-            assert 2 in one.runtime.copies.hosts()
+            assert 2 in one.runtime.duplicate_nodes.hosts()
             await latest.close()
-            await until(lambda: one.runtime.copies.hosts() == {})
+            await until(lambda: one.runtime.duplicate_nodes.hosts() == {})
 
     run(main())
 
@@ -839,7 +839,7 @@ def test_a_peer_whose_machine_vanished_is_noticed_within_seconds(run: Run) -> No
             one.runtime.set_members({2: two.address})
             await until(lambda: one.replica.connected == [2])
             dialed = one.runtime._links[2].connection
-            accepted = two.runtime._callers.peers[1]
+            accepted = two.runtime._inbound.peers[1]
             assert dialed is not None
             for connection in (dialed, accepted):
                 endpoint = connection._transport.get_extra_info("socket")
@@ -865,7 +865,7 @@ def test_connections_that_are_reset_at_once_leave_nothing_behind(run: Run) -> No
                 raw.close()
                 await asyncio.sleep(0)
             good = await client(node)
-            await until(lambda: len(node.runtime._callers) == 1)
+            await until(lambda: len(node.runtime._inbound) == 1)
             assert "error" not in node.log_text.getvalue()
             await good.close()
 
@@ -1029,7 +1029,7 @@ def test_no_timer_begins_a_turn_before_it_is_due(run: Run) -> None:
                 due = time.monotonic() + node.replica.delay
 
             node.replica.on_turn = on_turn
-            node.runtime.has_room_again()
+            node.runtime.on_writable()
             await until(lambda: len(early) > 50)
             assert max(early[1:]) <= 0
 
@@ -1066,7 +1066,7 @@ def test_an_unfinished_frame_is_given_up_and_a_member_may_take_its_time(
     run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Clients and unknown nodes have half a minute for a frame. A member's may be long, and its line slow."""
-    monkeypatch.setattr(loop, "CHECK_SECONDS", 0.01)
+    monkeypatch.setattr(loop, "SLOW_CLIENT_CHECK_SECONDS", 0.01)
 
     async def main() -> None:
         now = 0.0
@@ -1076,7 +1076,7 @@ def test_an_unfinished_frame_is_given_up_and_a_member_may_take_its_time(
             for wire in connections:
                 wire.writer.write(encode_frame(GetStatus(1))[:-1])
                 await wire.writer.drain()
-            await until(lambda: len(node.runtime.backlog) == 3)
+            await until(lambda: len(node.runtime.buffer_budget) == 3)
             node.runtime.set_members({2: "127.0.0.1:1", 4: "127.0.0.1:1"})
             now = 30.0
             assert [await wire.body() for wire in connections[:2]] == [None, None]

@@ -19,7 +19,7 @@ def test_short_waits_for_a_processor_add_up(
     monkeypatch.setattr(pause_monitor, "SCHEDULER_COUNTERS", str(counters))
     watch = PauseMonitor()
     for beat in range(1, 12):
-        now = beat * pause_monitor.BEAT_SECONDS
+        now = beat * pause_monitor.WAKE_INTERVAL_SECONDS
         counters.write_text(f"0 {round(beat * waited * 1e9)} 0\n")
         watch.beat()
     assert watch.seconds_since(1.0) == pytest.approx(expected)

@@ -216,8 +216,8 @@ def test_a_client_hello_may_be_cut_anywhere(run: Run, files: Files, monkeypatch:
             cut = [await Wire.open(node.address) for _ in range(0, len(whole), 40)]
             for number, wire in enumerate(cut):
                 wire.writer.write(whole[: 1 + number * 40])
-            await until(lambda: sum(c.tls is not None for c in node.runtime._callers) == len(cut))
-            assert not any(c.tls.has_begun for c in node.runtime._callers if c.tls), "that costs memory, and a turn"
+            await until(lambda: sum(c.tls is not None for c in node.runtime._inbound) == len(cut))
+            assert not any(c.tls.has_begun for c in node.runtime._inbound if c.tls), "that costs memory, and a turn"
             assert {await wire.body() for wire in cut} == {None}
             assert node.replica.counters == {"hellos_missing": len(cut)}
             assert len(lines(node)) == 1
@@ -356,7 +356,7 @@ def test_a_member_of_another_authority_is_not_dialed_without_tls(run: Run, files
             one.runtime.set_members({2: two.address})
             await until(lambda: len(one.replica.unreachable) > 1)
             assert one.replica.unreachable[0][1].startswith("tls_ca: ")
-            assert two.runtime._callers.peers == {}
+            assert two.runtime._inbound.peers == {}
 
     run(main())
 
@@ -383,7 +383,7 @@ def test_a_node_that_must_have_tls_says_why_it_cannot_reach_a_member(
             await until(lambda: one.replica.unreachable)
             assert one.replica.unreachable[0] == (2, reason)
             assert "event=peer.unreachable" in one.log_text.getvalue()
-            assert two.runtime._callers.peers == {}
+            assert two.runtime._inbound.peers == {}
 
     run(main())
 
@@ -559,7 +559,7 @@ def test_an_authority_that_is_dropped_before_the_hello_vouches_for_nobody(run: R
             while not wire.tls.is_open:
                 wire.tls.receive(await wire.reader.read(65536))
             wire.writer.write(wire.tls.data_to_send())
-            await until(lambda: any(c.tls and c.tls.is_open for c in node.runtime._callers))
+            await until(lambda: any(c.tls and c.tls.is_open for c in node.runtime._inbound))
             node.runtime.security.trust += 1
             node.runtime.security_changed()
             wire.send(encode_frame(CLIENT_HELLO))
@@ -577,7 +577,7 @@ def test_heartbeats_go_on_while_many_shake_hands(files: Files) -> None:
     async def main() -> None:
         async with running(security=files.security(1)) as node:
             credentials = files.of("raft://demo/client/alice")
-            node.runtime._callers.places.reserved_max = 10
+            node.runtime._inbound.limiter.reserved_max = 10
             wires = [await TlsWire.dial(node, credentials) for _ in range(40)]
             node.replica.delay = 0.0
             node.runtime._schedule_turn()
@@ -636,12 +636,12 @@ def test_the_library_resumes_its_sessions_at_a_node(run: Run, files: Files) -> N
                 wire.writer.write(protocol.data_to_send())
                 while not protocol.receive_data(await wire.reader.read(65536)):
                     wire.writer.write(protocol.data_to_send())
-                (connection,) = node.runtime._callers
+                (connection,) = node.runtime._inbound
                 assert connection.tls is not None
                 assert connection.caller is not None
                 assert (connection.tls.is_resumed, connection.caller.identity.name) == (is_resumed, "alice")
                 await wire.close()
-                await until(lambda: not node.runtime._callers)
+                await until(lambda: not node.runtime._inbound)
 
     run(main())
 

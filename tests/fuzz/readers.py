@@ -76,7 +76,7 @@ READERS = {
     "raftnode.storage.filesystem:RealFile.pread": "raftctl log, of a segment",
     "raftnode.storage.filesystem:RealFilesystem.lock": "LOCK",
     "raftnode.storage.filesystem:read_whole": "boots.json",
-    "raftnode.storage.address_overrides:read_moves": "moves of members",
+    "raftnode.storage.address_overrides:read_overrides": "moves of members",
     "raftnode.storage.segment:Window.read": "the newest segment",
     "raftnode.storage.segment:decode_batch": "log records, sealed",
     "raftnode.storage.segment:decode_batch_header": "batch headers, sealed",

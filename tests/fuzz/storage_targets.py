@@ -15,7 +15,7 @@ from raftnode.core.membership import decode_configuration
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.reporting.events import EventLog
-from raftnode.storage.address_overrides import FILE_NAME, AddressOverride, read_moves
+from raftnode.storage.address_overrides import FILE_NAME, AddressOverride, read_overrides
 from raftnode.storage.data_dir import DataDirError, format_data_dir
 from raftnode.storage.event_files import EventFiles
 from raftnode.storage.snapshots import SnapshotRejected, SnapshotStore
@@ -76,7 +76,7 @@ def _read_moves(data: bytes) -> None:
     with tempfile.TemporaryDirectory() as directory:
         Path(directory, FILE_NAME).write_bytes(data)
         with contextlib.suppress(DataDirError):
-            read_moves(directory)
+            read_overrides(directory)
 
 
 def _file(name: str, path: str) -> Target:

@@ -124,7 +124,7 @@ class _Deaf:
     def flush(self) -> None:
         """Answers are not buffered here."""
 
-    def has_room(self, client: object) -> bool:
+    def is_writable(self, client: object) -> bool:
         return True
 
     def caller(self, client: object) -> None:

@@ -36,7 +36,7 @@ def entry(index: int, term: int = 3, data: bytes = b"", kind: EntryKind = EntryK
 
 def damage_of(fs: SimulatedFilesystem) -> str:
     """Return what `raftctl log verify` reports first."""
-    with patch("raftnode.storage.inspect.PAUSE_S", 0.0), DataDirReader(DATA, fs) as look:
+    with patch("raftnode.storage.inspect.REREAD_DELAY_S", 0.0), DataDirReader(DATA, fs) as look:
         found = look.verify().damage
     return found[0].reason if found else ""
 

@@ -83,7 +83,7 @@ def _entry(data: bytes) -> None:
 def _http(data: bytes) -> None:
     """Feed a stream in pieces to a node that is 5 entries behind."""
     node = SimpleNamespace(leader_commit=7, last_applied=2, leader_id=1, role=None)
-    replica: Any = SimpleNamespace(node=node, is_stopping=False, durability=Mock(cannot_store=""), directory=Mock())
+    replica: Any = SimpleNamespace(node=node, is_stopping=False, durability=Mock(cannot_store=""), address_book=Mock())
     loop = Mock(call_soon=lambda callback: callback())
     connection = HttpConnection(Probes(replica, lambda lines: NodeDetails()), set(), loop)
     connection.connection_made(Mock(asyncio.Transport, is_closing=lambda: False))

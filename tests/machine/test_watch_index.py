@@ -84,4 +84,4 @@ def test_what_waits_no_longer_takes_no_room() -> None:
     for number in range(120):
         apply(machine, number + 1, Put(b"%d" % number, b""))
     waiting = machine._history.waiting
-    assert (waiting._sleepers, waiting.lengths) == ({}, [])
+    assert (waiting._watches, waiting.lengths) == ({}, [])

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from raftnode.storage.address_overrides import FILE_NAME, AddressOverride, read_moves
+from raftnode.storage.address_overrides import FILE_NAME, AddressOverride, read_overrides
 from raftnode.storage.data_dir import DataDir
 from raftnode.testing.nodes import NodeProcesses
 from tests.raftctl.conftest import Cli
@@ -21,14 +21,14 @@ def test_a_new_address_is_told_once_and_can_be_corrected(data_dir: str, cli: Cli
     for address, changed in (("10.0.0.2:7001", True), ("10.0.0.2:7001", False), ("10.0.0.3:7001", True)):
         got = cli(f"member update n2 -o json --address {address} --data-dir", data_dir).json
         assert [directory["changed"] for directory in got["directories"]] == [changed]
-    assert read_moves(data_dir) == {2: AddressOverride("127.0.0.1:7002", "10.0.0.3:7001")}
+    assert read_overrides(data_dir) == {2: AddressOverride("127.0.0.1:7002", "10.0.0.3:7001")}
 
 
 def test_a_dry_run_tells_nothing(data_dir: str, cli: Cli) -> None:
     """It says what would change."""
     (got,) = cli("member update 2 --dry-run -o json --address 10.0.0.2:1 --data-dir", data_dir).json["directories"]
     assert (got["changed"], got["would_change"], got["previous_address"]) == (False, True, "127.0.0.1:7002")
-    assert read_moves(data_dir) == {}
+    assert read_overrides(data_dir) == {}
 
 
 @pytest.mark.parametrize(

@@ -243,7 +243,7 @@ def test_every_flipped_bit_of_a_directory_is_told(tmp_path: Path, cli: Cli) -> N
         for offset in range(0, file.stat().st_size, FAULTS_EVERY):
             flip(file, offset)
             with pytest.MonkeyPatch.context() as patched:
-                patched.setattr(examine, "PAUSE_S", 0.0)
+                patched.setattr(examine, "REREAD_DELAY_S", 0.0)
                 assert cli(f"log verify --data-dir {path} -o json").code == 3, f"{file}, byte {offset}"
             flip(file, offset)
     assert cli(f"log verify --data-dir {path}").code == 0

@@ -18,7 +18,7 @@ from raftnode.replica import access, transitions
 from raftnode.replica.access import Access
 from raftnode.replica.durability import Durability
 from raftnode.replica.leadership.connectivity import Connectivity
-from raftnode.replica.leadership.failure_detector import UP, FailureDetector, MemberHealth, Standings
+from raftnode.replica.leadership.failure_detector import UP, FailureDetector, HealthByMember, MemberHealth
 from raftnode.replica.leadership.leadership_transfer import AutoTransfer, TransfereePicker
 from raftnode.replica.levels import Levels
 from raftnode.replica.membership import admission, conf_change
@@ -267,10 +267,10 @@ def a_held_change_ignores_its_deadline(patch: Patch) -> None:
     "replica_failure_detector::test_a_transfer_to_a_voter_that_does_not_answer_is_refused_and_writes_go_on",
 )
 def who_was_heard_from_before_the_request_counts(patch: Patch) -> None:
-    def standings(self: FailureDetector, question: object, awaited: object) -> Standings:
-        return self.recent_standings()
+    def member_health(self: FailureDetector, probe: object, awaited: object) -> HealthByMember:
+        return self.recent_health()
 
-    replace(patch, FailureDetector.standings, standings)
+    replace(patch, FailureDetector.member_health, member_health)
 
 
 @noticed_by(
@@ -279,12 +279,12 @@ def who_was_heard_from_before_the_request_counts(patch: Patch) -> None:
     "replica_health::test_a_voter_that_answers_and_acknowledges_nothing_is_stuck",
 )
 def who_answers_is_up(patch: Patch) -> None:
-    real = FailureDetector._standing
+    real = FailureDetector._health_of
 
-    def standing(self: FailureDetector, status: RaftStatus, peer: PeerStatus, answers: bool) -> MemberHealth:
+    def health(self: FailureDetector, status: RaftStatus, peer: PeerStatus, answers: bool) -> MemberHealth:
         return UP if answers else real(self, status, peer, answers)
 
-    replace(patch, real, standing)
+    replace(patch, real, health)
 
 
 # What clients are told.

@@ -288,7 +288,7 @@ def test_a_write_that_waits_for_a_leader_is_denied_if_its_caller_is_revoked_mean
     app = join(cluster, "app", "writer")
     waiting = app.send(1, wire.Write(app.next_id(), 0, 1, 0, PUT))
     cluster.run_for(0.1)
-    assert len(cluster.replica(1).requests.parked) == 1
+    assert len(cluster.replica(1).requests.awaiting_leader) == 1
     app.caller = replace(caller("app", "writer"), refusal="the certificate of app was revoked")
     for node in (2, 3):
         cluster.restart(node)

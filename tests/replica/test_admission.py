@@ -64,7 +64,7 @@ def test_no_client_learns_an_instance_id() -> None:
     cluster.leader()
     answer = cluster.client().ask(1, wire.GetStatus(1))
     assert isinstance(answer, wire.StatusResult)
-    secret = cluster.replica(1).directory.identity.instance_id
+    secret = cluster.replica(1).address_book.identity.instance_id
     assert answer.status.instance_id == public_instance(secret)
     memory = Memory()
     assert isinstance(memory.hello(PEER), Welcome)
@@ -159,7 +159,7 @@ def test_a_node_that_calls_itself_records_no_refusal() -> None:
     cluster = Cluster()
     cluster.leader()
     replica = cluster.replica(1)
-    own = replica.directory.identity
+    own = replica.address_book.identity
     hello = Hello(PROTOCOL_VERSION, own.cluster_id, own.node_id, own.instance_id, target_id=7)
     assert isinstance(replica.check_hello(hello), Rejected)
     assert "node.refused" not in cluster.nodes[1].event_types()

@@ -26,8 +26,10 @@ def half_written() -> tuple[Wal, Durability]:
     wal.sync()
     wal.append([LogEntry(2, 4, b"")])
     node = RaftNode(RaftConfig(node_id=1), wal)
-    home = home_of(node)
-    return wal, Durability(home, storage=wal, pauses=StallDetector(home, stood_still=lambda since: 0.0))
+    context = home_of(node)
+    return wal, Durability(
+        context, storage=wal, stall_detector=StallDetector(context, paused_seconds=lambda since: 0.0)
+    )
 
 
 @pytest.mark.parametrize(
@@ -76,7 +78,7 @@ def test_entries_that_a_later_term_replaced_are_not_acknowledged() -> None:
 
 
 @pytest.mark.parametrize(
-    ("stood_still", "told"),
+    ("paused_seconds", "told"),
     [
         (0.0, [("storage.slow", {"fsync_seconds": 4.0})]),
         (0.9, [("storage.slow", {"fsync_seconds": 3.1})]),
@@ -85,14 +87,16 @@ def test_entries_that_a_later_term_replaced_are_not_acknowledged() -> None:
     ],
 )
 def test_a_process_that_stood_still_in_an_fsync_does_not_blame_the_disk(
-    monkeypatch: pytest.MonkeyPatch, stood_still: float, told: list[object]
+    monkeypatch: pytest.MonkeyPatch, paused_seconds: float, told: list[object]
 ) -> None:
     """The disk may have been done long before. What the process waited for while it ran, it waited for the disk."""
     now = 0.0
     wal = Wal.open("/wal", SimulatedFilesystem(1))
     node = RaftNode(RaftConfig(node_id=1), wal)
-    home = home_of(node, lambda: now)
-    durability = Durability(home, storage=wal, pauses=StallDetector(home, stood_still=lambda since: stood_still))
+    context = home_of(node, lambda: now)
+    durability = Durability(
+        context, storage=wal, stall_detector=StallDetector(context, paused_seconds=lambda since: paused_seconds)
+    )
     sync = wal.sync
 
     def slow_sync() -> None:
@@ -103,4 +107,4 @@ def test_a_process_that_stood_still_in_an_fsync_does_not_blame_the_disk(
     monkeypatch.setattr(wal, "sync", slow_sync)
     durability.save_hard_state(HardState(1, None))
     assert durability.sync()
-    assert [(event.type, event.data) for event in home.events.after("")[0]] == told
+    assert [(event.type, event.data) for event in context.events.after("")[0]] == told

@@ -281,7 +281,7 @@ def test_a_node_that_cannot_heal_stops_all_the_same():
     node.fs.capacity_bytes = 0
     read_log(client, node)
     node.running.begin_shutdown()
-    cluster.run_until(lambda: node.running.shutdown_ready, shutdown.HEALING_SECONDS + 1)
+    cluster.run_until(lambda: node.running.shutdown_ready, shutdown.HEALING_TIMEOUT + 1)
 
 
 def test_damage_soon_after_a_scrub_gets_another_one():

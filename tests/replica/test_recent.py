@@ -1,6 +1,6 @@
 """Durations that are forgotten after a while."""
 
-from raftnode.replica.durability import SPAN_S, RecentDurations
+from raftnode.replica.durability import SYNC_TIMES_WINDOW_S, RecentDurations
 
 
 def test_what_took_long_is_forgotten_soon() -> None:
@@ -8,11 +8,11 @@ def test_what_took_long_is_forgotten_soon() -> None:
     now = 0.0
     recent = RecentDurations(lambda: now)
     recent.add(1.0)
-    now = SPAN_S
+    now = SYNC_TIMES_WINDOW_S
     recent.add(2.0)
     assert (recent.total().count, recent.total().sum_us, recent.total().max_us) == (2, 3_000_000, 2_000_000)
-    now = 2 * SPAN_S
+    now = 2 * SYNC_TIMES_WINDOW_S
     assert recent.total().max_us == 2_000_000
     assert recent.total().count == 1
-    now = 4 * SPAN_S
+    now = 4 * SYNC_TIMES_WINDOW_S
     assert recent.total().count == 0

@@ -782,13 +782,13 @@ def test_a_member_that_returns_to_its_old_address_is_found_there() -> None:
     cluster.settle()
     old, kept = address_of(2), []
     for node in (1, 2, 3):
-        directory = cluster.replica(node).directory
-        directory._moves, directory._keep_moves = {2: AddressOverride(old, "new:7000")}, kept.append
+        address_book = cluster.replica(node).address_book
+        address_book._overrides, address_book._save = {2: AddressOverride(old, "new:7000")}, kept.append
     for address in ("new:7000", old):
         leader = cluster.leader()
         context = encode_member_context("n2", address, drained=False)
         cluster.replica(leader).node.propose_conf_change([ConfChange.update(2, context)])
         cluster.nodes[leader].schedule_turn(0.0)
         cluster.run_for(2.0)
-        assert {cluster.replica(node).directory.address_of(2) for node in (1, 2, 3)} == {address}
+        assert {cluster.replica(node).address_book.address_of(2) for node in (1, 2, 3)} == {address}
     assert kept[-1] == {}

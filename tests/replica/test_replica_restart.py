@@ -235,6 +235,6 @@ def test_a_turn_that_applies_a_long_log_ends_in_time_for_new_connections(monkeyp
     replica = cluster.replica(1)
     # Each look at the clock takes as long as the whole turn may.
     moments = itertools.count(replica.clock(), 0.2)
-    replica._pauses._clock = lambda: next(moments)
+    replica._stall_detector._clock = lambda: next(moments)
     replica.turn()
     assert 0 < replica.node.last_applied < KEYS / 2

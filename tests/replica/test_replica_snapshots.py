@@ -197,7 +197,7 @@ def test_a_failed_snapshot_is_repeated_even_if_the_one_before_was_costly(monkeyp
         full.setattr(SnapshotWriter, "write", Mock(side_effect=NoSpaceError("the disk is full")))
         fill(cluster, client, leader, 25)
     assert "snapshot.failed" in cluster.nodes[leader].event_types()
-    cluster.run_for(scheduler.RETRY_SECONDS + 1)
+    cluster.run_for(scheduler.SNAPSHOT_RETRY_SECONDS + 1)
     assert cluster.replica(leader).status().snapshot_index > 40
 
 

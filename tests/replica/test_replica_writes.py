@@ -7,7 +7,7 @@ from raftnode.core.messages import AppendEntriesRequest, AppendEntriesResponse
 from raftnode.core.types import NodeRole
 from raftnode.machine.sessions.machine import RESULTS_MAX
 from raftnode.replica.requests import writes
-from raftnode.replica.requests.queued import PARKED_BYTES_MAX
+from raftnode.replica.requests.queued import QUEUED_BYTES_MAX
 from raftnode.wire import client as wire
 from raftnode.wire.client import NOT_DONE, UNKNOWN, ErrorCode
 from raftnode.wire.kv import VALUE_BYTES_MAX, CompareAndSet, Put, encode
@@ -338,7 +338,7 @@ def test_requests_that_wait_for_a_leader_are_bounded() -> None:
     megabyte = b"x" * 1024 * 1024
     sent = [
         client.send(1, wire.Write(client.next_id(), 0, 1, 0, encode(Put(b"k", megabyte))))
-        for _ in range(PARKED_BYTES_MAX // len(megabyte) + 4)
+        for _ in range(QUEUED_BYTES_MAX // len(megabyte) + 4)
     ]
     cluster.run_for(0.1)
     busy = [at for at in sent if (answer := client.answer(at)) and failed(answer).code is ErrorCode.BUSY]

@@ -37,7 +37,7 @@ from raftnode.machine.kv.snapshot import KvSnapshot
 from raftnode.machine.sessions.machine import Applied, Result, SessionMachine
 from raftnode.machine.sessions.snapshot import SessionSnapshot, session_records
 from raftnode.replica.durability import Durability
-from raftnode.replica.leadership.failure_detector import Standings
+from raftnode.replica.leadership.failure_detector import HealthByMember
 from raftnode.replica.replica import Replica
 from raftnode.replica.reporting.events import EventLog
 from raftnode.replica.reporting.status import StatusReport
@@ -274,7 +274,7 @@ def a_batch_without_the_commit_index(patch: Patch) -> None:
 @noticed_by(r"accepts the voters .* have answered since")
 def a_change_by_what_was_heard_before_it_was_asked_for(patch: Patch) -> None:
     patch.setattr(
-        PendingAdminRequests, "standings", lambda self, held, awaited: self._failure_detector.recent_standings()
+        PendingAdminRequests, "member_health", lambda self, held, awaited: self._failure_detector.recent_health()
     )
 
 
@@ -282,7 +282,7 @@ def a_change_by_what_was_heard_before_it_was_asked_for(patch: Patch) -> None:
 def a_status_by_what_was_heard_before_it_was_asked_for(patch: Patch) -> None:
     def get(self: Statuses, client: Hashable, request: wire.GetStatus) -> None:
         leads = self._node.role is NodeRole.LEADER
-        status = self._status(self._failure_detector.recent_standings() if leads else None)
+        status = self._status(self._failure_detector.recent_health() if leads else None)
         self._replies.answer(client, wire.StatusResult(request.id, status))
 
     patch.setattr(Statuses, "get", get)
@@ -659,8 +659,8 @@ def an_event_that_is_left_out(patch: Patch) -> None:
 def a_status_that_names_another_leader(patch: Patch) -> None:
     real = StatusReport.__call__
 
-    def status(self: StatusReport, standings: Standings | None = None) -> wire.NodeStatus:
-        return msgspec.structs.replace(real(self, standings), leader_id=min(self._node.configuration.members()))
+    def status(self: StatusReport, member_health: HealthByMember | None = None) -> wire.NodeStatus:
+        return msgspec.structs.replace(real(self, member_health), leader_id=min(self._node.configuration.members()))
 
     patch.setattr(StatusReport, "__call__", status)
 

@@ -294,7 +294,7 @@ def test_the_numbers_on_the_page_are_those_of_the_code() -> None:
         f"with {len(segment.ZERO_RUN)} zero bytes in a row",
         f"salt {segment.SALT_BYTES} random bytes",
         f"after {wal.SEGMENT_BYTES // 2**20} MiB",
-        f"up to {segment_end.ROOM_BYTES // 2**10} KiB of zeros",
+        f"up to {segment_end.PREALLOCATE_BYTES // 2**10} KiB of zeros",
         f"at most {snapshot_file.CHUNK_BYTES_MAX}",
         f"The file wal/{watermark.FILE_NAME} proves",
         f"zeros, to offset {watermark.FILE_BYTES}",

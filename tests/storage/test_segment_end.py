@@ -9,10 +9,10 @@ from tests.storage.script import WAL, entries, state_of
 from tests.support.filesystem import SimulatedFilesystem
 
 SEGMENT = f"{WAL}/segment-000000000001.wal"
-ROOM_BYTES = 1000
+PREALLOCATE_BYTES = 1000
 
 
-def open_wal(fs: SimulatedFilesystem, segment_bytes: int = 1 << 20, room_bytes: int = ROOM_BYTES) -> Wal:
+def open_wal(fs: SimulatedFilesystem, segment_bytes: int = 1 << 20, room_bytes: int = PREALLOCATE_BYTES) -> Wal:
     """Open the log of these tests."""
     return Wal.open(WAL, fs, segment_bytes, room_bytes)
 
@@ -33,7 +33,7 @@ def test_a_file_does_not_grow_with_each_small_write() -> None:
         write(wal, 1)
         sizes.add(len(fs.contents(SEGMENT)))
     assert 2 < len(sizes) < 8
-    assert max(sizes) <= HEAD_BYTES + wal.written_bytes + ROOM_BYTES
+    assert max(sizes) <= HEAD_BYTES + wal.written_bytes + PREALLOCATE_BYTES
 
 
 def test_a_large_write_has_no_room_behind_it() -> None:
@@ -72,7 +72,7 @@ def test_room_that_does_not_fit_fails_no_write() -> None:
         return wal.last_index
 
     for capacity_bytes in range(700, 3000, 40):
-        assert writes_until_full(capacity_bytes, ROOM_BYTES) == writes_until_full(capacity_bytes, 0)
+        assert writes_until_full(capacity_bytes, PREALLOCATE_BYTES) == writes_until_full(capacity_bytes, 0)
 
 
 def test_room_that_a_kill_leaves_is_no_torn_tail() -> None:
@@ -108,7 +108,7 @@ def test_a_durable_write_that_reads_as_room_is_a_lost_end() -> None:
 @pytest.mark.parametrize("reads", range(1, 5))
 def test_a_log_that_is_closed_while_it_is_read_is_whole(reads: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """The file gets shorter: what was room is then the end of the file."""
-    monkeypatch.setattr(segment, "_AHEAD_BYTES", ROOM_BYTES + 1)
+    monkeypatch.setattr(segment, "_AHEAD_BYTES", PREALLOCATE_BYTES + 1)
     fs = SimulatedFilesystem()
     wal = open_wal(fs)
     write(wal, 61)
@@ -129,7 +129,7 @@ def test_a_log_that_is_closed_while_it_is_read_is_whole(reads: int, monkeypatch:
 @pytest.mark.parametrize("count", range(20, 60))
 def test_a_log_that_goes_on_while_it_is_read_is_whole(count: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """What is blank in one reading must not be compared with what has been written since."""
-    monkeypatch.setattr(segment, "_AHEAD_BYTES", ROOM_BYTES + 1)
+    monkeypatch.setattr(segment, "_AHEAD_BYTES", PREALLOCATE_BYTES + 1)
     fs = SimulatedFilesystem()
     wal = open_wal(fs)
     write(wal, count)

@@ -7,14 +7,14 @@ import pytest
 from raftnode.core.errors import StorageError
 from raftnode.core.types import HardState
 from raftnode.storage import segment, watermark
-from raftnode.storage.segment_end import ROOM_BYTES
+from raftnode.storage.segment_end import PREALLOCATE_BYTES
 from raftnode.storage.wal import Wal
 from tests.storage.script import SCRIPT, SEGMENT_BYTES, WAL, LogState, entries, state_of, states
 from tests.support.filesystem import Fault, SimulatedCrash, SimulatedFilesystem, crash_masks
 from tests.support.scale import CRASH_PIECES, CRASHES_MIN
 
 
-def run_script(fs: SimulatedFilesystem, room_bytes: int = ROOM_BYTES) -> int:
+def run_script(fs: SimulatedFilesystem, room_bytes: int = PREALLOCATE_BYTES) -> int:
     """Run the script until its end or the crash; return how many syncs had returned."""
     done = 0
     try:
@@ -45,7 +45,7 @@ def check_opens(fs: SimulatedFilesystem, allowed: list[LogState]) -> None:
     assert again.recovery.cut is None
 
 
-@pytest.mark.parametrize("room_bytes", [0, 1000, ROOM_BYTES], ids=["no room", "little room", "room"])
+@pytest.mark.parametrize("room_bytes", [0, 1000, PREALLOCATE_BYTES], ids=["no room", "little room", "room"])
 @pytest.mark.parametrize("batch_bytes", [256 * 1024, 300], ids=["one batch", "several batches"])
 def test_every_crash_point_opens_with_all_that_was_synced(
     batch_bytes: int, room_bytes: int, monkeypatch: pytest.MonkeyPatch

@@ -11,7 +11,7 @@ from raftnode.storage.wal import LogFullError, Wal
 from tests.storage.script import WAL, entries, state_of
 from tests.support.filesystem import Fault, SimulatedCrash, SimulatedFilesystem, crash_masks
 
-ROOM_BYTES = 2000
+PREALLOCATE_BYTES = 2000
 FIRST = entries(1, 3, 1)
 SECOND = entries(4, 40, 1)
 THIRD = entries(41, 60, 2)
@@ -30,7 +30,7 @@ def fill(fs: SimulatedFilesystem) -> Wal:
 
 def test_what_finds_no_room_stays_staged_and_is_written_when_there_is_room() -> None:
     """Nothing counts as durable meanwhile; reads see it; nothing of it is written twice."""
-    fs = SimulatedFilesystem(capacity_bytes=ROOM_BYTES)
+    fs = SimulatedFilesystem(capacity_bytes=PREALLOCATE_BYTES)
     wal = fill(fs)
     assert wal.stable_index == 3
     assert wal.has_unsynced
@@ -47,7 +47,7 @@ def test_what_finds_no_room_stays_staged_and_is_written_when_there_is_room() -> 
 
 def test_what_finds_no_room_may_be_taken_back_instead() -> None:
     """Truncating the staged entries leaves less to write, which may fit."""
-    fs = SimulatedFilesystem(capacity_bytes=ROOM_BYTES)
+    fs = SimulatedFilesystem(capacity_bytes=PREALLOCATE_BYTES)
     wal = fill(fs)
     wal.truncate(4)
     wal.append(entries(4, 4, 2))
@@ -78,11 +78,11 @@ def test_every_crash_point_of_a_full_disk_opens_with_all_that_was_synced() -> No
             pass
         return synced
 
-    whole = SimulatedFilesystem(capacity_bytes=ROOM_BYTES)
+    whole = SimulatedFilesystem(capacity_bytes=PREALLOCATE_BYTES)
     assert run(whole) == 60
     cases = 0
     for crash_at in range(1, whole.changes + 1):
-        fs = SimulatedFilesystem(capacity_bytes=ROOM_BYTES)
+        fs = SimulatedFilesystem(capacity_bytes=PREALLOCATE_BYTES)
         fs.crash_at = crash_at
         synced = run(fs)
         for keep in crash_masks(fs.unsynced(), random.Random(crash_at), exhaustive_max=10):

@@ -84,15 +84,15 @@ class Leader(Parts):
     ) -> None:
         self._stage = stage = _Members(configuration_of(members, highest_id), term)
         super().__init__(node=stage.elect(node_id), cluster_name=name)
-        self._changes = MemberRequests(**self.handed_in("held", "durability", "replies"))
-        self._leadership = LeadershipRequests(**self.handed_in("held", "replies", "transferees", "transfers"))
+        self._changes = MemberRequests(**self.handed_in("admin_requests", "durability", "replies"))
+        self._leadership = LeadershipRequests(**self.handed_in("admin_requests", "replies", "transferees", "transfers"))
         process = stage.processes[node_id]
         assert isinstance(process, _Member)
         process.on_configuration = self._apply_configuration
         process.on_transfers = self.transfers.ended
         for node in down:
             stage.crash(node)
-            self.reach.closed(node)
+            self.connectivity.closed(node)
 
     def clock(self) -> float:
         return self._stage.clock.now
@@ -123,7 +123,7 @@ class Leader(Parts):
     def _is_answered(self) -> bool:
         self.timers.expire(self.clock())
         if self.node.role is NodeRole.LEADER:
-            self.held.retry()
+            self.admin_requests.retry()
             self._stage.settle()
         return bool(self.desk.answers)
 

@@ -446,7 +446,7 @@ class _Transport:
     def flush(self) -> None:
         """Answers are not buffered here."""
 
-    def has_room(self, client: Hashable) -> bool:
+    def is_writable(self, client: Hashable) -> bool:
         return True
 
     def caller(self, client: Hashable) -> Caller | None:
@@ -725,7 +725,7 @@ class Cluster:
         blocked = (node.id, peer) in self.undialable or self.network.blocked & {(node.id, peer), (peer, node.id)}
         if other is None or other.replica is None or blocked or node.paused or other.paused:
             return False
-        me = replica.directory.identity
+        me = replica.address_book.identity
         hello = decode_hello(
             unframe(
                 encode_frame(Hello(PROTOCOL_VERSION, me.cluster_id, me.node_id, me.instance_id, peer, level=node.level))

@@ -86,7 +86,7 @@ def verify_simulated(cluster: Cluster, timeout: float = TIMEOUT_S) -> Verificati
     """Verify a cluster, with the leader as the only endpoint. Raises CommandError."""
     leader = cluster.leader()
     network, time = SimulatedNetwork(cluster), SimulatedTime(cluster)
-    endpoints = [cluster.replica(leader).directory.address_of(leader)]
+    endpoints = [cluster.replica(leader).address_book.address_of(leader)]
     with patch("raftnode.client.deadline.time", time), patch("raftctl.view.comparison.time", time):
         return verify_members(CommandCluster(endpoints, Deadline(timeout), recording=network), timeout, no_progress)
 

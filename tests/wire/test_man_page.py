@@ -112,7 +112,7 @@ def test_the_numbers_on_the_page_are_those_of_the_code() -> None:
         f"({NodeSettings().requests_in_flight_max}, unless node.toml (5) says otherwise; "
         f"{inflight.REQUEST_BYTES_IN_FLIGHT_MAX // mebi} MiB of large ones)",
         f"at most {connections.PAUSE_BYTES // mebi} MiB of answers waits",
-        f"if it takes nothing for {inbound.STALL_SECONDS:g} seconds",
+        f"if it takes nothing for {inbound.WRITE_TIMEOUT:g} seconds",
         f"The first message of the handshake has at most {tls.GREETING_BYTES_MAX} bytes; "
         f"the handshake and the Hello together may take {connections.HELLO_TIMEOUT:g} seconds",
         f"each side may say {tls.HANDSHAKE_BYTES_MAX} bytes, ",

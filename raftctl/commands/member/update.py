@@ -23,7 +23,7 @@ from raftctl.output.text import escape_text
 from raftctl.view.cluster_view import find_one_member
 from raftctl.view.fetch import as_leader_sees
 from raftnode.cli_common.errors import NotFound, RefusedError
-from raftnode.storage.address_overrides import AddressOverride, current_address, read_moves, save_moves
+from raftnode.storage.address_overrides import AddressOverride, current_address, read_overrides, save_overrides
 from raftnode.storage.data_dir import DataDir
 from raftnode.storage.inspect import DataDirReader
 from raftnode.wire.address import same_address
@@ -45,7 +45,7 @@ def _write_address(
     """Write the address into one data directory. Return the result, as JSON and as a line."""
     # Opening takes the lock: a running node has already read the addresses.
     with storage_errors(), closing(DataDir.open(data_dir)) as opened:
-        members, moves = _members(opened), read_moves(data_dir)
+        members, moves = _members(opened), read_overrides(data_dir)
         member = _find(members, which, data_dir)
         now = {m["id"]: current_address(moves, m["id"], m["address"]) for m in members}
         for other in members:
@@ -57,7 +57,7 @@ def _write_address(
                 )
         changed = now[member["id"]] != address
         if changed and not dry_run:
-            save_moves(opened, {**moves, member["id"]: AddressOverride(member["address"], address)})
+            save_overrides(opened, {**moves, member["id"]: AddressOverride(member["address"], address)})
     text = escape_text(f"{data_dir}: the address of {member['name']} is {address}")
     record, line = ctx.changed(changed, text, text)
     known = {"data_dir": data_dir, "member": member["name"], "id": member["id"]}

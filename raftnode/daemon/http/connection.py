@@ -11,10 +11,10 @@ from raftnode.daemon.http.probes import Answer, Response
 CONNECTIONS_MAX: Final = 64
 """Further connections are closed at once, because a probe tries again and the node has other work."""
 
-IDLE_SECONDS: Final = 90.0
+KEEP_ALIVE_TIMEOUT: Final = 90.0
 """How long a caller may wait before its next request. Prometheus keeps its connection, and asks once a minute."""
 
-REQUEST_SECONDS: Final = 5.0
+FIRST_REQUEST_TIMEOUT: Final = 5.0
 """How long the first request may take to arrive."""
 
 
@@ -37,7 +37,7 @@ class HttpConnection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)  # uvloop's is of no class of asyncio
         self._connections.add(self)
-        self._close_in(REQUEST_SECONDS)
+        self._close_in(FIRST_REQUEST_TIMEOUT)
         if len(self._connections) > CONNECTIONS_MAX:
             self._transport.abort()
 
@@ -90,7 +90,7 @@ class HttpConnection(asyncio.Protocol):
                 elif isinstance(event, h11.EndOfMessage) and http.our_state is h11.DONE:
                     http.start_next_cycle()
                     self._timer.cancel()
-                    self._close_in(IDLE_SECONDS)
+                    self._close_in(KEEP_ALIVE_TIMEOUT)
                     self._loop.call_soon(self._go_on)
                     return
         except h11.RemoteProtocolError as error:

@@ -79,10 +79,10 @@ class Probes:
         return _answer(200, f"the node is ready; it is {counted(lag, 'entry')} behind")
 
     def _leads(self) -> Response:
-        node, directory = self._replica.node, self._replica.directory
+        node, address_book = self._replica.node, self._replica.address_book
         if node.role is NodeRole.LEADER and not self._replica.is_stopping:
             return _answer(200, f"the node leads in term {node.current_term}")
-        return _answer(503, f"{directory.name_of(node.leader_id)} leads" if node.leader_id else "no leader is known")
+        return _answer(503, f"{address_book.name_of(node.leader_id)} leads" if node.leader_id else "no leader is known")
 
 
 def _answer(status: int, text: str) -> Response:

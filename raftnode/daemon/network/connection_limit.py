@@ -45,7 +45,7 @@ def connections_possible() -> int:
 CONNECTIONS_RESERVED: Final = 256
 """Accepted connections above the clients' limit."""
 
-IDLE_SECONDS: Final = 2.0
+EVICT_IDLE_SECONDS: Final = 2.0
 """How long a client must have made no request before another client may take its place."""
 
 LOOKED_AT_MAX: Final = 100
@@ -73,58 +73,58 @@ class ConnectionLimiter:
         self._clients: dict[LimitedConnection, None] = {}
         self._reserved: dict[LimitedConnection, None] = {}
 
-    def opened(self, guest: LimitedConnection, *, is_expected: bool = False) -> None:
+    def opened(self, connection: LimitedConnection, *, is_expected: bool = False) -> None:
         """Give a new connection a reserved place until its Hello.
 
         If all others are busy, it gets none, unless it `is_expected`: it comes from a member's machine.
         """
-        self._reserved[guest] = None
-        room = self.reserved_max + max(0, self.clients_max - len(self._clients))
-        if len(self._reserved) > room:
-            others = (other for other in self._reserved if other is not guest or not is_expected)
+        self._reserved[connection] = None
+        limit = self.reserved_max + max(0, self.clients_max - len(self._clients))
+        if len(self._reserved) > limit:
+            others = (other for other in self._reserved if other is not connection or not is_expected)
             idle = (other for other in others if other.idle_since is not None)
             oldest = next(idle, next(iter(self._reserved)))
             del self._reserved[oldest]
-            oldest.fail("connections_refused", f"too many connections are open: a newer one of {room} took its place")
+            oldest.fail("connections_refused", f"too many connections are open: a newer one of {limit} took its place")
 
-    def closed(self, guest: LimitedConnection) -> None:
+    def closed(self, connection: LimitedConnection) -> None:
         """Forget a connection."""
-        self._reserved.pop(guest, None)
-        self._clients.pop(guest, None)
+        self._reserved.pop(connection, None)
+        self._clients.pop(connection, None)
 
-    def welcome_member(self, guest: LimitedConnection) -> None:
+    def welcome_member(self, connection: LimitedConnection) -> None:
         """Always keep a member's connection."""
-        self.closed(guest)
+        self.closed(connection)
 
-    def welcome_client(self, guest: LimitedConnection) -> None:
+    def welcome_client(self, connection: LimitedConnection) -> None:
         """Give a client one of the clients' places, if one is free."""
         if len(self._clients) < self.clients_max:
-            self._reserved.pop(guest, None)
-            self._clients[guest] = None
+            self._reserved.pop(connection, None)
+            self._clients[connection] = None
 
-    def holds(self, guest: LimitedConnection) -> bool:
+    def has_client_slot(self, connection: LimitedConnection) -> bool:
         """Return whether this guest has a client's place, so that all its requests are served."""
-        return guest in self._clients
+        return connection in self._clients
 
-    def may_ask(self, guest: LimitedConnection, request: AnyRequest) -> bool:
+    def may_ask(self, connection: LimitedConnection, request: AnyRequest) -> bool:
         """Return whether to serve this client's request. A request for data needs a client's place."""
-        if guest in self._clients or not request.uses_keys:
+        if connection in self._clients or not request.uses_keys:
             return True
         if len(self._clients) >= self.clients_max:
             self._dismiss_idle()
-        self.welcome_client(guest)
-        return guest in self._clients
+        self.welcome_client(connection)
+        return connection in self._clients
 
     def _dismiss_idle(self) -> None:
         """Close a client that has made no request for a while, if a short search finds one."""
-        since = self._clock() - IDLE_SECONDS
+        since = self._clock() - EVICT_IDLE_SECONDS
         for _ in range(min(len(self._clients), LOOKED_AT_MAX)):
-            guest = next(iter(self._clients))
-            del self._clients[guest]
-            if guest.idle_since is not None and guest.idle_since <= since:
-                guest.fail("clients_idle", f"all {self.clients_max} clients' places are taken, and it was idle")
+            connection = next(iter(self._clients))
+            del self._clients[connection]
+            if connection.idle_since is not None and connection.idle_since <= since:
+                connection.fail("clients_idle", f"all {self.clients_max} clients' places are taken, and it was idle")
                 return
-            self._clients[guest] = None
+            self._clients[connection] = None
 
 
 class InboundConnections:
@@ -136,7 +136,7 @@ class InboundConnections:
         """The connections on which peers get their answers, by node id."""
         self._clients = {True: 0, False: 0}
         """How many clients are connected with and without TLS. Counted, because each new client asks for the status."""
-        self.places = ConnectionLimiter(clock, settings.connections_max)
+        self.limiter = ConnectionLimiter(clock, settings.connections_max)
 
     def __len__(self) -> int:
         return len(self._open)
@@ -150,23 +150,23 @@ class InboundConnections:
         possible = settings.connections_max + CONNECTIONS_RESERVED
         if connections_possible is not None:
             possible = min(possible, connections_possible)
-        places = self.places
-        places.reserved_max = max(1, min(CONNECTIONS_RESERVED, possible // 2))
-        places.clients_max = min(settings.connections_max, possible - places.reserved_max)
+        limiter = self.limiter
+        limiter.reserved_max = max(1, min(CONNECTIONS_RESERVED, possible // 2))
+        limiter.clients_max = min(settings.connections_max, possible - limiter.reserved_max)
 
     def opened(self, connection: InboundConnection) -> None:
         """Add a connection. Another one may be closed for it."""
         self._open.add(connection)
-        self.places.opened(connection, is_expected=connection.is_expected)
+        self.limiter.opened(connection, is_expected=connection.is_expected)
 
     def begins_handshake(self, connection: InboundConnection) -> None:
         """Note that a connection has begun a TLS handshake."""
         # With a client's place, a flood of newer connections cannot replace it between two steps.
-        self.places.welcome_client(connection)
+        self.limiter.welcome_client(connection)
 
     def welcome_client(self, connection: InboundConnection) -> None:
         """Note that a client was admitted."""
-        self.places.welcome_client(connection)
+        self.limiter.welcome_client(connection)
         self._clients[connection.caller is not None] += 1
 
     def welcome_peer(self, peer: int, connection: InboundConnection) -> None:
@@ -181,12 +181,12 @@ class InboundConnections:
         connection = self.peers.get(peer)
         if connection is not None:
             connection.welcome_member()
-            self.places.welcome_member(connection)
+            self.limiter.welcome_member(connection)
 
     def closed(self, connection: InboundConnection) -> None:
         """Forget a connection."""
         self._open.discard(connection)
-        self.places.closed(connection)
+        self.limiter.closed(connection)
         if connection.peer == 0:
             self._clients[connection.caller is not None] -= 1
         elif connection.peer and self.peers.get(connection.peer) is connection:

@@ -14,7 +14,7 @@ from typing import Final
 from raftnode.daemon.network.links import RECONNECT_MAX
 from raftnode.wire.details import Place
 
-COPY_SECONDS: Final = 4 * RECONNECT_MAX
+DUPLICATE_EXPIRY_SECONDS: Final = 4 * RECONNECT_MAX
 """How long it counts that a former run came back. Each of two processes reconnects within about RECONNECT_MAX."""
 
 RUNS_KEPT: Final = 4
@@ -54,7 +54,7 @@ class DuplicateNodes:
 
     def places(self) -> dict[int, list[Place]]:
         """Return the members as which two processes run now, by id, with the places of both."""
-        begin = self._clock() - COPY_SECONDS
+        begin = self._clock() - DUPLICATE_EXPIRY_SECONDS
         return {peer: sorted([*self._runs[peer].values()][-2:]) for peer, seen in self._seen.items() if seen >= begin}
 
     def hosts(self) -> dict[int, list[str]]:

@@ -58,7 +58,7 @@ from raftnode.wire.identity import Caller
 from raftnode.wire.peer import decode_message
 from raftnode.wire.tls import GREETING_BYTES_MAX, HANDSHAKE_BYTE, TlsError, TlsStream
 
-STALL_SECONDS: Final = 30.0
+WRITE_TIMEOUT: Final = 30.0
 """A connection is closed if data waits for the other side, but it reads nothing for this long."""
 
 RESULT_BYTES_UNREAD_MAX: Final = 64 * 1024 * 1024
@@ -72,7 +72,7 @@ LARGE_RESULT_BYTES: Final = 4096
 RECEIVING_SECONDS: Final = 0.1
 """The longest interval between two `Receiving` frames. A shorter heartbeat interval replaces it."""
 
-RETIRE_SECONDS: Final = 5.0
+RETIRE_TIMEOUT: Final = 5.0
 """How long a connection that must close may still wait for its answers."""
 
 LONG_HANDSHAKES_MAX: Final = 256
@@ -110,7 +110,7 @@ class InboundHandler(ConnectionHandler, Protocol):
 
     requests_in_flight_max: int
     heartbeat_interval: float
-    backlog: BufferBudget
+    buffer_budget: BufferBudget
     handshakes: Handshakes
 
     def accepted_opened(self, connection: "InboundConnection") -> None: ...
@@ -121,7 +121,7 @@ class InboundHandler(ConnectionHandler, Protocol):
 
     def accepted_closed(self, connection: "InboundConnection") -> None: ...
     def client_requests(self, connection: "InboundConnection", requests: list[AnyRequest]) -> None: ...
-    def has_room_again(self) -> None:
+    def on_writable(self) -> None:
         """Called when a client has read enough for the answers that were held back."""
 
 
@@ -172,7 +172,7 @@ class InboundConnection(FramedConnection):
         self.is_open = False
         self._deadline.cancel()
         self.handler.handshakes.forget(self)
-        self.handler.backlog.forget(self)
+        self.handler.buffer_budget.forget(self)
         if self._stall_check is not None:
             self._stall_check.cancel()
         self._inflight_limiter.clear()
@@ -180,7 +180,7 @@ class InboundConnection(FramedConnection):
 
     def on_partial(self, size: int, *, begun: bool) -> None:
         if self.is_open and not self.is_member:
-            self.handler.backlog.note_frame(self, size, begun=begun)
+            self.handler.buffer_budget.note_frame(self, size, begun=begun)
         if not size:
             self._report_at = None
         elif self.hello.wants_receiving:
@@ -201,7 +201,7 @@ class InboundConnection(FramedConnection):
     def welcome_member(self) -> None:
         """Note that the peer is a member. This may happen in the middle of a frame."""
         self.is_member = True
-        self.handler.backlog.forget(self)
+        self.handler.buffer_budget.forget(self)
 
     def _no_hello(self) -> None:
         if self.peer is None:
@@ -295,16 +295,16 @@ class InboundConnection(FramedConnection):
         self.close()
 
     def retire(self, refusal: Rejected) -> None:
-        """Read nothing more. Close when every request is answered, or after RETIRE_SECONDS.
+        """Read nothing more. Close when every request is answered, or after RETIRE_TIMEOUT.
 
         If the caller was revoked, requests that have not begun yet are denied.
         """
         if refusal.code == REJECT_DENIED and self.caller is not None:
             self.caller = replace(self.caller, refusal=refusal.reason)
-        self.handler.backlog.forget(self)
+        self.handler.buffer_budget.forget(self)
         self._flow.set_paused(Pause.DRAINING, True)
         self._phase = Phase.DRAINING
-        self._loop.call_later(RETIRE_SECONDS, self.close)
+        self._loop.call_later(RETIRE_TIMEOUT, self.close)
         self._resume_waiting_work()
 
     # Frames.
@@ -350,9 +350,9 @@ class InboundConnection(FramedConnection):
         """Pass on the requests for which there is room. The others wait, undecoded, and reading pauses."""
         if bodies:
             self._asked_at = self._loop.time()
-        requests_max, is_held = self.handler.requests_in_flight_max, self._is_behind()
+        requests_max, is_paused = self.handler.requests_in_flight_max, self._is_behind()
         if requests := self._inflight_limiter.take(
-            bodies, requests_max, is_held=is_held, on_unknown=self._answer_unknown
+            bodies, requests_max, is_paused=is_paused, on_unknown=self._answer_unknown
         ):
             self.handler.client_requests(self, requests)
         if self._inflight_limiter.is_full or self._flow.pauses:
@@ -361,7 +361,7 @@ class InboundConnection(FramedConnection):
     def _answer_unknown(self, unknown: UnknownRequest) -> None:
         self.send(unknown_request(unknown.id, self._node_name or "the node", __version__, str(unknown)))
         # A turn must follow, because it writes the answer.
-        self.handler.has_room_again()
+        self.handler.on_writable()
 
     # Answers.
 
@@ -393,13 +393,13 @@ class InboundConnection(FramedConnection):
 
     # Flow control.
 
-    def has_room(self) -> bool:
-        """Whether the other side has read enough for another answer. If not, `has_room_again()` will be called.
+    def is_writable(self) -> bool:
+        """Whether the other side has read enough for another answer. If not, `on_writable()` will be called.
 
         A closed connection always has room: its answers are dropped, and no request may wait for it.
         """
         if self.is_open and self._is_behind():
-            self._flow.has_held_answers = True
+            self._flow.has_deferred_answers = True
             return False
         return True
 
@@ -412,19 +412,19 @@ class InboundConnection(FramedConnection):
         self._write_frames()
         if self._bytes_given and self.is_open:
             if self._flow.is_write_buffer_full and not self.is_member:
-                self.handler.backlog.note_answers(self, self.unsent_bytes)
+                self.handler.buffer_budget.note_answers(self, self.unsent_bytes)
             if self.is_open and self._stall_check is None:
                 self._check_progress_later()
-        if self._flow.has_held_answers or self._flow.pauses:
+        if self._flow.has_deferred_answers or self._flow.pauses:
             self._resume_waiting_work()
 
     def _resume_waiting_work(self) -> None:
         """Do the work that waited until the other side read its answers, or until requests were answered."""
         if not self.is_open or self._flow.is_write_buffer_full:
             return
-        if self._flow.has_held_answers:
-            self._flow.has_held_answers = False
-            self.handler.has_room_again()
+        if self._flow.has_deferred_answers:
+            self._flow.has_deferred_answers = False
+            self.handler.on_writable()
         try:
             self._take_requests([])
         except FrameError as error:
@@ -436,9 +436,9 @@ class InboundConnection(FramedConnection):
             self.close()
 
     def _check_progress_later(self) -> None:
-        """If data waits in the write buffer, check after STALL_SECONDS that the other side has read some of it."""
+        """If data waits in the write buffer, check after WRITE_TIMEOUT that the other side has read some of it."""
         if waiting := self._transport.get_write_buffer_size():
-            self._stall_check = self._loop.call_later(STALL_SECONDS, self._check_progress, self._bytes_given - waiting)
+            self._stall_check = self._loop.call_later(WRITE_TIMEOUT, self._check_progress, self._bytes_given - waiting)
 
     def _check_progress(self, bytes_read_before: int) -> None:
         self._stall_check = None
@@ -446,7 +446,7 @@ class InboundConnection(FramedConnection):
             return
         waiting = self._transport.get_write_buffer_size()
         if waiting and self._bytes_given - waiting <= bytes_read_before:
-            self.fail("clients_slow", f"{waiting} bytes wait, and none was read for {STALL_SECONDS:g} s")
+            self.fail("clients_slow", f"{waiting} bytes wait, and none was read for {WRITE_TIMEOUT:g} s")
         else:
             self._check_progress_later()
 
@@ -462,9 +462,9 @@ class InboundConnection(FramedConnection):
     def resume_writing(self) -> None:
         self._flow.is_write_buffer_full = False
         self._flow.set_paused(Pause.UNREAD_ANSWERS, False)
-        self.handler.backlog.note_answers(self, 0)
+        self.handler.buffer_budget.note_answers(self, 0)
         self._resume_waiting_work()
 
-    def wait_for_room(self, waits: bool) -> None:
+    def set_over_budget(self, waits: bool) -> None:
         """Stop reading, because this node already holds too much data for clients; or go on."""
         self._flow.set_paused(Pause.SHARED_BUDGET, waits)

@@ -32,16 +32,16 @@ class InflightLimiter:
         arrived: list[bytes],
         requests_max: int,
         *,
-        is_held: bool,
+        is_paused: bool,
         on_unknown: Callable[[UnknownRequest], None],
     ) -> list[AnyRequest]:
-        """Return the requests that may be executed now; none if `is_held`. The other frames wait, undecoded.
+        """Return the requests that may be executed now; none if `is_paused`. The other frames wait, undecoded.
 
         At most `requests_max` requests are unanswered at a time. `on_unknown` answers a request that this version does
         not know; such a request is not counted. Raises FrameError if a frame is not a request.
         """
         bodies = self._waiting + arrived if self._waiting else arrived
-        allowed = 0 if is_held else requests_max - self._in_flight
+        allowed = 0 if is_paused else requests_max - self._in_flight
         requests: list[AnyRequest] = []
         unknown = 0
         for body in bodies if len(bodies) <= allowed else bodies[: max(allowed, 0)]:

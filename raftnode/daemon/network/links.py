@@ -19,7 +19,7 @@ RECONNECT_FIRST: Final = 0.05
 RECONNECT_MAX: Final = 1.0
 """Seconds between two attempts to reach a peer: doubled from the first to the last, with jitter."""
 
-BRIEF_S: Final = 5.0
+BACKOFF_RESET_SECONDS: Final = 5.0
 """If a peer closes a connection sooner than this, the pauses go on growing.
 
 For example, it may be unable to read the log entries of a later version. The pauses never exceed RECONNECT_MAX, so that
@@ -59,12 +59,12 @@ class PeerLink:
         """The peer's data directory according to its last Hello; empty: unknown."""
         self.tls_dir = ""
         """The same for the directory of its TLS files."""
-        self.is_at_home = False
+        self.is_at_member_address = False
         """Whether that Hello came from the IP address at which this node dials the peer."""
         self._pause = RECONNECT_FIRST
         self._welcomed_at = 0.0
         self._was_brief = False
-        """Whether the last connection that the peer accepted ended within BRIEF_S."""
+        """Whether the last connection that the peer accepted ended within BACKOFF_RESET_SECONDS."""
         self._failure = ""
         self._at_once = False
         self._plain_next = False
@@ -149,7 +149,7 @@ class PeerLink:
             self.connection = None
             self._gone.set()
             if connection.ready:
-                self._was_brief = asyncio.get_running_loop().time() - self._welcomed_at < BRIEF_S
+                self._was_brief = asyncio.get_running_loop().time() - self._welcomed_at < BACKOFF_RESET_SECONDS
                 # A peer that said goodbye is alive and may have changed its TLS mode, so redial at once.
                 self._at_once = connection.said_goodbye
                 self.note_failure(f"connection lost: {error}" if error else "connection closed by the peer")

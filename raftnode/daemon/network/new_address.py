@@ -14,7 +14,7 @@ from raftnode.daemon.tls.files import TlsFiles
 from raftnode.replica.membership.address_book import AddressBook
 from raftnode.wire.address import same_address
 
-RETRY_SECONDS: Final = 2.0
+BIND_RETRY_SECONDS: Final = 2.0
 """How long to wait before the next try: the machine may get the address later, or the port may become free."""
 
 ADVICE: Final = (
@@ -30,9 +30,9 @@ class NewAddress:
     """
 
     def __init__(
-        self, runtime: Runtime, directory: AddressBook, tls_files: TlsFiles, listen: str, log: LogWriter
+        self, runtime: Runtime, address_book: AddressBook, tls_files: TlsFiles, listen: str, log: LogWriter
     ) -> None:
-        self._runtime, self._directory, self._tls_files, self._log = runtime, directory, tls_files, log
+        self._runtime, self._address_book, self._tls_files, self._log = runtime, address_book, tls_files, log
         self._listening = [listen]
         self._failed = ""
 
@@ -41,7 +41,7 @@ class NewAddress:
         changed = self._runtime.members_changed
         while True:
             with suppress(TimeoutError):
-                async with asyncio.timeout(RETRY_SECONDS if self._failed else None):
+                async with asyncio.timeout(BIND_RETRY_SECONDS if self._failed else None):
                     await changed.wait()
             changed.clear()
             await self._take(settings())
@@ -49,10 +49,10 @@ class NewAddress:
     async def _take(self, settings: NodeSettings) -> None:
         """Listen at the node's address if it is new. If that is impossible, log it once."""
         failed, self._failed = self._failed, ""
-        directory = self._directory
-        address = directory.address_of(directory.identity.node_id)
+        address_book = self._address_book
+        address = address_book.address_of(address_book.identity.node_id)
         if any(same_address(address, known) for known in self._listening):
-            directory.keep_own_address(address)
+            address_book.keep_own_address(address)
             return
         try:
             mode = self._tls_files.choose_mode(settings.tls_mode, await listen_addresses(address))
@@ -65,4 +65,4 @@ class NewAddress:
                 self._log.line("warn", "node.not_listening", address=address, reason=str(error), advice=ADVICE)
         else:
             self._listening.append(address)
-            directory.keep_own_address(address)
+            address_book.keep_own_address(address)

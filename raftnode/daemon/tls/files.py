@@ -49,7 +49,7 @@ class TlsFiles:
         """
         self.directory = directory or Path(data_dir) / data_files.TLS
         self.data_dir = Path(data_dir)
-        self.past = LegacyPlaintext(data_dir)
+        self.legacy_plaintext = LegacyPlaintext(data_dir)
         self._settings_file = settings_file or Path(data_dir) / data_files.SETTINGS
         self.cluster, self.node = cluster, node
 
@@ -115,7 +115,7 @@ class TlsFiles:
             return wanted
         if self.exist:
             return REQUIRED
-        if (reachable := reachable_of(addresses)) and not self.past.lasts:
+        if (reachable := reachable_of(addresses)) and not self.legacy_plaintext.lasts:
             raise UsageError(
                 f"refusing to listen at {', '.join(reachable)} without TLS",
                 f"anyone who can connect could read and change all data; {self.directory} has no certificate",

@@ -28,7 +28,7 @@ REQUIRED: Final = "required"
 OPTIONAL: Final = "optional"
 OFF: Final = "off"
 
-REMEMBERED_S: Final = 8 * 86400.0
+EXPIRY_REPORT_S: Final = 8 * 86400.0
 """How long to report an ending certificate or token after the client's last connection."""
 
 ENDING_MAX: Final = 100
@@ -149,7 +149,7 @@ class Security:
 
         This always includes a client that connects once a week, but not a retired client.
         """
-        since = self._clock() - REMEMBERED_S
+        since = self._clock() - EXPIRY_REPORT_S
         self._ending = {key: found for key, found in self._ending.items() if found[1] > since}
         found = sorted((ends, name) for (kind, name), (ends, _) in self._ending.items() if kind == by)
         return {name: rfc3339(ends) for ends, name in found}

@@ -24,7 +24,7 @@ FILE_CHECK_SECONDS: Final = 5.0
 LOOKS_PER_CHECK: Final = 12
 """After how many checks to check the open connections too, because their certificates and tokens may have ended."""
 
-REPEAT_SECONDS: Final = 3600.0
+WARNING_INTERVAL_SECONDS: Final = 3600.0
 """How often to report the same node with an expired certificate, or the same host with clients without TLS."""
 
 DAY: Final = 86400.0
@@ -57,7 +57,7 @@ class TlsWatch:
         self._warned: dict[Certificate, int] = {}
         self._useless: set[str] = set()
         """The revocations without effect that were reported."""
-        self._told: RateLimiter[tuple[str, str]] = RateLimiter(clock, REPEAT_SECONDS)
+        self._told: RateLimiter[tuple[str, str]] = RateLimiter(clock, WARNING_INTERVAL_SECONDS)
         self._looks = 0
 
     @property
@@ -80,7 +80,7 @@ class TlsWatch:
         """Load changed files, and report what operators should know."""
         if self._mode == OFF:
             return
-        self._end_past()
+        self._end_legacy_plaintext()
         stamp = self._files.stamp
         # A failure may end without a change of the files: a certificate becomes valid, or files can be opened again.
         if stamp == self._seen and (stamp != self._taken or self._failures):
@@ -140,12 +140,12 @@ class TlsWatch:
         if has_changed:
             self._listener.security_changed()
 
-    def _end_past(self) -> None:
+    def _end_legacy_plaintext(self) -> None:
         """Make sure that the node no longer starts without its certificates, even if it was upgraded from 0.1.0."""
         if self._security.mode == OFF:
             return
         try:
-            self._files.past.end()
+            self._files.legacy_plaintext.end()
         except StorageError as error:
             self._failed("past", str(error), "remove that file: with it, the node would start without its certificates")
         else:

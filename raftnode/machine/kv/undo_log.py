@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from heapq import merge
 from typing import Final
 
-PAST_CHANGES_MAX: Final = 32_768
-PAST_BYTES_MAX: Final = 16 * 1024 * 1024
+UNDO_CHANGES_MAX: Final = 32_768
+UNDO_BYTES_MAX: Final = 16 * 1024 * 1024
 CHANGE_OVERHEAD_BYTES: Final = 128
 """The approximate overhead of a change, without its key and record."""
 
@@ -21,7 +21,7 @@ CHANGE_OVERHEAD_BYTES: Final = 128
 class UndoLog:
     """The latest changes after revision `since`: which key changed, and its record before that."""
 
-    def __init__(self, since: int, changes_max: int = PAST_CHANGES_MAX, bytes_max: int = PAST_BYTES_MAX) -> None:
+    def __init__(self, since: int, changes_max: int = UNDO_CHANGES_MAX, bytes_max: int = UNDO_BYTES_MAX) -> None:
         self.since = since
         self._changes_max = changes_max
         self._bytes_max = bytes_max

@@ -19,31 +19,31 @@ PREFIX_BYTES_MAX: Final = 64
 
 
 class WatchIndex:
-    """The sleepers by prefix. In practice the prefixes have few lengths, so a changed key is cut to each of these."""
+    """The watches by prefix. In practice the prefixes have few lengths, so a changed key is cut to each of these."""
 
     def __init__(self) -> None:
-        self._sleepers: dict[bytes, dict[IndexedWatch, None]] = {}
+        self._watches: dict[bytes, dict[IndexedWatch, None]] = {}
         self._counts: Counter[int] = Counter()
         """How many prefixes have each length."""
         self.lengths: list[int] = []
         """The lengths in their order; empty if nothing waits."""
 
-    def add(self, sleeper: IndexedWatch) -> None:
-        """Let `sleeper` wait."""
-        prefix = sleeper.prefix[:PREFIX_BYTES_MAX]
-        found = self._sleepers.get(prefix)
+    def add(self, watch: IndexedWatch) -> None:
+        """Let `watch` wait."""
+        prefix = watch.prefix[:PREFIX_BYTES_MAX]
+        found = self._watches.get(prefix)
         if found is not None:
-            found[sleeper] = None
+            found[watch] = None
             return
-        self._sleepers[prefix] = {sleeper: None}
+        self._watches[prefix] = {watch: None}
         self._count(len(prefix), 1)
 
-    def remove(self, sleeper: IndexedWatch) -> None:
-        """Do not let `sleeper` wait any more. Harmless if it does not wait."""
-        prefix = sleeper.prefix[:PREFIX_BYTES_MAX]
-        found = self._sleepers.get(prefix)
+    def remove(self, watch: IndexedWatch) -> None:
+        """Do not let `watch` wait any more. Harmless if it does not wait."""
+        prefix = watch.prefix[:PREFIX_BYTES_MAX]
+        found = self._watches.get(prefix)
         if found is not None:
-            found.pop(sleeper, None)
+            found.pop(watch, None)
             if not found:
                 self._forget(prefix)
 
@@ -52,20 +52,20 @@ class WatchIndex:
         for length in self.lengths:
             if length > len(key):
                 break
-            if (prefix := key[:length]) in self._sleepers:
-                for sleeper in self._forget(prefix):
-                    sleeper.wake(revision)
+            if (prefix := key[:length]) in self._watches:
+                for watch in self._forget(prefix):
+                    watch.wake(revision)
 
     def wake_all(self, revision: int) -> None:
-        """Wake all sleepers: any key may have changed."""
-        for prefix in list(self._sleepers):
-            for sleeper in self._forget(prefix):
-                sleeper.wake(revision)
+        """Wake all watches: any key may have changed."""
+        for prefix in list(self._watches):
+            for watch in self._forget(prefix):
+                watch.wake(revision)
 
     def _forget(self, prefix: bytes) -> Iterator[IndexedWatch]:
-        sleepers = self._sleepers.pop(prefix)
+        watches = self._watches.pop(prefix)
         self._count(len(prefix), -1)
-        return iter(sleepers)
+        return iter(watches)
 
     def _count(self, length: int, change: int) -> None:
         self._counts[length] += change

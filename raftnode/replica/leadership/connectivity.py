@@ -26,12 +26,12 @@ class Connectivity(Component):
         dial_codes: For each of these members, the code of a refusal by either side; empty: neither refuses.
     """
 
-    def __init__(self, home: ReplicaContext) -> None:
-        super().__init__(home)
+    def __init__(self, context: ReplicaContext) -> None:
+        super().__init__(context)
         self.connected: set[NodeId] = set()
         self.cannot_dial: dict[NodeId, str] = {}
         self.dial_codes: dict[NodeId, str] = {}
-        self._patience = home.settings.election_timeout_max
+        self._patience = context.settings.election_timeout_max
         self._apart_since: dict[NodeId, float] = {}
         self._reports: dict[NodeId, Mapping[NodeId, str]] = {}
 
@@ -84,16 +84,16 @@ class Connectivity(Component):
         unable = {peer: report[member] for peer, report in reports.items() if peer in answering and member in report}
         if not self._is_majority(unable):
             return ""
-        name_of = self._directory.name_of
+        name_of = self._address_book.name_of
         voters = [name for peer in self._node.configuration.voters if peer in unable and (name := name_of(peer))]
-        return cannot_connect(voters, str(name_of(member)), self._directory.address_of(member), unable.values())
+        return cannot_connect(voters, str(name_of(member)), self._address_book.address_of(member), unable.values())
 
     def isolation_reason(self, member: NodeId) -> str:
         """Return why `member` could not lead: it cannot connect to a majority of the voters. Empty: it can."""
         report = self._reports.get(member)
         if not report or self._is_majority([v for v in self._node.configuration.voter_union() if v not in report]):
             return ""
-        name_of = self._directory.name_of
+        name_of = self._address_book.name_of
         lost = ", ".join(f"{name_of(peer)} ({reason})" for peer, reason in sorted(report.items()))
         return f"{name_of(member)} cannot connect to a majority of the voters: not to {lost}"
 

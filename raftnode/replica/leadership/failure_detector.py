@@ -51,7 +51,7 @@ class MemberHealth(NamedTuple):
 
 UP: Final = MemberHealth(MemberState.UP)
 
-Standings = Mapping[NodeId, MemberHealth]
+HealthByMember = Mapping[NodeId, MemberHealth]
 
 
 @dataclass(slots=True)
@@ -79,7 +79,7 @@ class _Advance:
     since: float
 
 
-def _held(peer: PeerStatus, status: RaftStatus) -> str:
+def _log_text(peer: PeerStatus, status: RaftStatus) -> str:
     """Return how much of the log a member has. A new leader does not know this before the first match."""
     if not peer.match_index:
         return "its log has not been compared with the leader's yet"
@@ -94,27 +94,27 @@ class FailureDetector(Component):
 
     def __init__(
         self,
-        home: ReplicaContext,
+        context: ReplicaContext,
         *,
         durability: Durability,
         sent_to: Callable[[NodeId], tuple[int, int]],
         connected: Set[NodeId],
     ) -> None:
-        super().__init__(home)
+        super().__init__(context)
         self._durability = durability
         self._sent_to = sent_to
         self._connected = connected
         # A member may take an election timeout to answer, because a follower answers after its fsync.
-        self._patience = home.settings.election_timeout_min
-        self._brief = SILENT_HEARTBEATS * home.settings.heartbeat_interval
-        self._watch_interval = home.settings.election_timeout_min / 2
+        self._patience = context.settings.election_timeout_min
+        self._brief = SILENT_HEARTBEATS * context.settings.heartbeat_interval
+        self._watch_interval = context.settings.election_timeout_min / 2
         self._watch_at = NEVER
         """When `watch()` checks the members again; NEVER if this node does not lead."""
         self._rejected: set[NodeId] = set()
         self._advances: dict[NodeId, _Advance] = {}
         self._measured_at = 0.0
         # One more than fits, so that the oldest check is old enough even if it was late.
-        looks = math.ceil(home.settings.election_timeout_max / self._watch_interval) + 2
+        looks = math.ceil(context.settings.election_timeout_max / self._watch_interval) + 2
         self._ends: deque[tuple[float, int]] = deque(maxlen=looks)
         """The last log index at each of the latest checks, with the time."""
         self._known: dict[NodeId, MemberHealth] = {}
@@ -130,26 +130,26 @@ class FailureDetector(Component):
         """Ask every member for a sign of life. Raises NotLeader."""
         return Probe(self._node.probe_members(), self._clock(), min(self._patience, patience_max))
 
-    def standings(self, question: Probe, awaited: Iterable[NodeId]) -> Standings | None:
-        """Return the state of every member; None while more of `awaited` may answer, at most until `question.until`.
+    def member_health(self, probe: Probe, awaited: Iterable[NodeId]) -> HealthByMember | None:
+        """Return the state of every member; None while more of `awaited` may answer, at most until `probe.until`.
 
         This does not wait for members without a connection, and waits only briefly for members that have long been
         silent. An old question is asked again. Raises NotLeader.
         """
         now = self._clock()
-        if now > question.until + question.patience:
-            question.round, question.asked_at = self._node.probe_members(), now
+        if now > probe.until + probe.patience:
+            probe.round, probe.asked_at = self._node.probe_members(), now
         status = self._node.status()
-        answering = {peer.peer for peer in status.peers if peer.acked_round >= question.round}
-        if now < question.until:
+        answering = {peer.peer for peer in status.peers if peer.acked_round >= probe.round}
+        if now < probe.until:
             owing = (self._connected & set(awaited)) - answering
-            if now >= question.asked_at + self._brief:
+            if now >= probe.asked_at + self._brief:
                 owing &= self._heard_lately(status)
             if owing:
                 return None
         return self._judge(status, answering)
 
-    def recent_standings(self) -> Standings:
+    def recent_health(self) -> HealthByMember:
         """Return the state of every member according to the last election timeout. This proves nothing about now."""
         status = self._node.status()
         return self._judge(status, self._heard_lately(status))
@@ -163,9 +163,9 @@ class FailureDetector(Component):
         """Whether this node takes no writes, because a write found its disk full. Until then, others' disks may do."""
         return self._durability.full
 
-    def storing(self, standings: Standings) -> dict[NodeId, bool]:
+    def storing(self, member_health: HealthByMember) -> dict[NodeId, bool]:
         """Return the members that store entries, as votes. This leader does until a write finds its disk full."""
-        up = {member: True for member, standing in standings.items() if standing.up}
+        up = {member: True for member, health in member_health.items() if health.up}
         return up if self.refuses_writes else up | {self._node.node_id: True}
 
     def quorum_contact(self) -> float:
@@ -173,11 +173,11 @@ class FailureDetector(Component):
         if self.refuses_writes:
             return float("-inf")
         status = self._node.status()
-        standings = self._judge(status, self._heard_lately(status))
+        member_health = self._judge(status, self._heard_lately(status))
         contacts = {self._node.node_id: self._clock()}
         for peer in status.peers:
-            standing = standings[peer.peer]
-            if peer.last_contact is not None and (standing.up or standing.state is MemberState.DOWN):
+            health = member_health[peer.peer]
+            if peer.last_contact is not None and (health.up or health.state is MemberState.DOWN):
                 contacts[peer.peer] = self._clock() - peer.last_contact
         return quorum_value(lambda voter: contacts.get(voter, float("-inf")), status.configuration)
 
@@ -187,18 +187,20 @@ class FailureDetector(Component):
         return lately.intersection(self._connected) | {status.node_id}
 
     def _judge(self, status: RaftStatus, answering: Set[NodeId]) -> dict[NodeId, MemberHealth]:
-        found = {peer.peer: self._standing(status, peer, peer.peer in answering) for peer in status.peers}
-        found[status.node_id] = self._own_standing()
+        found = {peer.peer: self._health_of(status, peer, peer.peer in answering) for peer in status.peers}
+        found[status.node_id] = self._own_health()
         return found
 
-    def _own_standing(self) -> MemberHealth:
+    def _own_health(self) -> MemberHealth:
         reason = self._durability.cannot_store
         return (
-            MemberHealth(MemberState.FULL, f"{self._directory.own_name} takes no entries: {reason}") if reason else UP
+            MemberHealth(MemberState.FULL, f"{self._address_book.own_name} takes no entries: {reason}")
+            if reason
+            else UP
         )
 
-    def _standing(self, status: RaftStatus, peer: PeerStatus, answers: bool) -> MemberHealth:
-        name = self._directory.name_of(peer.peer)
+    def _health_of(self, status: RaftStatus, peer: PeerStatus, answers: bool) -> MemberHealth:
+        name = self._address_book.name_of(peer.peer)
         if not answers:
             if peer.peer in self._rejected:
                 return MemberHealth(
@@ -218,7 +220,8 @@ class FailureDetector(Component):
         if still >= STUCK_TIMEOUTS * self._settings.election_timeout_max and peer.match_index < status.last_log_index:
             return MemberHealth(
                 MemberState.STUCK,
-                f"{name} is stuck: it answers, but has acknowledged nothing for {still:.0f} s; {_held(peer, status)}",
+                f"{name} is stuck: it answers, but has acknowledged nothing for {still:.0f} s; "
+                f"{_log_text(peer, status)}",
             )
         if peer.peer in status.configuration.voter_union():
             if peer.progress == "snapshot":
@@ -226,7 +229,7 @@ class FailureDetector(Component):
                     MemberState.CATCHING_UP, f"{name} is catching up: it needs a snapshot of what it missed"
                 )
             if peer.match_index < self._overdue():
-                return MemberHealth(MemberState.CATCHING_UP, f"{name} is catching up: {_held(peer, status)}")
+                return MemberHealth(MemberState.CATCHING_UP, f"{name} is catching up: {_log_text(peer, status)}")
         return UP
 
     def _silence(self, peer: PeerStatus) -> str:
@@ -245,12 +248,12 @@ class FailureDetector(Component):
         A voter without this entry cannot acknowledge a new entry in time.
         """
         now, at_election = self._clock(), self._node.term_start_index - 1
-        if self._stood_still(now):
+        if self._paused_seconds(now):
             return at_election
         known = (end for at, end in self._ends if at <= now - self._settings.election_timeout_max)
         return max(known, default=at_election)
 
-    def _stood_still(self, now: float) -> bool:
+    def _paused_seconds(self, now: float) -> bool:
         """Return whether this process did not run, so that it does not yet know what the members did."""
         return now - self._measured_at > 2 * self._watch_interval
 
@@ -301,30 +304,30 @@ class FailureDetector(Component):
         status = self._node.status()
         answering = self._heard_lately(status)
         self._measure(status, answering, now)
-        standings = self._judge(status, answering)
-        for member in self._known.keys() - standings.keys():
+        member_health = self._judge(status, answering)
+        for member in self._known.keys() - member_health.keys():
             del self._known[member]
-        for member, standing in standings.items():
+        for member, health in member_health.items():
             if member != self._node.node_id:
-                self._record(member, standing)
+                self._record(member, health)
         self._faults = {member: known.reason for member, known in self._known.items() if known.state in _TOLD}
 
-    def _record(self, member: NodeId, standing: MemberHealth) -> None:
+    def _record(self, member: NodeId, health: MemberHealth) -> None:
         known = self._known.get(member, UP)
-        if known.state is standing.state:
+        if known.state is health.state:
             return
-        term, name = self._node.current_term, self._directory.name_of(member)
-        if standing.up:
+        term, name = self._node.current_term, self._address_book.name_of(member)
+        if health.up:
             del self._known[member]
             self._events.emit("member.recovered", term, member=name, was=known.state.value)
         else:
-            self._known[member] = standing
-            self._events.emit("member.impaired", term, member=name, state=standing.state.value, reason=standing.reason)
+            self._known[member] = health
+            self._events.emit("member.impaired", term, member=name, state=health.state.value, reason=health.reason)
 
     def _measure(self, status: RaftStatus, answering: Set[NodeId], now: float) -> None:
         """Note which members have more of the log, or of a snapshot, than at the last check."""
         before, self._advances = self._advances, {}
-        if self._stood_still(now):
+        if self._paused_seconds(now):
             before = {}
             self._ends.clear()
         self._measured_at = now

@@ -17,7 +17,7 @@ from raftnode.core.types import NodeId, NodeRole
 from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.durability import Durability
 from raftnode.replica.leadership.connectivity import Connectivity
-from raftnode.replica.leadership.failure_detector import FailureDetector, MemberHealth, Standings
+from raftnode.replica.leadership.failure_detector import FailureDetector, HealthByMember, MemberHealth
 from raftnode.replica.membership.address_book import member_context
 from raftnode.wire.client import MemberState
 from raftnode.wire.counted import counted
@@ -29,14 +29,16 @@ TRANSFER_LAG_MAX: Final = 10_000
 class TransfereePicker(Component):
     """Chooses the successor of a leader."""
 
-    def __init__(self, home: ReplicaContext, *, failure_detector: FailureDetector, reach: Connectivity) -> None:
-        super().__init__(home)
+    def __init__(
+        self, context: ReplicaContext, *, failure_detector: FailureDetector, connectivity: Connectivity
+    ) -> None:
+        super().__init__(context)
         self._failure_detector = failure_detector
-        self._reach = reach
+        self._connectivity = connectivity
 
     def best(self) -> NodeId | None:
         """Return the most advanced voter that was heard from lately and can be reached; None if there is none."""
-        target = self.best_of(self._node.status(), self._failure_detector.recent_standings())
+        target = self.best_of(self._node.status(), self._failure_detector.recent_health())
         return None if target is None or self._connections_reason(target) else target
 
     def fit(self) -> NodeId | None:
@@ -44,10 +46,10 @@ class TransfereePicker(Component):
         target = self.best()
         if target is None:
             return None
-        standing = self._failure_detector.recent_standings()[target]
-        return None if self.unfit_reason(self._node.status(), target, standing) else target
+        health = self._failure_detector.recent_health()[target]
+        return None if self.unfit_reason(self._node.status(), target, health) else target
 
-    def best_of(self, status: RaftStatus, standings: Standings) -> NodeId | None:
+    def best_of(self, status: RaftStatus, member_health: HealthByMember) -> NodeId | None:
         """Return the most advanced voter that is up; None if there is none.
 
         Drained voters come after the others, and voters whose connections would prevent them from leading come last.
@@ -61,19 +63,19 @@ class TransfereePicker(Component):
                 -peer.peer,
             )
             for peer in status.peers
-            if peer.peer in voters and standings[peer.peer].up
+            if peer.peer in voters and member_health[peer.peer].up
         ]
         return -max(able)[3] if able else None
 
-    def unfit_reason(self, status: RaftStatus, target: NodeId, standing: MemberHealth) -> str:
+    def unfit_reason(self, status: RaftStatus, target: NodeId, health: MemberHealth) -> str:
         """Return why `target` should not take over now; empty: it can."""
         peer = next(peer for peer in status.peers if peer.peer == target)
-        name = self._directory.name_of(target)
+        name = self._address_book.name_of(target)
         has = f"it has entry {peer.match_index} of {status.last_log_index}"
-        if not standing.up:
+        if not health.up:
             # 0: its log was not compared in this term. A lost log does not have what it had acknowledged.
-            known = peer.match_index > 0 and standing.state is not MemberState.LOST_LOG
-            return f"{standing.reason}; {has}" if known else standing.reason
+            known = peer.match_index > 0 and health.state is not MemberState.LOST_LOG
+            return f"{health.reason}; {has}" if known else health.reason
         if member_context(status.configuration, target).drained:
             return f"{name} is drained: it is about to be stopped"
         lag = status.last_log_index - peer.match_index
@@ -83,7 +85,7 @@ class TransfereePicker(Component):
 
     def _connections_reason(self, target: NodeId) -> str:
         """Return why `target` could not lead, or clients could not reach it; empty if its connections allow both."""
-        return self._reach.isolation_reason(target) or self._reach.cut_off_reason(
+        return self._connectivity.isolation_reason(target) or self._connectivity.cut_off_reason(
             target, self._failure_detector.heard_lately()
         )
 
@@ -122,11 +124,11 @@ class _Begun:
 class Transfers(Component):
     """Begins leadership transfers. Their events go to `events`."""
 
-    def __init__(self, home: ReplicaContext) -> None:
-        super().__init__(home)
-        self._patience = 2 * home.settings.election_timeout_max
+    def __init__(self, context: ReplicaContext) -> None:
+        super().__init__(context)
+        self._patience = 2 * context.settings.election_timeout_max
         """How many seconds after its beginning a transfer without an outcome counts as unknown."""
-        self._alarm = home.timers.alarm(self._expire)
+        self._timer = context.timers.timer(self._expire)
         self._begun: deque[_Begun] = deque()
         self.latest_by = ""
         """The cause of the latest transfer."""
@@ -163,10 +165,10 @@ class Transfers(Component):
         deadline = self._clock() + self._patience
         self._begun.append(_Begun(target, by, deadline, waiting))
         self.latest_by, self.latest_at = by, self._clock()
-        self._alarm.set(deadline)
+        self._timer.set(deadline)
         because = ({"reason": reason} if reason else {}) | dict(client or {})
         self._events.emit(
-            "transfer.begun", self._node.current_term, to=self._directory.name_of(target), by=by, **because
+            "transfer.begun", self._node.current_term, to=self._address_book.name_of(target), by=by, **because
         )
 
     def ended(self, outcomes: Iterable[TransferOutcome]) -> None:
@@ -181,13 +183,13 @@ class Transfers(Component):
         for begun in self._begun:
             if not begun.ended:
                 # There may be a new leader that cannot connect to this node.
-                self._record(begun, Outcome.UNKNOWN, f"{self._directory.own_name} has not heard from a new leader")
+                self._record(begun, Outcome.UNKNOWN, f"{self._address_book.own_name} has not heard from a new leader")
 
     def _expire(self, now: float) -> None:
         if all(begun.deadline <= now for begun in self._begun):
             self.give_up()
         else:
-            self._alarm.set(max(begun.deadline for begun in self._begun))
+            self._timer.set(max(begun.deadline for begun in self._begun))
 
     def _record(self, begun: _Begun, outcome: Outcome, reason: str) -> None:
         begun.ended = True
@@ -195,7 +197,7 @@ class Transfers(Component):
         self._events.emit(
             "transfer.ended",
             self._node.current_term,
-            to=self._directory.name_of(begun.target),
+            to=self._address_book.name_of(begun.target),
             by=begun.by,
             outcome=outcome,
             **because,
@@ -214,41 +216,41 @@ class AutoTransfer(Component):
 
     def __init__(
         self,
-        home: ReplicaContext,
+        context: ReplicaContext,
         *,
         durability: Durability,
-        reach: Connectivity,
+        connectivity: Connectivity,
         failure_detector: FailureDetector,
         transferees: TransfereePicker,
         transfers: Transfers,
     ) -> None:
-        super().__init__(home)
+        super().__init__(context)
         self._durability = durability
-        self._reach = reach
+        self._connectivity = connectivity
         self._failure_detector = failure_detector
         self._transferees = transferees
         self._transfers = transfers
-        self._interval = home.settings.election_timeout_max
-        self._soon = home.settings.heartbeat_interval
-        self._alarm = home.timers.alarm(self._check)
+        self._interval = context.settings.election_timeout_max
+        self._soon = context.settings.heartbeat_interval
+        self._timer = context.timers.timer(self._check)
         self._cut_off = False
         self._pause = 0.0
-        self._not_before = home.clock()
+        self._not_before = context.clock()
 
     def leadership_won(self) -> None:
         """Begin to check."""
         self._cut_off = False
-        self._alarm.set(self._clock() + self._interval)
+        self._timer.set(self._clock() + self._interval)
 
     def members_changed(self) -> None:
         """If this node leads and was drained, check soon: when the drain is committed and answered."""
         if self._node.role is NodeRole.LEADER and self._drained:
-            self._alarm.set(self._clock() + self._soon)
+            self._timer.set(self._clock() + self._soon)
 
     def disk_full(self) -> None:
         """If this node leads, check soon: by then, the others have answered whether they can store the same entry."""
         if self._node.role is NodeRole.LEADER:
-            self._alarm.set(self._clock() + self._soon)
+            self._timer.set(self._clock() + self._soon)
 
     @property
     def _drained(self) -> bool:
@@ -258,8 +260,8 @@ class AutoTransfer(Component):
         node = self._node
         if node.role is not NodeRole.LEADER:
             return
-        self._alarm.set(now + self._interval)
-        reason = self._reach.cut_off_reason(node.node_id, self._failure_detector.heard_lately())
+        self._timer.set(now + self._interval)
+        reason = self._connectivity.cut_off_reason(node.node_id, self._failure_detector.heard_lately())
         if reason and not self._cut_off:
             self._events.emit("leader.unreachable", node.current_term, reason=reason)
         self._cut_off = bool(reason)

@@ -12,7 +12,7 @@ from raftnode.core.errors import SerializationError
 from raftnode.core.membership import Configuration
 from raftnode.core.node import RaftNode
 from raftnode.core.types import NodeId
-from raftnode.storage.address_overrides import AddressOverride, Moves, current_address
+from raftnode.storage.address_overrides import AddressOverride, Overrides, current_address
 from raftnode.storage.data_dir import NodeIdentity
 from raftnode.wire.peer import MemberContext, decode_member_context
 
@@ -88,14 +88,14 @@ class AddressBook:
         self,
         identity: NodeIdentity,
         node: RaftNode,
-        moves: Moves = MappingProxyType({}),
-        keep_moves: Callable[[Moves], None] = lambda moves: None,
+        overrides: Overrides = MappingProxyType({}),
+        save: Callable[[Overrides], None] = lambda overrides: None,
     ) -> None:
-        """`moves`: new addresses that an operator set while this node was stopped. `keep_moves` saves them."""
+        """`overrides`: new addresses that an operator set while this node was stopped. `save` saves them."""
         self.identity = identity
         self._node = node
-        self._moves = moves
-        self._keep_moves = keep_moves
+        self._overrides = overrides
+        self._save = save
         self.shut_out = ""
         """Why the members refuse this node: it was removed, or has lost its data; empty: they do not refuse it."""
 
@@ -139,15 +139,15 @@ class AddressBook:
     def keep_own_address(self, address: str) -> None:
         """Make this node listen at `address` after its next start, until the configuration gives it another address."""
         own = self.identity.node_id
-        if self._moves.get(own, AddressOverride("", self.identity.address)).new != address:
-            self._moves = {**self._moves, own: AddressOverride("", address)}
-            self._keep_moves(self._moves)
+        if self._overrides.get(own, AddressOverride("", self.identity.address)).new != address:
+            self._overrides = {**self._overrides, own: AddressOverride("", address)}
+            self._save(self._overrides)
 
     def _now(self, node: NodeId, address: str) -> str:
-        move = self._moves.get(node)
-        if move is not None and (left := move.after(address)) != move:
+        override = self._overrides.get(node)
+        if override is not None and (left := override.after(address)) != override:
             # From now on, the address in the configuration counts, even if it is the old address again.
-            others = {other: kept for other, kept in self._moves.items() if other != node}
-            self._moves = others if left is None else {**others, node: left}
-            self._keep_moves(self._moves)
-        return current_address(self._moves, node, address)
+            others = {other: kept for other, kept in self._overrides.items() if other != node}
+            self._overrides = others if left is None else {**others, node: left}
+            self._save(self._overrides)
+        return current_address(self._overrides, node, address)

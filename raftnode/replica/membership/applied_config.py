@@ -86,19 +86,19 @@ class AppliedMembers:
 class AddressUpdater(Component):
     """Proposes one change for all members that moved, as soon as this node leads and may change members."""
 
-    def __init__(self, home: ReplicaContext) -> None:
-        super().__init__(home)
-        self._interval = home.settings.heartbeat_interval
+    def __init__(self, context: ReplicaContext) -> None:
+        super().__init__(context)
+        self._interval = context.settings.heartbeat_interval
         """How many seconds to wait before another attempt."""
-        self._alarm = home.timers.alarm(self._propose)
+        self._timer = context.timers.timer(self._propose)
 
     def leadership_won(self) -> None:
         """Begin, if any member moved."""
-        if self._directory.moved():
-            self._alarm.set(self._clock())
+        if self._address_book.moved():
+            self._timer.set(self._clock())
 
     def _propose(self, now: float) -> None:
-        moved = self._directory.moved()
+        moved = self._address_book.moved()
         if self._node.role is not NodeRole.LEADER or not moved:
             return
         changes = []
@@ -109,4 +109,4 @@ class AddressUpdater(Component):
             self._node.propose_conf_change(changes)
         except ProposalRejected as error:
             if error.temporary:
-                self._alarm.set(now + self._interval)
+                self._timer.set(now + self._interval)

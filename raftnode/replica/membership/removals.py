@@ -27,25 +27,25 @@ ADVICE_WIPED: Final = (
 class Removals(Component):
     """Follows the committed removals, and the members' refusals of this node."""
 
-    def __init__(self, home: ReplicaContext) -> None:
-        super().__init__(home)
-        self._patience = home.settings.election_timeout_min / 2
+    def __init__(self, context: ReplicaContext) -> None:
+        super().__init__(context)
+        self._patience = context.settings.election_timeout_min / 2
         """How many seconds a removed node stays connected. A removed leader hands over in this time."""
-        self._alarm = home.timers.alarm(self._hang_up)
+        self._timer = context.timers.timer(self._hang_up)
         # An alarm, because a starting node may find its removal while it still reads its log.
-        self._leave_alarm = home.timers.alarm(self._leave)
+        self._leave_timer = context.timers.timer(self._leave)
         self._leaving: set[NodeId] = set()
         self._untold: set[NodeId] = set()
         """The removed nodes that were not refused yet. The first refusal tells them of their removal."""
 
     def committed(self, removed: Set[NodeId]) -> None:
         """Note that these nodes were removed."""
-        if self._directory.identity.node_id in removed:
-            self._leave_alarm.set(self._clock())
+        if self._address_book.identity.node_id in removed:
+            self._leave_timer.set(self._clock())
         elif removed:
             self._leaving |= removed
             self._untold |= removed
-            self._alarm.set(self._clock() + self._patience)
+            self._timer.set(self._clock() + self._patience)
 
     def is_expected(self, peer: NodeId, answer: Welcome | Rejected) -> bool:
         """Return whether this is the first refusal of `peer` since its removal, which tells it of the removal."""
@@ -57,22 +57,22 @@ class Removals(Component):
     def refused(self, refusal: Rejected) -> None:
         """Note why a member refused this node."""
         if refusal.code == REJECT_REMOVED:
-            self._leave_alarm.set(self._clock())
+            self._leave_timer.set(self._clock())
         elif refusal.code == REJECT_INSTANCE and self._node.last_log_index == 0:
             reason = (
-                f"{self._directory.own_name} has lost its data: the other members know another data directory of it"
+                f"{self._address_book.own_name} has lost its data: the other members know another data directory of it"
             )
             self._shut_out("node.wiped", reason, ADVICE_WIPED)
 
     def _leave(self, now: float) -> None:
-        directory = self._directory
-        reason = f"{directory.own_name} was removed from cluster {directory.identity.cluster_name}"
+        address_book = self._address_book
+        reason = f"{address_book.own_name} was removed from cluster {address_book.identity.cluster_name}"
         self._shut_out("node.removed", reason, ADVICE)
 
     def _shut_out(self, event: str, reason: str, advice: str) -> None:
         """Stop campaigning, because no member would vote for this node, and record why."""
-        if not self._directory.shut_out:
-            self._directory.shut_out = reason
+        if not self._address_book.shut_out:
+            self._address_book.shut_out = reason
             self._node.set_priority(0)
             self._events.emit(event, self._node.current_term, reason=reason, advice=advice)
 

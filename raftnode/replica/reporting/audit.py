@@ -74,9 +74,9 @@ STRANGERS: Final = 0
 class Refusals(Component):
     """Emits an event for each refusal. The same refusal of the same member is recorded only once a minute."""
 
-    def __init__(self, home: ReplicaContext) -> None:
-        super().__init__(home)
-        self._repeats: RateLimiter[tuple[NodeId, str]] = RateLimiter(home.clock)
+    def __init__(self, context: ReplicaContext) -> None:
+        super().__init__(context)
+        self._repeats: RateLimiter[tuple[NodeId, str]] = RateLimiter(context.clock)
 
     def note_admission(self, peer: NodeId, answer: Welcome | Rejected | None, address: str) -> None:
         """Note the answer to the Hello of a node (0: a client), or why its own Welcome was refused.
@@ -84,7 +84,7 @@ class Refusals(Component):
         `address` is the host that it connected from, or the address that was dialed.
         """
         # A new member may have the address of a removed one. It then calls itself until it knows the present members.
-        if peer not in (0, self._directory.identity.node_id) and isinstance(answer, Rejected):
+        if peer not in (0, self._address_book.identity.node_id) and isinstance(answer, Rejected):
             wanted = {"wanted_id": answer.wanted_id} if answer.wanted_id else {}
             self._note("node.refused", peer, answer.code, answer.reason, code=answer.code, address=address, **wanted)
 
@@ -99,7 +99,7 @@ class Refusals(Component):
             return
         if repeated:
             data["repeated"] = repeated
-        name = self._directory.name_of(peer)
+        name = self._address_book.name_of(peer)
         self._events.emit(event, self._node.current_term, peer=name, **data, reason=reason[:REASON_LENGTH_MAX])
 
 
@@ -109,10 +109,10 @@ ADMIN_REQUESTS: Final = frozenset(request for request in get_args(AnyRequest) if
 class Audit(Component):
     """Emits an event for each requested change. A request without effect is recorded only once a minute."""
 
-    def __init__(self, home: ReplicaContext) -> None:
-        super().__init__(home)
-        self._denied: RateLimiter[tuple[str, str]] = RateLimiter(home.clock)
-        self._idle: RateLimiter[tuple[str, str, str]] = RateLimiter(home.clock)
+    def __init__(self, context: ReplicaContext) -> None:
+        super().__init__(context)
+        self._denied: RateLimiter[tuple[str, str]] = RateLimiter(context.clock)
+        self._idle: RateLimiter[tuple[str, str, str]] = RateLimiter(context.clock)
 
     def denied(self, client: Hashable, by: str, request: AnyRequest, right: str, **data: str | int) -> None:
         """Note that a caller lacks a right for a request. The same caller and request are recorded once a minute."""
@@ -169,7 +169,7 @@ class Audit(Component):
                 if request.force and not (request.dry_run and request.wait_ms):
                     words += " with force"
             case wire.TransferLeadership(target=target):
-                words = f"transfer the leadership to {self._directory.name_of(target) if target else 'any voter'}"
+                words = f"transfer the leadership to {self._address_book.name_of(target) if target else 'any voter'}"
             case wire.TriggerSnapshot():
                 words = "take a snapshot"
             case _:
@@ -177,7 +177,7 @@ class Audit(Component):
         return f"{words} (dry run)" if getattr(request, "dry_run", False) else words
 
     def _describe_operation(self, operation: MemberOperation) -> str:
-        who = operation.name or self._directory.name_of(operation.node_id)
+        who = operation.name or self._address_book.name_of(operation.node_id)
         where = f" at {operation.address}" if operation.address else ""
         return f"{operation.action.value.replace('_', ' ')} {who}{where}"
 

@@ -23,9 +23,9 @@ class FailoverTimer(Component):
     each peer's last message.
     """
 
-    def __init__(self, home: ReplicaContext, *, heard: Mapping[NodeId, float], on_ready: Callable[[], None]) -> None:
+    def __init__(self, context: ReplicaContext, *, heard: Mapping[NodeId, float], on_ready: Callable[[], None]) -> None:
         """`on_ready` is called when this leader has committed its first entry."""
-        super().__init__(home)
+        super().__init__(context)
         self._heard = heard
         self._on_ready = on_ready
         self._since: float | None = None
@@ -62,12 +62,14 @@ class FailoverTimer(Component):
 class QuorumWatch(Component):
     """Records the loss of the quorum: a voter knows no leader for two election timeouts, a leader no majority."""
 
-    def __init__(self, home: ReplicaContext, *, failure_detector: FailureDetector, pauses: StallDetector) -> None:
-        super().__init__(home)
+    def __init__(
+        self, context: ReplicaContext, *, failure_detector: FailureDetector, stall_detector: StallDetector
+    ) -> None:
+        super().__init__(context)
         self._failure_detector = failure_detector
-        self._pauses = pauses
-        self._patience = 2 * home.settings.election_timeout_max
-        self._alarm = home.timers.alarm(self._check)
+        self._stall_detector = stall_detector
+        self._patience = 2 * context.settings.election_timeout_max
+        self._timer = context.timers.timer(self._check)
         self._check_at = 0.0
         self._lost_at: float | None = None
 
@@ -83,30 +85,32 @@ class QuorumWatch(Component):
 
     def _check_later(self, now: float) -> None:
         self._check_at = now + self._patience
-        self._alarm.set(self._check_at)
+        self._timer.set(self._check_at)
 
     def _check(self, now: float) -> None:
         node = self._node
         # Just after a pause, this node has heard from no member, whether they run or not.
-        self._check_at = max(self._check_at, self._pauses.judges_at)
+        self._check_at = max(self._check_at, self._stall_detector.timeouts_enabled_at)
         if now < self._check_at:
-            self._alarm.set(self._check_at)
+            self._timer.set(self._check_at)
         elif node.role is NodeRole.LEADER:
-            if not self._pauses.turn_is_long:
+            if not self._stall_detector.turn_is_long:
                 self._note(self._missing_voters())
             self._check_later(now)
         elif (
-            node.leader_id is None and node.node_id in node.configuration.voter_union() and not self._directory.shut_out
+            node.leader_id is None
+            and node.node_id in node.configuration.voter_union()
+            and not self._address_book.shut_out
         ):
             self._note(node.status().no_leader_reason)
 
     def _missing_voters(self) -> str:
         """Return why no majority of the voters can acknowledge an entry; empty if one can."""
-        standings, configuration = self._failure_detector.recent_standings(), self._node.configuration
-        up = self._failure_detector.storing(standings)
+        member_health, configuration = self._failure_detector.recent_health(), self._node.configuration
+        up = self._failure_detector.storing(member_health)
         if joint_vote_result(up, configuration) is VoteResult.WON:
             return ""
-        return "; ".join(standings[voter].reason for voter in configuration.voter_union() if voter not in up)
+        return "; ".join(member_health[voter].reason for voter in configuration.voter_union() if voter not in up)
 
     def _note(self, reason: str) -> None:
         term = self._node.current_term
@@ -139,17 +143,19 @@ SHORT_GAPS_APART_SECONDS: Final = 5.0
 class WriteWatch(Component):
     """Records gaps in which this leader could not commit: it did not run, or no majority could store entries."""
 
-    def __init__(self, home: ReplicaContext, *, failure_detector: FailureDetector, pauses: StallDetector) -> None:
-        super().__init__(home)
+    def __init__(
+        self, context: ReplicaContext, *, failure_detector: FailureDetector, stall_detector: StallDetector
+    ) -> None:
+        super().__init__(context)
         self._failure_detector = failure_detector
-        self._pauses = pauses
-        self._gap = max(GAP_SECONDS, 3 * home.settings.heartbeat_interval)
-        self._alarm = home.timers.alarm(self._look)
-        self._looked_at = home.clock()
-        self._question: Probe | None = None
+        self._stall_detector = stall_detector
+        self._gap = max(GAP_SECONDS, 3 * context.settings.heartbeat_interval)
+        self._timer = context.timers.timer(self._look)
+        self._looked_at = context.clock()
+        self._probe: Probe | None = None
         """Asked when a gap was noticed. The answers show whether it continues."""
         self._cause = ""
-        self._short_gaps: RateLimiter[str] = RateLimiter(home.clock, SHORT_GAPS_APART_SECONDS)
+        self._short_gaps: RateLimiter[str] = RateLimiter(context.clock, SHORT_GAPS_APART_SECONDS)
         self._log_seen = (0, 0)
         self._log_moved_at = float("-inf")
         self._mark_at = 0.0
@@ -162,8 +168,8 @@ class WriteWatch(Component):
     def leader_ready(self) -> None:
         """Note that this leader has committed its first entry."""
         self._failure_detector.worked_until = self._looked_at = self._clock()
-        self._question, self._cause = None, ""
-        self._alarm.set(self._looked_at + COMMIT_CHECK_SECONDS)
+        self._probe, self._cause = None, ""
+        self._timer.set(self._looked_at + COMMIT_CHECK_SECONDS)
 
     def leadership_lost(self, transfer_at: float | None) -> float | None:
         """Return how many seconds ago this leader could last commit an entry; None: it never could.
@@ -174,21 +180,21 @@ class WriteWatch(Component):
         if until is not None and transfer_at is not None:
             was_well = transfer_at - until < self._gap and not self._failure_detector.refuses_writes
             until = transfer_at if was_well else min(until, transfer_at)
-        self._question, self._cause = None, ""
+        self._probe, self._cause = None, ""
         return None if until is None else self._clock() - until
 
     def _look(self, now: float) -> None:
         looked_at, self._looked_at = self._looked_at, now
         until = self._failure_detector.worked_until
         if until is not None and self._node.role is NodeRole.LEADER:
-            if self._question is None:
+            if self._probe is None:
                 self._check(until, now - looked_at >= self._gap, now)
             else:
-                self._check_again(until, self._question, now)
-        if self._question is None and now >= self._mark_at:
+                self._check_again(until, self._probe, now)
+        if self._probe is None and now >= self._mark_at:
             self._mark_at = now + MARK_SECONDS
             self._mark(now)
-        self._alarm.set(now + (MARK_SECONDS if until is None else COMMIT_CHECK_SECONDS))
+        self._timer.set(now + (MARK_SECONDS if until is None else COMMIT_CHECK_SECONDS))
 
     def _check(self, until: float, is_late: bool, now: float) -> None:
         """Check whether entries can be committed. If this node did not run, earlier messages prove nothing."""
@@ -196,20 +202,20 @@ class WriteWatch(Component):
             self._failure_detector.worked_until = until = max(until, self._failure_detector.quorum_contact())
         if now - until >= self._gap:
             is_held_up = is_late or self._failure_detector.refuses_writes
-            self._question, self._cause = self._failure_detector.ask(), "node" if is_held_up else "voters"
+            self._probe, self._cause = self._failure_detector.ask(), "node" if is_held_up else "voters"
 
-    def _check_again(self, until: float, question: Probe, now: float) -> None:
+    def _check_again(self, until: float, probe: Probe, now: float) -> None:
         """Check whether a majority has answered since the gap was noticed."""
-        up = self._failure_detector.storing(self._failure_detector.standings(question, ()) or {})
+        up = self._failure_detector.storing(self._failure_detector.member_health(probe, ()) or {})
         if (
             self._failure_detector.refuses_writes
             or joint_vote_result(up, self._node.configuration) is not VoteResult.WON
         ):
             return
         seconds = now - until
-        if seconds - self._pauses.seconds_since(until) >= self._gap:
+        if seconds - self._stall_detector.seconds_since(until) >= self._gap:
             self._record(seconds)
-        self._failure_detector.worked_until, self._question, self._cause = now, None, ""
+        self._failure_detector.worked_until, self._probe, self._cause = now, None, ""
 
     def _record(self, seconds: float) -> None:
         """Record that entries can be committed again. Skip some short gaps, to leave room for other events."""
@@ -224,8 +230,8 @@ class WriteWatch(Component):
         log = self._node.last_log_index, self._node.commit_index
         if log != self._log_seen:
             self._log_seen, self._log_moved_at = log, now
-        moves = now - self._log_moved_at < STILL_SECONDS
-        if moves or self._is_marked:
+        overrides = now - self._log_moved_at < STILL_SECONDS
+        if overrides or self._is_marked:
             ago = 0.0 if self._failure_detector.worked_until is None else now - self._failure_detector.worked_until
-            self._events.note_alive(ago if moves else None)
-        self._is_marked = moves
+            self._events.note_alive(ago if overrides else None)
+        self._is_marked = overrides

@@ -10,7 +10,7 @@ from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.durability import Durability
 from raftnode.replica.leadership.connectivity import Connectivity
-from raftnode.replica.leadership.failure_detector import MemberHealth, Standings
+from raftnode.replica.leadership.failure_detector import HealthByMember, MemberHealth
 from raftnode.replica.membership.conf_change import NEVER_MS, member_statuses
 from raftnode.replica.process import Process
 from raftnode.replica.snapshots.healing import Healer
@@ -28,52 +28,52 @@ class StatusReport(Component):
 
     def __init__(
         self,
-        home: ReplicaContext,
+        context: ReplicaContext,
         *,
         machine: SessionMachine,
         process: Process,
         durability: Durability,
         snapshots: Snapshots,
         healer: Healer,
-        reach: Connectivity,
+        connectivity: Connectivity,
         heard: Mapping[NodeId, float],
         instances: Mapping[NodeId, str],
         started_wall: float,
     ) -> None:
-        super().__init__(home)
+        super().__init__(context)
         self._machine = machine
         self._process = process
         self._durability = durability
         self._snapshots = snapshots
         self._healer = healer
-        self._reach = reach
+        self._connectivity = connectivity
         self._heard = heard
         self._instances = instances
-        self._started = home.clock()
+        self._started = context.clock()
         self._started_wall = started_wall
 
-    def __call__(self, standings: Standings | None = None) -> NodeStatus:
-        """Return the status as it is now. `standings`: the members' states, if they were asked."""
-        core, identity, newest = self._node.status(), self._directory.identity, self._snapshots.newest
+    def __call__(self, member_health: HealthByMember | None = None) -> NodeStatus:
+        """Return the status as it is now. `member_health`: the members' states, if they were asked."""
+        core, identity, newest = self._node.status(), self._address_book.identity, self._snapshots.newest
         members = [
             self._with_instance(self._with_snapshot(self._with_contact(member)))
             for member in member_statuses(core, core.configuration)
         ]
-        if standings is not None:
+        if member_health is not None:
             # Only here, because without a standing, clients take a recent contact as a sign that the member is up.
-            members = [_with_standing(self._with_calls(member), standings.get(member.id)) for member in members]
+            members = [_with_health(self._with_calls(member), member_health.get(member.id)) for member in members]
         return NodeStatus(
             cluster_id=identity.cluster_id,
             cluster_name=identity.cluster_name,
             node_id=identity.node_id,
             node_name=identity.node_name,
-            address=self._directory.address_of(identity.node_id),
+            address=self._address_book.address_of(identity.node_id),
             instance_id=public_instance(identity.instance_id),
             version=self._settings.version,
             role=core.role.value,
             term=core.current_term,
             leader_id=core.leader_id,
-            leader_address=self._directory.address_of(core.leader_id),
+            leader_address=self._address_book.address_of(core.leader_id),
             commit_index=core.commit_index,
             applied_index=core.applied_index,
             first_log_index=core.first_log_index,
@@ -86,14 +86,14 @@ class StatusReport(Component):
             started_at=rfc3339(self._started_wall),
             uptime_ms=round((self._clock() - self._started) * 1000),
             storage_state="full" if self._durability.cannot_store else "ok",
-            no_leader_reason=self._directory.no_leader_reason,
+            no_leader_reason=self._address_book.no_leader_reason,
             counters=dict(self._counters),
-            cannot_dial=dict(self._reach.cannot_dial),
+            cannot_dial=dict(self._connectivity.cannot_dial),
             leader_contact_ms=None if core.leader_id is None else self._heard_ms(core.leader_id),
             tls=self._process.tls_status(),
             reload_failures=self._process.reload_failures(),
             priority=self._settings.priority,
-            cannot_dial_codes=dict(self._reach.dial_codes),
+            cannot_dial_codes=dict(self._connectivity.dial_codes),
             copies=self._process.duplicate_nodes(),
             level=self._machine.level,
             machine=identity.machine,
@@ -128,5 +128,5 @@ class StatusReport(Component):
         return None if heard is None else round((self._clock() - heard) * 1000)
 
 
-def _with_standing(member: MemberStatus, standing: MemberHealth | None) -> MemberStatus:
-    return member if standing is None else replace(member, state=standing.state.value, reason=standing.reason)
+def _with_health(member: MemberStatus, health: MemberHealth | None) -> MemberStatus:
+    return member if health is None else replace(member, state=health.state.value, reason=health.reason)

@@ -26,7 +26,7 @@ BYTES_AT_ONCE: Final = 512 * 1024
 PIECES_AT_ONCE: Final = 4
 """How much of the log and of the keys one turn reads. This takes one or two milliseconds, while requests wait."""
 
-AWAIT_SECONDS: Final = 1.0
+ENTRY_TIMEOUT: Final = 1.0
 """How long to wait for the entry after which the keys are read."""
 
 Work = Generator[None, None, Answer]
@@ -45,8 +45,8 @@ class _KeysDigest(PendingRequest):
 class Digests(PendingRequests[_KeysDigest]):
     """The digests that clients ask for. Only one digest of the keys runs at a time: it keeps replaced records."""
 
-    def __init__(self, home: ReplicaContext, *, machine: StateMachine, replies: Replies) -> None:
-        super().__init__(home, replies)
+    def __init__(self, context: ReplicaContext, *, machine: StateMachine, replies: Replies) -> None:
+        super().__init__(context, replies)
         self._machine = machine
         self._current: _KeysDigest | None = None
 
@@ -65,7 +65,9 @@ class Digests(PendingRequests[_KeysDigest]):
         committed = self._node.commit_index
         if 1 <= request.first <= request.last <= committed:
             work = _digest_log(request, self._node)
-            self._replies.answer_when_room(client, request.id, partial(self._go_on_with_log, client, request.id, work))
+            self._replies.answer_when_writable(
+                client, request.id, partial(self._go_on_with_log, client, request.id, work)
+            )
         else:
             message = f"log entries {request.first} to {request.last}: {committed} are committed here"
             self._replies.fail(client, request.id, ErrorCode.BAD_REQUEST, message)
@@ -83,7 +85,7 @@ class Digests(PendingRequests[_KeysDigest]):
             self._replies.fail(client, request.id, ErrorCode.BUSY, "another digest of the keys is under way")
         else:
             self._current = _KeysDigest(client, request.id, request.index)
-            self._wait(self._current, self._clock() + AWAIT_SECONDS)
+            self._wait(self._current, self._clock() + ENTRY_TIMEOUT)
             if request.index == applied:
                 self.read_keys()
 
@@ -108,14 +110,14 @@ class Digests(PendingRequests[_KeysDigest]):
             self._replies.answer_next_turn(client, request_id, partial(self._go_on_with_log, client, request_id, work))
         return answer
 
-    def _expired(self, ticket: _KeysDigest) -> None:
-        if ticket.work is None:
-            self._fail(ticket, ErrorCode.BUSY, f"entry {ticket.index} was not applied in time")
+    def _expired(self, pending: _KeysDigest) -> None:
+        if pending.work is None:
+            self._fail(pending, ErrorCode.BUSY, f"entry {pending.index} was not applied in time")
 
-    def _removed(self, ticket: _KeysDigest) -> None:
+    def _removed(self, pending: _KeysDigest) -> None:
         self._current = None
-        if ticket.work is not None:
-            ticket.work.close()
+        if pending.work is not None:
+            pending.work.close()
 
 
 def _step(work: Work) -> Answer | None:

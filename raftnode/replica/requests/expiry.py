@@ -47,13 +47,13 @@ from raftnode.wire.kv import (
 STEP_MAX: Final = 0.5
 """The most seconds that pass for keys between two turns."""
 
-EXACT_SECONDS: Final = 0.25
+IDLE_TICK_SECONDS: Final = 0.25
 """How often an idle leader has a turn while there are keys with a TTL, so that no time is lost."""
 
 LEAST_TIMEOUTS: Final = 3
 """The shortest TTL, in longest election timeouts: so a lock outlives an election, after which it can be renewed."""
 
-NEXT_SECONDS: Final = 0.01
+EXPIRY_BATCH_INTERVAL_SECONDS: Final = 0.01
 """How long after an entry that ends as many keys as possible the next one may follow."""
 
 PROPOSED_MAX: Final = 4
@@ -130,13 +130,13 @@ class ExpiryHeap:
 class Expiry(Component):
     """The TTLs of a key-value machine, while this node leads. Other machines have none."""
 
-    def __init__(self, home: ReplicaContext, *, machine: SessionMachine, durability: Durability) -> None:
-        super().__init__(home)
+    def __init__(self, context: ReplicaContext, *, machine: SessionMachine, durability: Durability) -> None:
+        super().__init__(context)
         self._machine = machine.inner if isinstance(machine.inner, KvMachine) else KvMachine()
-        self._machine.ttl_ms_min = round(LEAST_TIMEOUTS * home.settings.election_timeout_max * 1000)
+        self._machine.ttl_ms_min = round(LEAST_TIMEOUTS * context.settings.election_timeout_max * 1000)
         self._durability = durability
-        self._alarm = home.timers.alarm(lambda now: None)
-        self._seen_at = home.clock()
+        self._timer = context.timers.timer(lambda now: None)
+        self._seen_at = context.clock()
         self._now = 0.0
         """The time of this module, in seconds."""
         self._cluster_clock = ClusterClock()
@@ -273,7 +273,7 @@ class Expiry(Component):
     def read_ttl(self, request: GetTtl) -> KeyTtl | Failed:
         """Answer a GetTtl, now that a quorum has confirmed this leader. Raises CommandRefused."""
         if not self._leads():
-            return Failed(request.id, ErrorCode.NOT_LEADER, f"{self._directory.own_name} no longer leads")
+            return Failed(request.id, ErrorCode.NOT_LEADER, f"{self._address_book.own_name} no longer leads")
         machine, key = self._machine, request.key
         item = machine.lookup(key, with_value=request.with_value)
         ttl_ms, deadline = machine.times.find(key)
@@ -304,22 +304,22 @@ class Expiry(Component):
                 for packed in self._unread.pop():
                     self._start(key_of(packed))
         if self._machine.times.count:
-            self._alarm.set(self._seen_at + EXACT_SECONDS)
+            self._timer.set(self._seen_at + IDLE_TICK_SECONDS)
         if self._durability.full or (requests_wait and self._now - self._looked_at <= STEP_MAX):
             return
-        if self._now - self._looked_at >= NEXT_SECONDS / 2 and len(self._proposed) < PROPOSED_MAX:
+        if self._now - self._looked_at >= EXPIRY_BATCH_INTERVAL_SECONDS / 2 and len(self._proposed) < PROPOSED_MAX:
             self._expire(self._pop_over())
         if self._long:
             if self._cluster_clock.due <= self._now:
                 self._step_clock()
             # A step must not be late, because it covers a minute at most.
             if (left := self._cluster_clock.due - self._now) > 0:
-                self._alarm.set(self._seen_at + max(left, NEXT_SECONDS / 10))
+                self._timer.set(self._seen_at + max(left, EXPIRY_BATCH_INTERVAL_SECONDS / 10))
 
     def _expire(self, over: list[bytes]) -> None:
         """Propose the end of these keys."""
         if len(over) == CHANGED_KEYS_MAX:
-            self._alarm.set(self._seen_at + NEXT_SECONDS)
+            self._timer.set(self._seen_at + EXPIRY_BATCH_INTERVAL_SECONDS)
         else:
             self._looked_at = self._now
         if not over:
@@ -344,7 +344,7 @@ class Expiry(Component):
 
     def _step_clock(self) -> None:
         """Propose the time since the last step of the cluster clock, unless that is next to nothing."""
-        if (step_ms := self._cluster_clock.step_ms(self._now)) < NEXT_SECONDS * 1000:
+        if (step_ms := self._cluster_clock.step_ms(self._now)) < EXPIRY_BATCH_INTERVAL_SECONDS * 1000:
             return
         try:
             self._propose(Clock(step_ms))

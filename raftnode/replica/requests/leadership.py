@@ -21,30 +21,32 @@ class LeadershipRequests(Component):
 
     def __init__(
         self,
-        home: ReplicaContext,
+        context: ReplicaContext,
         *,
-        held: PendingAdminRequests,
+        admin_requests: PendingAdminRequests,
         replies: Replies,
         transferees: TransfereePicker,
         transfers: Transfers,
     ) -> None:
-        super().__init__(home)
-        self._held = held
+        super().__init__(context)
+        self._admin_requests = admin_requests
         self._replies = replies
         self._transferees = transferees
         self._transfers = transfers
 
     def transfer(self, client: Hashable, request: TransferLeadership) -> None:
         """Hand over to the target, or to the best voter if none is named."""
-        self._held.take(client, request, self._decide)
+        self._admin_requests.take(client, request, self._decide)
 
-    def _decide(self, held: PendingAdminRequest[TransferLeadership]) -> None:
-        client, request, node = held.client, held.request, self._node
+    def _decide(self, pending: PendingAdminRequest[TransferLeadership]) -> None:
+        client, request, node = pending.client, pending.request, self._node
         status = node.status()
-        standings = self._held.standings(held, [request.target] if request.target else status.configuration.voters)
-        if standings is None:
+        member_health = self._admin_requests.member_health(
+            pending, [request.target] if request.target else status.configuration.voters
+        )
+        if member_health is None:
             return
-        target = request.target or self._transferees.best_of(status, standings)
+        target = request.target or self._transferees.best_of(status, member_health)
         if target is None:
             self._replies.refuse(client, request.id, Refusal.NO_SUCCESSOR, "no other voter is up")
             return
@@ -57,7 +59,7 @@ class LeadershipRequests(Component):
             message = f"node {target} is not a voter, so it cannot lead"
             self._replies.refuse(client, request.id, Refusal.UNFIT, message)
             return
-        reason = self._transferees.unfit_reason(status, target, standings[target]) if changed else ""
+        reason = self._transferees.unfit_reason(status, target, member_health[target]) if changed else ""
         if reason:
             self._replies.refuse(client, request.id, Refusal.UNFIT, reason)
             return
@@ -80,7 +82,7 @@ class LeadershipRequests(Component):
         if outcome is Outcome.UNKNOWN or leader is None:
             self._replies.fail(client, request_id, ErrorCode.TIMED_OUT, reason, UNKNOWN)
         elif leader == node.node_id:
-            message = f"{self._directory.own_name} still leads: {reason}"
+            message = f"{self._address_book.own_name} still leads: {reason}"
             self._replies.refuse(client, request_id, Refusal.STILL_LEADS, message)
         else:
             self._replies.answer(client, LeadershipTransferred(request_id, True, leader, node.current_term))

@@ -79,8 +79,8 @@ class LockQueue:
 class LockQueues(PendingRequests[LockPoll]):
     """The queues of all locks that have waiters, while this node leads."""
 
-    def __init__(self, home: ReplicaContext, *, machine: SessionMachine, replies: Replies) -> None:
-        super().__init__(home, replies)
+    def __init__(self, context: ReplicaContext, *, machine: SessionMachine, replies: Replies) -> None:
+        super().__init__(context, replies)
         self._machine = machine.inner if isinstance(machine.inner, KvMachine) else KvMachine()
         self._queues: dict[bytes, LockQueue] = {}
         self._numbers = count(1)
@@ -198,7 +198,7 @@ class LockQueues(PendingRequests[LockPoll]):
         waiter = poll.waiter
         self._tell(poll.client, poll.request, waiter.place, free)
         if free is not None or poll.request.stays:
-            waiter.poll, waiter.absence = None, self._timers.alarm(lambda now: self._give_up(waiter))
+            waiter.poll, waiter.absence = None, self._timers.timer(lambda now: self._give_up(waiter))
             waiter.absence.set(self._clock() + ABSENT_SECONDS)
         self._remove(poll)
 
@@ -211,24 +211,24 @@ class LockQueues(PendingRequests[LockPoll]):
             self._replies.answer(client, LockTurn(request.id, place, [], free.key, free.guard))
         else:
             # The holders' values may be large.
-            self._replies.answer_when_room(
+            self._replies.answer_when_writable(
                 client,
                 request.id,
                 lambda: LockTurn(request.id, place, self._slots(request).holders(request.seen_revision)),
             )
 
-    def _expired(self, ticket: LockPoll) -> None:
-        self._answer_poll(ticket, None)
+    def _expired(self, pending: LockPoll) -> None:
+        self._answer_poll(pending, None)
 
-    def _removed(self, ticket: LockPoll) -> None:
+    def _removed(self, pending: LockPoll) -> None:
         # No slot was free for this waiter, so its leaving frees none for the others.
-        if ticket.waiter.poll is ticket:
-            self._leave(ticket.waiter)
+        if pending.waiter.poll is pending:
+            self._leave(pending.waiter)
 
     def leadership_lost(self) -> None:
         """Send the waiters to the next leader."""
         for poll in self.waiting:
-            self._fail(poll, ErrorCode.NOT_LEADER, f"{self._directory.own_name} no longer leads")
+            self._fail(poll, ErrorCode.NOT_LEADER, f"{self._address_book.own_name} no longer leads")
         for queue in list(self._queues.values()):
             for waiter in list(queue.waiters):
                 self._leave(waiter)

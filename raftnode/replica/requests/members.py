@@ -13,7 +13,7 @@ from raftnode.core.status import RaftStatus
 from raftnode.core.types import LogEntry
 from raftnode.replica.component import ReplicaContext
 from raftnode.replica.durability import Durability
-from raftnode.replica.leadership.failure_detector import Standings
+from raftnode.replica.leadership.failure_detector import HealthByMember
 from raftnode.replica.membership.conf_change import (
     ChangeRefused,
     MemberPlan,
@@ -55,10 +55,10 @@ class MemberRequests(PendingRequests[_Change]):
     unanswered = UNKNOWN
 
     def __init__(
-        self, home: ReplicaContext, *, held: PendingAdminRequests, durability: Durability, replies: Replies
+        self, context: ReplicaContext, *, admin_requests: PendingAdminRequests, durability: Durability, replies: Replies
     ) -> None:
-        super().__init__(home, replies)
-        self._held = held
+        super().__init__(context, replies)
+        self._admin_requests = admin_requests
         self._durability = durability
 
     def change(self, client: Hashable, request: wire.ChangeMembers) -> None:
@@ -66,21 +66,23 @@ class MemberRequests(PendingRequests[_Change]):
 
         With `wait_ms`, the request first waits until a learner that becomes a voter has caught up.
         """
-        self._held.take(client, request, self._decide, min(request.wait_ms, WAIT_MS_MAX) / 1000)
+        self._admin_requests.take(client, request, self._decide, min(request.wait_ms, WAIT_MS_MAX) / 1000)
 
-    def _decide(self, held: PendingAdminRequest[wire.ChangeMembers]) -> None:
-        client, request, status = held.client, held.request, self._node.status()
+    def _decide(self, pending: PendingAdminRequest[wire.ChangeMembers]) -> None:
+        client, request, status = pending.client, pending.request, self._node.status()
         if self._durability.full:
             self._replies.fail_no_space(client, request.id)
             return
         # Adding a member without a vote risks nothing. But an evaluation also says how many more voters may fail.
         risky = request.dry_run or any(operation.action not in HARMLESS for operation in request.operations)
         gaining = {operation.node_id for operation in request.operations if operation.action is PROMOTE}
-        standings = self._held.standings(held, gaining.union(status.configuration.voter_union()) if risky else ())
-        if standings is None:
+        member_health = self._admin_requests.member_health(
+            pending, gaining.union(status.configuration.voter_union()) if risky else ()
+        )
+        if member_health is None:
             return
         try:
-            plan = self._plan(request, status, standings)
+            plan = self._plan(request, status, member_health)
             if request.dry_run or (not plan.changes and status.configuration_committed and not plan.target.joint):
                 index = status.commit_index
                 self._answer_change(client, request.id, plan, plan.target, index, changed=bool(plan.changes))
@@ -89,7 +91,7 @@ class MemberRequests(PendingRequests[_Change]):
         except MemberUnknown as error:
             self._replies.fail(client, request.id, ErrorCode.NOT_FOUND, str(error))
         except NotCaughtUp as error:
-            if request.dry_run or not self._held.hold_refused(held, error.refusal, str(error)):
+            if request.dry_run or not self._admin_requests.retry_until_deadline(pending, error.refusal, str(error)):
                 self._replies.refuse(client, request.id, error.refusal, str(error))
         except ChangeRefused as error:
             self._replies.refuse(client, request.id, error.refusal, str(error))
@@ -100,12 +102,12 @@ class MemberRequests(PendingRequests[_Change]):
             else:
                 self._replies.refuse(client, request.id, Refusal.IMPOSSIBLE, str(error))
 
-    def _plan(self, request: wire.ChangeMembers, status: RaftStatus, standings: Standings) -> MemberPlan:
+    def _plan(self, request: wire.ChangeMembers, status: RaftStatus, member_health: HealthByMember) -> MemberPlan:
         """Return the effect of the request. Raises MemberUnknown, ChangeRefused and ProposalRejected."""
         return plan_change(
             request.operations,
             status,
-            {node for node, standing in standings.items() if standing.up},
+            {node for node, health in member_health.items() if health.up},
             force=request.force,
             accept_quorum_loss=self._accepts_quorum_loss(request),
             caught_up=request.dry_run and request.force and request.wait_ms > 0,
@@ -113,7 +115,7 @@ class MemberRequests(PendingRequests[_Change]):
 
     def _accepts_quorum_loss(self, request: wire.ChangeMembers) -> bool:
         """Return whether the operator accepts a quorum loss. Raises ChangeRefused for another cluster's name."""
-        given, name = request.accept_quorum_loss, self._directory.identity.cluster_name
+        given, name = request.accept_quorum_loss, self._address_book.identity.cluster_name
         if given and given != name:
             text = f"the loss of the quorum was accepted for cluster {given[:80]!r}; this is {name!r}"
             raise ChangeRefused(Refusal.OTHER_CLUSTER, text)
@@ -192,6 +194,6 @@ class MemberRequests(PendingRequests[_Change]):
                 message = f"this node fell behind and took a snapshot that covers entry {change.index}"
                 self._fail(change, ErrorCode.TIMED_OUT, message, UNKNOWN)
 
-    def _expired(self, ticket: _Change) -> None:
-        message = f"the membership change at index {ticket.index} was not committed in time; it still may be"
-        self._fail(ticket, ErrorCode.TIMED_OUT, message, UNKNOWN)
+    def _expired(self, pending: _Change) -> None:
+        message = f"the membership change at index {pending.index} was not committed in time; it still may be"
+        self._fail(pending, ErrorCode.TIMED_OUT, message, UNKNOWN)

@@ -22,10 +22,10 @@ class PendingRequest:
     request_id: int
 
 
-TicketT = TypeVar("TicketT", bound=PendingRequest)
+PendingT = TypeVar("PendingT", bound=PendingRequest)
 
 
-class PendingRequests(Component, Generic[TicketT]):
+class PendingRequests(Component, Generic[PendingT]):
     """A part of the replica whose requests wait.
 
     It answers a request with `_answer()`, and defines in `_expired()` how a request ends at its deadline.
@@ -34,69 +34,69 @@ class PendingRequests(Component, Generic[TicketT]):
     unanswered = NOT_DONE
     """The outcome of a request that still waits when the node stops."""
 
-    def __init__(self, home: ReplicaContext, replies: Replies) -> None:
-        super().__init__(home)
+    def __init__(self, context: ReplicaContext, replies: Replies) -> None:
+        super().__init__(context)
         self._replies = replies
-        self._timers = home.timers
-        self.alarms: dict[TicketT, Timer] = {}
+        self._timers = context.timers
+        self.timer_of: dict[PendingT, Timer] = {}
         """The requests that wait, each with the alarm for its deadline."""
-        self._of_client: dict[Hashable, dict[TicketT, None]] = {}
+        self._of_client: dict[Hashable, dict[PendingT, None]] = {}
 
     def __len__(self) -> int:
-        return len(self.alarms)
+        return len(self.timer_of)
 
     @property
-    def waiting(self) -> list[TicketT]:
+    def waiting(self) -> list[PendingT]:
         """The requests that wait, the oldest first."""
-        return list(self.alarms)
+        return list(self.timer_of)
 
-    def take_all(self) -> list[TicketT]:
+    def take_all(self) -> list[PendingT]:
         """Remove and return every request, the oldest first. The caller answers them."""
-        tickets = self.waiting
-        for ticket in tickets:
-            self._remove(ticket)
-        return tickets
+        requests = self.waiting
+        for pending in requests:
+            self._remove(pending)
+        return requests
 
     def forget(self, client: Hashable) -> None:
         """Drop the requests of a client that is gone."""
-        for ticket in list(self._of_client.get(client, ())):
-            self._remove(ticket)
+        for pending in list(self._of_client.get(client, ())):
+            self._remove(pending)
 
     def cap_deadlines(self, deadline: float) -> None:
         """Let no request wait longer than until `deadline`."""
-        for alarm in self.alarms.values():
-            alarm.set(deadline)
+        for timer in self.timer_of.values():
+            timer.set(deadline)
 
     def close(self) -> None:
         """Answer every request: this node is stopping."""
-        for ticket in self.take_all():
-            self._replies.fail_stopping(ticket.client, ticket.request_id, self.unanswered)
+        for pending in self.take_all():
+            self._replies.fail_stopping(pending.client, pending.request_id, self.unanswered)
 
-    def _wait(self, ticket: TicketT, deadline: float = NEVER) -> None:
+    def _wait(self, pending: PendingT, deadline: float = NEVER) -> None:
         """Let a request wait until it is answered or removed; at the deadline, call `_expired()`."""
-        self.alarms[ticket] = alarm = self._timers.alarm(lambda now: self._expired(ticket))
-        alarm.set(deadline)
-        self._of_client.setdefault(ticket.client, {})[ticket] = None
+        self.timer_of[pending] = timer = self._timers.timer(lambda now: self._expired(pending))
+        timer.set(deadline)
+        self._of_client.setdefault(pending.client, {})[pending] = None
 
-    def _answer(self, ticket: TicketT, answer: Answer) -> None:
+    def _answer(self, pending: PendingT, answer: Answer) -> None:
         """Answer a request that waits."""
-        self._remove(ticket)
-        self._replies.answer(ticket.client, answer)
+        self._remove(pending)
+        self._replies.answer(pending.client, answer)
 
-    def _fail(self, ticket: TicketT, code: ErrorCode, message: str, outcome: str = NOT_DONE) -> None:
-        self._answer(ticket, Failed(ticket.request_id, code, message, outcome))
+    def _fail(self, pending: PendingT, code: ErrorCode, message: str, outcome: str = NOT_DONE) -> None:
+        self._answer(pending, Failed(pending.request_id, code, message, outcome))
 
-    def _remove(self, ticket: TicketT) -> None:
+    def _remove(self, pending: PendingT) -> None:
         """Remove a waiting request. Raises KeyError if it does not wait, because it was already answered."""
-        self.alarms.pop(ticket).cancel()
-        others = self._of_client[ticket.client]
-        del others[ticket]
+        self.timer_of.pop(pending).cancel()
+        others = self._of_client[pending.client]
+        del others[pending]
         if not others:
-            del self._of_client[ticket.client]
-        self._removed(ticket)
+            del self._of_client[pending.client]
+        self._removed(pending)
 
-    def _expired(self, ticket: TicketT) -> None:
+    def _expired(self, pending: PendingT) -> None:
         """Called when a request has waited until its deadline. It goes on waiting unless this removes it."""
 
-    def _removed(self, ticket: TicketT) -> None:
+    def _removed(self, pending: PendingT) -> None:
         """Called when a request no longer waits, for any reason."""

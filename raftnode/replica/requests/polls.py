@@ -22,7 +22,7 @@ LOG_BYTES_MAX: Final = 4 * 1024 * 1024
 LOG_ENTRIES_MAX: Final = 10_000
 """The limits of one answer to GetLog, whatever the request asks for, because one turn reads and describes it."""
 TYPES_GLOB_MAX: Final = 256
-TRYING_SECONDS: Final = 0.002
+POLL_SLICE_SECONDS: Final = 0.002
 """How long each turn tries polls. This is short because writes wait; a hundred thousand polls take many turns."""
 TRIED_AT_ONCE: Final = 64
 """After this many polls without an answer, a turn checks the time."""
@@ -44,14 +44,14 @@ class Polls(PendingRequests[Poll]):
 
     def __init__(
         self,
-        home: ReplicaContext,
+        context: ReplicaContext,
         *,
         machine: SessionMachine,
         replies: Replies,
         shown: Callable[[Hashable, list[EventRecord]], list[EventRecord]],
     ) -> None:
         """`shown` returns events without data that a client may not see."""
-        super().__init__(home, replies)
+        super().__init__(context, replies)
         self._machine = machine
         self._shown = shown
         self._seen = (-1, "")
@@ -116,7 +116,7 @@ class Polls(PendingRequests[Poll]):
             self._seen = newest
             self._untried = [*reversed(self._polled), *reversed(self._woken)]
             self._woken.clear()
-        self._replies.begin_slice(TRYING_SECONDS)
+        self._replies.begin_slice(POLL_SLICE_SECONDS)
         while self._untried and not self._replies.slice_is_over:
             self._try_some()
 
@@ -125,9 +125,9 @@ class Polls(PendingRequests[Poll]):
         replies = self._replies
         for _ in range(min(TRIED_AT_ONCE, len(self._untried))):
             poll = self._untried.pop()
-            if poll not in self.alarms or (answer := replies.made(poll.request_id, poll.attempt)) is None:
+            if poll not in self.timer_of or (answer := replies.made(poll.request_id, poll.attempt)) is None:
                 continue
-            if replies.has_room(poll.client):
+            if replies.is_writable(poll.client):
                 self._answer(poll, answer)
             else:
                 # Drop this answer. It is made again when the client has read enough.
@@ -141,14 +141,14 @@ class Polls(PendingRequests[Poll]):
         for poll in self.waiting:
             self._expired(poll)
 
-    def _expired(self, ticket: Poll) -> None:
-        self._remove(ticket)
-        self._replies.answer_when_room(ticket.client, ticket.request_id, ticket.at_deadline)
+    def _expired(self, pending: Poll) -> None:
+        self._remove(pending)
+        self._replies.answer_when_writable(pending.client, pending.request_id, pending.at_deadline)
 
-    def _removed(self, ticket: Poll) -> None:
-        self._polled.pop(ticket, None)
-        if ticket.end is not None:
-            ticket.end()
+    def _removed(self, pending: Poll) -> None:
+        self._polled.pop(pending, None)
+        if pending.end is not None:
+            pending.end()
         if not self:
             self._untried.clear()
             self._woken.clear()
@@ -179,7 +179,7 @@ class Polls(PendingRequests[Poll]):
                     self._polled[poll] = None
             return answer
 
-        self._replies.answer_when_room(poll.client, poll.request_id, make)
+        self._replies.answer_when_writable(poll.client, poll.request_id, make)
 
     def _entries(self, request: wire.GetLog) -> Answer | None:
         node = self._node

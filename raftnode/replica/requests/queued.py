@@ -11,7 +11,7 @@ from typing import Final, Generic, TypeVar
 
 from raftnode.core.types import NodeId
 from raftnode.replica.component import ReplicaContext
-from raftnode.replica.leadership.failure_detector import FailureDetector, Probe, Standings
+from raftnode.replica.leadership.failure_detector import FailureDetector, HealthByMember, Probe
 from raftnode.replica.requests.pending import PendingRequest, PendingRequests
 from raftnode.replica.requests.replies import Replies, refused
 from raftnode.replica.requests.writes import ENTRY_OVERHEAD_BYTES
@@ -20,7 +20,7 @@ from raftnode.wire import client as wire
 from raftnode.wire.client import STATUS_PROBE_S, AnyRequest, ErrorCode
 from raftnode.wire.codes import Refusal
 
-HELD_MAX: Final = 64
+ADMIN_REQUESTS_MAX: Final = 64
 """How many requests may be held at a time, because every turn checks each. Further requests are answered BUSY."""
 
 RequestT = TypeVar("RequestT", wire.ChangeMembers, wire.TransferLeadership)
@@ -38,7 +38,7 @@ class PendingAdminRequest(PendingRequest, Generic[RequestT]):
     decider: "Callable[[PendingAdminRequest[RequestT]], None]"
     deadline: float
     leader_by: float
-    question: Probe
+    probe: Probe
     refusal: tuple[Refusal, str] | None = None
 
     def decide(self) -> None:
@@ -51,8 +51,8 @@ class PendingAdminRequests(
 ):
     """The requests about members that are not decided yet."""
 
-    def __init__(self, home: ReplicaContext, *, failure_detector: FailureDetector, replies: Replies) -> None:
-        super().__init__(home, replies)
+    def __init__(self, context: ReplicaContext, *, failure_detector: FailureDetector, replies: Replies) -> None:
+        super().__init__(context, replies)
         self._failure_detector = failure_detector
 
     def take(
@@ -63,7 +63,7 @@ class PendingAdminRequests(
         wait_s: float = 0.0,
     ) -> None:
         """Ask the members for a sign of life, and let `decider` decide, again in each turn while it is held."""
-        if len(self) >= HELD_MAX:
+        if len(self) >= ADMIN_REQUESTS_MAX:
             message = f"{len(self)} requests about members wait already"
             self._replies.fail(client, request.id, ErrorCode.BUSY, message)
             return
@@ -73,50 +73,52 @@ class PendingAdminRequests(
             client, request.id, request, decider, now + wait_s, leader_by, self._failure_detector.ask(STATUS_PROBE_S)
         ).decide()
 
-    def standings(self, held: PendingAdminRequest[RequestT], awaited: Iterable[NodeId]) -> Standings | None:
+    def member_health(self, pending: PendingAdminRequest[RequestT], awaited: Iterable[NodeId]) -> HealthByMember | None:
         """Return the members' states since the request arrived; None: the request is held while `awaited` may answer.
 
         It is also held until this leader has committed an entry of its term, because it cannot change members before.
         """
-        standings = self._failure_detector.standings(held.question, awaited)
-        if standings is None:
-            self._wait(held, held.question.until)
-        elif self._node.commit_index < self._node.term_start_index and self._clock() < held.leader_by:
-            self._wait(held, held.leader_by)
+        member_health = self._failure_detector.member_health(pending.probe, awaited)
+        if member_health is None:
+            self._wait(pending, pending.probe.until)
+        elif self._node.commit_index < self._node.term_start_index and self._clock() < pending.leader_by:
+            self._wait(pending, pending.leader_by)
             return None
-        return standings
+        return member_health
 
-    def hold_refused(self, held: PendingAdminRequest[RequestT], refusal: Refusal, text: str) -> bool:
+    def retry_until_deadline(self, pending: PendingAdminRequest[RequestT], refusal: Refusal, text: str) -> bool:
         """Hold a request that cannot be granted yet, because of `refusal`. Return False if its deadline has passed."""
-        if self._clock() >= held.deadline:
+        if self._clock() >= pending.deadline:
             return False
-        held.refusal = refusal, text
-        self._wait(held, held.deadline)
+        pending.refusal = refusal, text
+        self._wait(pending, pending.deadline)
         return True
 
     def retry(self) -> None:
         """Decide again about all held requests. Call it only while this node leads, and before the turn's fsync."""
-        for held in self.take_all():
-            held.decide()
+        for pending in self.take_all():
+            pending.decide()
 
     def leadership_lost(self) -> None:
         """Redirect the clients to the next leader, if it is known."""
         leader = self._node.leader_id
-        for held in self.take_all():
+        for pending in self.take_all():
             if leader is None:
-                self._replies.fail(held.client, held.request_id, ErrorCode.NO_LEADER, self._replies.no_leader_reason)
+                self._replies.fail(
+                    pending.client, pending.request_id, ErrorCode.NO_LEADER, self._replies.no_leader_reason
+                )
             else:
-                self._replies.redirect(held.client, held.request_id, leader)
+                self._replies.redirect(pending.client, pending.request_id, leader)
 
     def _expired(
-        self, ticket: PendingAdminRequest[wire.ChangeMembers] | PendingAdminRequest[wire.TransferLeadership]
+        self, pending: PendingAdminRequest[wire.ChangeMembers] | PendingAdminRequest[wire.TransferLeadership]
     ) -> None:
         """Refuse a request after its deadline. The alarm also starts a turn, which decides about the others."""
-        if ticket.refusal is not None and ticket.deadline <= self._clock():
-            self._answer(ticket, refused(ticket.request_id, *ticket.refusal))
+        if pending.refusal is not None and pending.deadline <= self._clock():
+            self._answer(pending, refused(pending.request_id, *pending.refusal))
 
 
-PARKED_BYTES_MAX: Final = 64 * 1024 * 1024
+QUEUED_BYTES_MAX: Final = 64 * 1024 * 1024
 """The most bytes of requests that may wait for the same thing. Further requests are answered BUSY."""
 
 
@@ -134,21 +136,21 @@ class QueuedRequests(PendingRequests[QueuedRequest]):
 
     size_bytes = 0
 
-    def park(self, client: Hashable, request: AnyRequest, awaited: str, deadline: float = NEVER) -> None:
+    def enqueue(self, client: Hashable, request: AnyRequest, awaited: str, deadline: float = NEVER) -> None:
         """Keep a request until `take_all()`, or answer that too many requests wait for `awaited`."""
         size = _size_of(request)
-        if self.size_bytes + size > PARKED_BYTES_MAX:
+        if self.size_bytes + size > QUEUED_BYTES_MAX:
             message = f"{self.size_bytes} bytes of requests wait for {awaited} already"
             self._replies.fail(client, request.id, ErrorCode.BUSY, message)
             return
         self.size_bytes += size
         self._wait(QueuedRequest(client, request.id, request, self._clock(), size), deadline)
 
-    def _expired(self, ticket: QueuedRequest) -> None:
-        self._fail(ticket, ErrorCode.NO_LEADER, self._replies.no_leader_reason)
+    def _expired(self, pending: QueuedRequest) -> None:
+        self._fail(pending, ErrorCode.NO_LEADER, self._replies.no_leader_reason)
 
-    def _removed(self, ticket: QueuedRequest) -> None:
-        self.size_bytes -= ticket.size_bytes
+    def _removed(self, pending: QueuedRequest) -> None:
+        self.size_bytes -= pending.size_bytes
 
 
 def _size_of(request: AnyRequest) -> int:

@@ -52,12 +52,12 @@ class Reads(Component):
     longer, which is half of its time.
     """
 
-    def __init__(self, home: ReplicaContext, *, machine: SessionMachine, expiry: Expiry, replies: Replies) -> None:
-        super().__init__(home)
+    def __init__(self, context: ReplicaContext, *, machine: SessionMachine, expiry: Expiry, replies: Replies) -> None:
+        super().__init__(context)
         self._machine = machine
         self._expiry = expiry
         self._replies = replies
-        self._alarm = home.timers.alarm(self.expire)
+        self._timer = context.timers.timer(self.expire)
         self._closed = False
         self._confirmed: list[tuple[int, list[WaitingRead]]] = []
         """The confirmed reads, with the read index, which must be applied first."""
@@ -87,7 +87,7 @@ class Reads(Component):
         deadline = since + self._settings.request_timeout
         if not self._waiting:
             # Later reads have later deadlines.
-            self._alarm.set(deadline)
+            self._timer.set(deadline)
         self._waiting.append(WaitingRead(client, request, deadline))
 
     def open_barrier(self) -> None:
@@ -133,7 +133,7 @@ class Reads(Component):
         if self._replies.may_make(client):
             self._replies.answer(client, self._answer_to(request, local))
         else:
-            self._replies.hold(client, request.id, partial(self._answer_to, request, local))
+            self._replies.defer(client, request.id, partial(self._answer_to, request, local))
 
     def _answer_to(self, request: LinearizableRequest, local: bool) -> Answer:
         try:
@@ -163,14 +163,14 @@ class Reads(Component):
         for reads in self._groups():
             for read in reads:
                 read.deadline = min(read.deadline, deadline)
-        self._alarm.set(deadline)
+        self._timer.set(deadline)
 
     def expire(self, now: float) -> None:
         """Answer the reads whose deadline has passed. A read changes nothing, so a client can send it again."""
         first = self._next_deadline()
         if first is None or first > now:
             if first is not None:
-                self._alarm.set(first)
+                self._timer.set(first)
             return
         for index, reads in self._confirmed:
             self._fail_overdue(reads, now, ErrorCode.TIMED_OUT, f"entry {index} was not applied here in time")
@@ -183,7 +183,7 @@ class Reads(Component):
                 del self._barriers[barrier]
         self._fail_overdue(self._waiting, now, ErrorCode.NO_LEADER, self._replies.no_leader_reason)
         if (deadline := self._next_deadline()) is not None:
-            self._alarm.set(deadline)
+            self._timer.set(deadline)
 
     def _next_deadline(self) -> float | None:
         first = next((reads for reads in self._groups() if reads), None)

@@ -26,16 +26,16 @@ OnAnswer = Callable[[Answer | None], None]
 class Replies(Component):
     """Answers clients. Every request gets exactly one answer.
 
-    Requests that read the state are answered with `answer_when_room()`. However many requests a client sends, only one
-    large answer can wait until the client reads it, and the node works on answers only for a slice of time.
+    Requests that read the state are answered with `answer_when_writable()`. However many requests a client sends, only
+    one large answer can wait until the client reads it, and the node works on answers only for a slice of time.
     """
 
     def __init__(
-        self, home: ReplicaContext, on_unreadable: Callable[[StorageError], None] = lambda error: None
+        self, context: ReplicaContext, on_unreadable: Callable[[StorageError], None] = lambda error: None
     ) -> None:
         """`on_unreadable(error)` is called if an answer needs data that the disk no longer has as it was written."""
-        super().__init__(home)
-        self._held: dict[Hashable, deque[tuple[int, Make]]] = {}
+        super().__init__(context)
+        self._deferred: dict[Hashable, deque[tuple[int, Make]]] = {}
         """The answers to make later, for each client in the order of its requests."""
         self._followed: dict[tuple[Hashable, int], OnAnswer] = {}
         self._on_unreadable = on_unreadable
@@ -49,7 +49,7 @@ class Replies(Component):
         return {"client": str(client)} | ({"caller": str(caller.identity)} if caller is not None else {})
 
     def __len__(self) -> int:
-        return sum(map(len, self._held.values()))
+        return sum(map(len, self._deferred.values()))
 
     def begin_slice(self, seconds: float = SLICE_SECONDS) -> None:
         """Begin a slice of time, in which answers may be made."""
@@ -60,53 +60,53 @@ class Replies(Component):
         """Whether no more answers may be made before the next slice."""
         return self._clock() > self._slice_end
 
-    def answer_when_room(self, client: Hashable, request_id: int, make: Make) -> None:
+    def answer_when_writable(self, client: Hashable, request_id: int, make: Make) -> None:
         """Answer with what `make` returns, once the client has read enough of its earlier answers."""
         if not self.may_make(client):
-            self.hold(client, request_id, make)
+            self.defer(client, request_id, make)
         elif (answer := self.made(request_id, make)) is not None:
             self.answer(client, answer)
 
     def answer_next_turn(self, client: Hashable, request_id: int, make: Make) -> None:
         """Answer with what `make` returns in the next turn, or later if there is no time or room for it."""
-        self.hold(client, request_id, make)
+        self.defer(client, request_id, make)
         self.has_work = True
 
     def may_make(self, client: Hashable) -> bool:
-        """Return whether another answer to `client` may be made now. If not, call `hold()`."""
-        if client in self._held:
+        """Return whether another answer to `client` may be made now. If not, call `defer()`."""
+        if client in self._deferred:
             return False
         if self._clock() > self._slice_end:
             self.has_work = True
             return False
-        return self._transport.has_room(client)
+        return self._transport.is_writable(client)
 
-    def hold(self, client: Hashable, request_id: int, make: Make) -> None:
+    def defer(self, client: Hashable, request_id: int, make: Make) -> None:
         """Make an answer after the client's earlier ones, in a turn that has time and room for it."""
-        self._held.setdefault(client, deque()).append((request_id, make))
+        self._deferred.setdefault(client, deque()).append((request_id, make))
 
-    def has_room(self, client: Hashable) -> bool:
+    def is_writable(self, client: Hashable) -> bool:
         """Return whether a client has read enough for another answer. If not, a turn follows as soon as it has."""
-        return client not in self._held and self._transport.has_room(client)
+        return client not in self._deferred and self._transport.is_writable(client)
 
     def resume(self) -> None:
         """Begin a turn's first slice, and make the held answers for which there is room. The clients take turns."""
         self.begin_slice()
         self.has_work = False
-        if not self._held:
+        if not self._deferred:
             return
-        clients = deque(self._held)
+        clients = deque(self._deferred)
         while clients:
             if self.slice_is_over:
                 self.has_work = True
                 return
             client = clients.popleft()
-            if self._transport.has_room(client):
-                requests = self._held.pop(client)
+            if self._transport.is_writable(client):
+                requests = self._deferred.pop(client)
                 request_id, make = requests.popleft()
                 if requests:
                     # Put this client last, also for the next slice.
-                    self._held[client] = requests
+                    self._deferred[client] = requests
                     clients.append(client)
                 if (answer := self.made(request_id, make)) is not None:
                     self.answer(client, answer)
@@ -126,14 +126,14 @@ class Replies(Component):
 
     def forget(self, client: Hashable) -> None:
         """Drop the held answers of a disconnected client."""
-        self._held.pop(client, None)
+        self._deferred.pop(client, None)
         for key in [key for key in self._followed if key[0] == client]:
             self._followed.pop(key)(None)
 
-    def fail_held(self) -> None:
+    def fail_deferred(self) -> None:
         """Answer all held requests, because this node is stopping."""
-        held, self._held = self._held, {}
-        for client, requests in held.items():
+        deferred, self._deferred = self._deferred, {}
+        for client, requests in deferred.items():
             for request_id, _ in requests:
                 self.fail_stopping(client, request_id)
 
@@ -161,19 +161,19 @@ class Replies(Component):
 
     def fail_no_space(self, client: Hashable, request_id: int) -> None:
         """Answer that this leader's disk has no room for an entry."""
-        message = f"the disk of {self._directory.own_name}, which leads, is full: free some room"
+        message = f"the disk of {self._address_book.own_name}, which leads, is full: free some room"
         self.fail(client, request_id, ErrorCode.NO_SPACE, message)
 
     @property
     def no_leader_reason(self) -> str:
         """Why no leader is known."""
-        return self._directory.no_leader_reason or "no leader answered in time"
+        return self._address_book.no_leader_reason or "no leader answered in time"
 
     def redirect(self, client: Hashable, request_id: int, leader: NodeId) -> None:
         """Redirect a client to the leader."""
-        directory = self._directory
-        message = f"{directory.own_name} does not lead; {directory.name_of(leader)} does"
-        address = directory.address_of(leader)
+        address_book = self._address_book
+        message = f"{address_book.own_name} does not lead; {address_book.name_of(leader)} does"
+        address = address_book.address_of(leader)
         self.answer(client, Failed(request_id, ErrorCode.NOT_LEADER, message, NOT_DONE, leader, address))
 
 

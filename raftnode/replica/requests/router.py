@@ -49,7 +49,7 @@ class Router(Component):
 
     def __init__(
         self,
-        home: ReplicaContext,
+        context: ReplicaContext,
         *,
         machine: SessionMachine,
         process: Process,
@@ -63,41 +63,43 @@ class Router(Component):
         transferees: TransfereePicker,
         transfers: Transfers,
     ) -> None:
-        super().__init__(home)
-        self.replies = replies = Replies(home, healer.read_failed)
-        self._caller = home.transport.caller
+        super().__init__(context)
+        self.replies = replies = Replies(context, healer.read_failed)
+        self._caller = context.transport.caller
         self._process = process
-        self._audit = audit = Audit(home)
-        self._access = Access(home, machine=machine, replies=replies, audit=audit)
-        self.statuses = Statuses(home, failure_detector=failure_detector, status=status, replies=replies)
-        self.writes = Writes(home, machine=machine, durability=durability, levels=levels, replies=replies)
-        self.expiry = Expiry(home, machine=machine, durability=durability)
-        self.reads = Reads(home, machine=machine, expiry=self.expiry, replies=replies)
-        self.polls = Polls(home, machine=machine, replies=replies, shown=self._access.shown)
-        self.locks = LockQueues(home, machine=machine, replies=replies)
-        self._held = held = PendingAdminRequests(home, failure_detector=failure_detector, replies=replies)
-        self.members = MemberRequests(home, held=held, durability=durability, replies=replies)
-        self._leadership = LeadershipRequests(
-            home, held=held, replies=replies, transferees=transferees, transfers=transfers
+        self._audit = audit = Audit(context)
+        self._access = Access(context, machine=machine, replies=replies, audit=audit)
+        self.statuses = Statuses(context, failure_detector=failure_detector, status=status, replies=replies)
+        self.writes = Writes(context, machine=machine, durability=durability, levels=levels, replies=replies)
+        self.expiry = Expiry(context, machine=machine, durability=durability)
+        self.reads = Reads(context, machine=machine, expiry=self.expiry, replies=replies)
+        self.polls = Polls(context, machine=machine, replies=replies, shown=self._access.shown)
+        self.locks = LockQueues(context, machine=machine, replies=replies)
+        self._admin_requests = admin_requests = PendingAdminRequests(
+            context, failure_detector=failure_detector, replies=replies
         )
-        self.digests = Digests(home, machine=machine.inner, replies=replies)
+        self.members = MemberRequests(context, admin_requests=admin_requests, durability=durability, replies=replies)
+        self._leadership = LeadershipRequests(
+            context, admin_requests=admin_requests, replies=replies, transferees=transferees, transfers=transfers
+        )
+        self.digests = Digests(context, machine=machine.inner, replies=replies)
         self.snapshots = SnapshotRequests(
-            home,
+            context,
             snapshots=snapshots,
-            files=SnapshotFiles(snapshot_store, home.clock, home.timers),
+            files=SnapshotFiles(snapshot_store, context.clock, context.timers),
             store=snapshot_store,
             replies=replies,
             on_saved=lambda client, snapshot: audit.saved(client, self._access.name_of(client), snapshot),
         )
         self._handlers = self._handler_table()
-        self._parked = QueuedRequests(home, replies)
-        self._early = QueuedRequests(home, replies)
+        self._awaiting_leader = QueuedRequests(context, replies)
+        self._early = QueuedRequests(context, replies)
         """Requests about this node's own state that arrived before it was complete."""
         self._complete = True
         """Whether all entries are applied that were known to be committed when this node started."""
         self._complete_at = 0
         self._closed = False
-        self._dropped = self.polls, self.locks, self.statuses, self.snapshots, self._held, self.digests
+        self._dropped = self.polls, self.locks, self.statuses, self.snapshots, self._admin_requests, self.digests
         """Requests that are dropped when their client disconnects. Writes and proposed changes go on."""
         self._unanswered: tuple[Sized, ...] = (
             self.writes,
@@ -105,10 +107,12 @@ class Router(Component):
             *self._dropped,
             self.members,
             self.replies,
-            self._parked,
+            self._awaiting_leader,
             self._early,
         )
-        self._tickets = [part.alarms for part in (*self._dropped, self.members, self._parked, self._early)]
+        self._pending = [
+            component.timer_of for component in (*self._dropped, self.members, self._awaiting_leader, self._early)
+        ]
         """The requests that wait as tickets. Most turns have none, and one `any()` finds that out."""
 
     def _handler_table(self) -> dict[type[AnyRequest], Callable[[Hashable, Any], None]]:
@@ -141,16 +145,16 @@ class Router(Component):
             "commit": len(self.writes),
             "read_barrier": len(self.reads),
             "change": len(self.polls) + len(self.locks) + len(self.digests),
-            "members": len(self._held) + len(self.members),
-            "leader": len(self._parked),
+            "members": len(self._admin_requests) + len(self.members),
+            "leader": len(self._awaiting_leader),
             "restart": len(self._early),
             "client": len(self.replies),
         }
 
     @property
-    def parked(self) -> list[QueuedRequest]:
+    def awaiting_leader(self) -> list[QueuedRequest]:
         """The requests that wait for a leader, oldest first."""
-        return self._parked.waiting
+        return self._awaiting_leader.waiting
 
     @property
     def has_work(self) -> bool:
@@ -158,12 +162,12 @@ class Router(Component):
         if self.expiry.has_work or self.replies.has_work:
             return True
         wait_for_leader = self.reads.wait_for_leader
-        if any(self._tickets):
+        if any(self._pending):
             if self.polls.has_work or self.digests.has_work:
                 return True
             if self._early and self._node.last_applied >= self._complete_at:
                 return True
-            wait_for_leader |= bool(self._parked)
+            wait_for_leader |= bool(self._awaiting_leader)
         return wait_for_leader and (self._closed or self._node.leader_id is not None)
 
     def restored(self, commit_index: int) -> None:
@@ -178,11 +182,11 @@ class Router(Component):
         """
         self.expiry.advance()
         self.replies.resume()
-        if any(self._tickets) or not self._complete:
+        if any(self._pending) or not self._complete:
             self._go_on()
         if inbox:
             self._dispatch_in_time(inbox)
-        if any(self._tickets):
+        if any(self._pending):
             # Here, not at the end of the turn, so that their proposals are saved and sent in this turn.
             self._retry()
         # This also discards old results, which is necessary even if no client writes any more.
@@ -197,20 +201,20 @@ class Router(Component):
         if not self._complete and self._node.last_applied >= self._complete_at:
             self._complete = True
             self._go_on_with(self._early.take_all())
-        if self._parked and (self._node.leader_id is not None or self._closed):
-            self._go_on_with(self._parked.take_all())
+        if self._awaiting_leader and (self._node.leader_id is not None or self._closed):
+            self._go_on_with(self._awaiting_leader.take_all())
 
     def _retry(self) -> None:
-        if self._held and self._node.role is NodeRole.LEADER:
-            self._held.retry()
+        if self._admin_requests and self._node.role is NodeRole.LEADER:
+            self._admin_requests.retry()
         if self.statuses:
             self.statuses.retry()
 
     def _go_on_with(self, waited: list[QueuedRequest]) -> None:
         """Handle requests that had to wait. Check their clients again, because they may have been revoked."""
-        for parked in waited:
-            if self._access.allows(parked.client, parked.request, self._caller(parked.client)):
-                self._dispatch(parked.client, parked.request, parked.since)
+        for queued in waited:
+            if self._access.allows(queued.client, queued.request, self._caller(queued.client)):
+                self._dispatch(queued.client, queued.request, queued.since)
 
     def _dispatch_in_time(self, inbox: list[tuple[Hashable, AnyRequest]]) -> None:
         """Handle requests and remove them from `inbox`, as long as the slice lasts."""
@@ -293,13 +297,13 @@ class Router(Component):
         if node.leader_id is not None:
             self.replies.redirect(client, request.id, node.leader_id)
         else:
-            self._parked.park(client, request, "a leader", self._clock() + self._settings.no_leader_timeout)
+            self._awaiting_leader.enqueue(client, request, "a leader", self._clock() + self._settings.no_leader_timeout)
         return False
 
     def _require_state(self, client: Hashable, request: AnyRequest) -> bool:
         """Return whether this node has applied the entries that `restored()` noted. If not, let the request wait."""
         if not self._complete:
-            self._early.park(client, request, "this node's state")
+            self._early.enqueue(client, request, "this node's state")
         return self._complete
 
     def snapshot_installed(self, index: int) -> None:
@@ -313,14 +317,14 @@ class Router(Component):
         deadline = self._clock() + self._settings.election_timeout_max
         self.statuses.close()
         self.writes.leadership_lost(deadline)
-        self._held.leadership_lost()
+        self._admin_requests.leadership_lost()
         self.members.cap_deadlines(deadline)
         self.reads.leadership_lost()
         self.locks.leadership_lost()
 
     def end_turn(self) -> None:
         """Answer the polls that this turn made possible."""
-        if self.polls.alarms:
+        if self.polls.timer_of:
             self.polls.retry()
         if self.locks.changed:
             self.locks.serve_changed()
@@ -328,22 +332,22 @@ class Router(Component):
     def forget(self, client: Hashable) -> None:
         """Drop the requests of a disconnected client, except those that change something."""
         self.replies.forget(client)
-        for tickets in self._dropped:
-            tickets.forget(client)
+        for component in self._dropped:
+            component.forget(client)
 
     def close(self) -> None:
         """Take no more requests. Answer those now that may have to wait too long."""
         self._closed = True
         self.reads.close()
-        for tickets in (*self._dropped, self._parked, self._early):
-            tickets.close()
+        for component in (*self._dropped, self._awaiting_leader, self._early):
+            component.close()
 
     def fail_all(self) -> None:
         """Answer everything that still waits, because this node is stopping."""
         self.writes.fail_all()
         self.members.close()
         self.reads.fail_all()
-        self.replies.fail_held()
+        self.replies.fail_deferred()
 
 
 def caller_result(request_id: int, caller: Caller | None) -> CallerResult:

@@ -28,7 +28,7 @@ from raftnode.wire.client import (
 )
 from raftnode.wire.codes import Refusal
 
-WHOLE_SECONDS: Final = 10.0
+VERIFIED_CACHE_SECONDS: Final = 10.0
 """How long a checked snapshot is not checked again."""
 
 
@@ -41,7 +41,7 @@ class SnapshotFiles:
     def __init__(self, store: SnapshotStore, clock: Callable[[], float], timers: Timers) -> None:
         self._store = store
         self._clock = clock
-        self._alarm = timers.alarm(self.expire)
+        self._timer = timers.timer(self.expire)
         self._leases: dict[tuple[int, int], tuple[StoredSnapshot, float]] = {}
         self._read_out: set[tuple[int, int]] = set()
         """The snapshots whose last byte was sent, but which no client has confirmed since."""
@@ -84,7 +84,7 @@ class SnapshotFiles:
                 self._read_out.discard(key)
                 self._store.unpin(stored)
         if self._leases:
-            self._alarm.set(min(until for _, until in self._leases.values()))
+            self._timer.set(min(until for _, until in self._leases.values()))
 
     def find(self, index: int, term: int) -> StoredSnapshot | None:
         """Return the snapshot that a request names: of an entry, or the newest if `index` is 0."""
@@ -100,7 +100,7 @@ class SnapshotFiles:
             self._store.pin(stored)
         until = self._clock() + SNAPSHOT_LEASE_S
         self._leases[key] = (stored, until)
-        self._alarm.set(until)
+        self._timer.set(until)
 
 
 @dataclass(slots=True, eq=False)
@@ -115,7 +115,7 @@ class SnapshotRequests(PendingRequests[PendingSnapshot]):
 
     def __init__(
         self,
-        home: ReplicaContext,
+        context: ReplicaContext,
         *,
         snapshots: Snapshots,
         files: SnapshotFiles,
@@ -124,7 +124,7 @@ class SnapshotRequests(PendingRequests[PendingSnapshot]):
         on_saved: Callable[[Hashable, SnapshotInfo], None],
     ) -> None:
         """`on_saved(client, snapshot)` is called when a client has confirmed that it has the whole file."""
-        super().__init__(home, replies)
+        super().__init__(context, replies)
         self._snapshots = snapshots
         self._files = files
         self._store = store
@@ -136,21 +136,21 @@ class SnapshotRequests(PendingRequests[PendingSnapshot]):
 
     def trigger(self, client: Hashable, request: wire.TriggerSnapshot) -> None:
         """Answer when a snapshot on disk has every entry that is applied now. Take one if the newest does not."""
-        ticket = PendingSnapshot(client, request.id, self._node.last_applied)
-        self._wait(ticket)
+        pending = PendingSnapshot(client, request.id, self._node.last_applied)
+        self._wait(pending)
         if self._snapshots.begin_taking() or not self:
             # The snapshot is being taken; or the disk is full, and every waiting request was answered.
             return
         newest = self._snapshots.newest
         if newest is not None:
-            self._answer(ticket, wire.SnapshotTaken(request.id, False, snapshot_info(newest)))
+            self._answer(pending, wire.SnapshotTaken(request.id, False, snapshot_info(newest)))
         else:
             message = "there is no state to keep yet: nothing is applied, or this node only just joined"
-            self._answer(ticket, refused(request.id, Refusal.NOTHING_APPLIED, message))
+            self._answer(pending, refused(request.id, Refusal.NOTHING_APPLIED, message))
 
     def list_snapshots(self, client: Hashable, request: wire.ListSnapshots) -> None:
         """Name the snapshots on this node's disk."""
-        self._replies.answer_when_room(client, request.id, lambda: self._name_all(request.id))
+        self._replies.answer_when_writable(client, request.id, lambda: self._name_all(request.id))
 
     def _name_all(self, request_id: int) -> wire.SnapshotsResult:
         found, damaged = self._store.intact()
@@ -160,7 +160,7 @@ class SnapshotRequests(PendingRequests[PendingSnapshot]):
 
     def read(self, client: Hashable, request: wire.ReadSnapshot) -> None:
         """Answer with a piece of a snapshot. Raises StorageError if the disk fails."""
-        self._replies.answer_when_room(client, request.id, lambda: self._read(client, request))
+        self._replies.answer_when_writable(client, request.id, lambda: self._read(client, request))
 
     def _read(self, client: Hashable, request: wire.ReadSnapshot) -> SnapshotPiece | Failed | None:
         """Return a piece. Before the first piece, this node checks the whole file, which may take many turns.
@@ -186,7 +186,7 @@ class SnapshotRequests(PendingRequests[PendingSnapshot]):
             self._replies.answer_next_turn(client, request.id, partial(self._read, client, request))
             return None
         del self._unread[stored.path]
-        self._whole = {stored.path: self._clock() + WHOLE_SECONDS}
+        self._whole = {stored.path: self._clock() + VERIFIED_CACHE_SECONDS}
         return self._read_piece(client, request)
 
     def _read_piece(self, client: Hashable, request: wire.ReadSnapshot) -> SnapshotPiece | Failed:
@@ -199,20 +199,20 @@ class SnapshotRequests(PendingRequests[PendingSnapshot]):
         """Answer the requests that this snapshot satisfies. Those that need later entries get the next snapshot."""
         # The file may have replaced a damaged one that a client had begun to read.
         self._unread.pop(stored.path, None)
-        for ticket in self.waiting:
-            if ticket.index <= stored.index:
-                self._answer(ticket, wire.SnapshotTaken(ticket.request_id, True, snapshot_info(stored)))
+        for pending in self.waiting:
+            if pending.index <= stored.index:
+                self._answer(pending, wire.SnapshotTaken(pending.request_id, True, snapshot_info(stored)))
         if self:
             self._snapshots.begin_taking()
 
     def failed(self, error: StorageError) -> None:
         """Answer the requests for a snapshot, because it could not be stored."""
         code = ErrorCode.NO_SPACE if isinstance(error, NoSpaceError) else ErrorCode.REFUSED
-        for ticket in self.take_all():
-            self._replies.fail(ticket.client, ticket.request_id, code, str(error))
+        for pending in self.take_all():
+            self._replies.fail(pending.client, pending.request_id, code, str(error))
 
     def installed(self) -> None:
         """Answer the requests for a snapshot, because one from the leader arrived first."""
-        for ticket in self.take_all():
+        for pending in self.take_all():
             message = "a snapshot from the leader arrived meanwhile"
-            self._replies.fail(ticket.client, ticket.request_id, ErrorCode.BUSY, message)
+            self._replies.fail(pending.client, pending.request_id, ErrorCode.BUSY, message)

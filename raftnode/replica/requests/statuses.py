@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from raftnode.core.types import NodeRole
 from raftnode.replica.component import ReplicaContext
-from raftnode.replica.leadership.failure_detector import FailureDetector, Probe, Standings
+from raftnode.replica.leadership.failure_detector import FailureDetector, HealthByMember, Probe
 from raftnode.replica.requests.pending import PendingRequest, PendingRequests
 from raftnode.replica.requests.replies import Replies
 from raftnode.wire.client import STATUS_PROBE_S, GetStatus, NodeStatus, StatusResult
@@ -20,39 +20,39 @@ WAITING_MAX: Final = 1000
 
 
 @dataclass(slots=True, eq=False)
-class _Probe(PendingRequest):
+class _PendingStatus(PendingRequest):
     """A request that waits for the members' answers. The requests of one turn share a question."""
 
-    question: Probe
+    probe: Probe
 
 
-class Statuses(PendingRequests[_Probe]):
+class Statuses(PendingRequests[_PendingStatus]):
     """The status requests that are not answered yet."""
 
     def __init__(
         self,
-        home: ReplicaContext,
+        context: ReplicaContext,
         *,
         failure_detector: FailureDetector,
-        status: Callable[[Standings | None], NodeStatus],
+        status: Callable[[HealthByMember | None], NodeStatus],
         replies: Replies,
     ) -> None:
         """`status` returns this node's status, with the members' standings if they are given."""
-        super().__init__(home, replies)
+        super().__init__(context, replies)
         self._failure_detector = failure_detector
         self._status = status
-        self._declarations = home.directory.identity.declarations
+        self._declarations = context.address_book.identity.declarations
 
     def get(self, client: Hashable, request: GetStatus) -> None:
         """Answer at once, or when the members have answered."""
         if not request.probe or self._node.role is not NodeRole.LEADER or len(self) >= WAITING_MAX:
-            self._replies.answer_when_room(client, request.id, lambda: self._at_once(request))
+            self._replies.answer_when_writable(client, request.id, lambda: self._at_once(request))
             return
-        question = self._failure_detector.ask(STATUS_PROBE_S)
-        latest = next(reversed(self.alarms), None)
-        if latest is not None and latest.question.round == question.round:
-            question = latest.question
-        self._wait(_Probe(client, request.id, question), question.until)
+        probe = self._failure_detector.ask(STATUS_PROBE_S)
+        latest = next(reversed(self.timer_of), None)
+        if latest is not None and latest.probe.round == probe.round:
+            probe = latest.probe
+        self._wait(_PendingStatus(client, request.id, probe), probe.until)
 
     def _at_once(self, request: GetStatus) -> StatusResult:
         status = self._status(None)
@@ -67,21 +67,21 @@ class Statuses(PendingRequests[_Probe]):
         """
         if self._node.role is not NodeRole.LEADER:
             self.close()
-        for question, probes in groupby(self.waiting, attrgetter("question")):
-            standings = self._failure_detector.standings(question, self._node.configuration.members())
-            if standings is None:
+        for probe, requests in groupby(self.waiting, attrgetter("probe")):
+            member_health = self._failure_detector.member_health(probe, self._node.configuration.members())
+            if member_health is None:
                 return
-            self._answer_all(probes, standings)
+            self._answer_all(requests, member_health)
 
     def close(self) -> None:
         """Answer all waiting requests, without proof."""
         if self:
             self._answer_all(self.waiting, None)
 
-    def _answer_all(self, probes: Iterable[_Probe], standings: Standings | None) -> None:
-        status = self._status(standings)
-        for probe in probes:
-            self._answer(probe, StatusResult(probe.request_id, status))
+    def _answer_all(self, requests: Iterable[_PendingStatus], member_health: HealthByMember | None) -> None:
+        status = self._status(member_health)
+        for pending in requests:
+            self._answer(pending, StatusResult(pending.request_id, status))
 
-    def _expired(self, ticket: _Probe) -> None:
+    def _expired(self, pending: _PendingStatus) -> None:
         self.retry()

@@ -130,14 +130,20 @@ class Writes(Component):
     """The writes of a leader that are not answered yet. The router gives it writes only while this node leads."""
 
     def __init__(
-        self, home: ReplicaContext, *, machine: SessionMachine, durability: Durability, levels: Levels, replies: Replies
+        self,
+        context: ReplicaContext,
+        *,
+        machine: SessionMachine,
+        durability: Durability,
+        levels: Levels,
+        replies: Replies,
     ) -> None:
-        super().__init__(home)
+        super().__init__(context)
         self._machine = machine
         self._levels = levels
         self._durability = durability
         self._replies = replies
-        self._alarm = home.timers.alarm(self.expire)
+        self._timer = context.timers.timer(self.expire)
         self._waiters = PendingProposals()
         self._uncommitted_bytes = Inflight()
         self._batch: list[tuple[Hashable, int, bytes]] = []
@@ -190,7 +196,7 @@ class Writes(Component):
             message = f"entry {index} is not applied yet, and a retry of this write now waits for it"
             self._replies.fail(earlier.client, earlier.request_id, ErrorCode.TIMED_OUT, message, UNKNOWN)
         deadline = self._clock() + self._settings.request_timeout
-        self._alarm.set(deadline)
+        self._timer.set(deadline)
         self._waiters.add(PendingProposal(client, request_id, index, self._node.term_at(index), deadline))
 
     def open_session(self, client: Hashable, request: wire.OpenSession, by: str = "") -> None:
@@ -314,7 +320,7 @@ class Writes(Component):
         if slow:
             self._slow_commands.add(end - 1, slow)
         term, deadline = node.current_term, self._clock() + self._settings.request_timeout
-        self._alarm.set(deadline)
+        self._timer.set(deadline)
         for replaced in waiters.pop_each(range(first, end)):
             self._fail_replaced(replaced)
         waiters.add(*map(PendingProposal, clients, request_ids, count(first), repeat(term), repeat(deadline)))
@@ -369,7 +375,7 @@ class Writes(Component):
         self._forgotten_at = 0
         if self._waiters:
             self._waiters.cap_deadlines(deadline)
-            self._alarm.set(deadline)
+            self._timer.set(deadline)
 
     def expire(self, now: float) -> None:
         """Answer the writes whose deadline has passed."""
@@ -377,7 +383,7 @@ class Writes(Component):
             message = f"entry {waiter.index} was not committed in time; it still may be"
             self._replies.fail(waiter.client, waiter.request_id, ErrorCode.TIMED_OUT, message, UNKNOWN)
         if (deadline := self._waiters.next_deadline()) is not None:
-            self._alarm.set(deadline)
+            self._timer.set(deadline)
 
     def fail_all(self) -> None:
         """Answer everything that still waits, because this node is stopping."""

@@ -47,14 +47,14 @@ class Healer(Component):
     """Records each damaged file, and replaces it. It takes a step every heartbeat interval until none is left."""
 
     def __init__(
-        self, home: ReplicaContext, *, wal: Wal, store: SnapshotStore, snapshots: Snapshots, scrubber: Scrubber
+        self, context: ReplicaContext, *, wal: Wal, store: SnapshotStore, snapshots: Snapshots, scrubber: Scrubber
     ) -> None:
-        super().__init__(home)
+        super().__init__(context)
         self._wal = wal
         self._store = store
         self._snapshots = snapshots
         self._scrubber = scrubber
-        self._alarm = home.timers.alarm(self._step)
+        self._timer = context.timers.timer(self._step)
         self.damage: dict[str, Damage] = {}
         """The files that are not healed yet, by path."""
         self._reading: StoredSnapshot | None = None
@@ -92,7 +92,7 @@ class Healer(Component):
             self._events.emit("storage.damaged", self._node.current_term, file=path, kind=kind, reason=reason)
             self._snapshots.may_compact = False
             self._scrubber.request()
-            self._alarm.set(self._clock())
+            self._timer.set(self._clock())
 
     def _step(self, now: float) -> None:
         self._wal.retire_damaged()
@@ -108,7 +108,7 @@ class Healer(Component):
             snapshots.compact(at_least=index)
             self._finish(now)
         if self.damage:
-            self._alarm.set(now if is_reading else now + self._settings.heartbeat_interval)
+            self._timer.set(now if is_reading else now + self._settings.heartbeat_interval)
 
     def _read_back(self, stored: StoredSnapshot) -> bool:
         """Read more of the newest snapshot. Return whether all of it was read and is intact."""

@@ -31,7 +31,7 @@ from raftnode.storage.snapshots import SnapshotStore
 from raftnode.storage.wal import Wal
 from raftnode.wire.client import SnapshotInfo
 
-RETRY_SECONDS: Final = 10.0
+SNAPSHOT_RETRY_SECONDS: Final = 10.0
 """How long to wait before the next try after a snapshot did not fit on the disk."""
 
 BUSY_SHARE: Final = 0.1
@@ -69,7 +69,7 @@ class Snapshots(Component):
 
     def __init__(
         self,
-        home: ReplicaContext,
+        context: ReplicaContext,
         *,
         machine: SessionMachine,
         members: AppliedMembers,
@@ -77,7 +77,7 @@ class Snapshots(Component):
         wal: Wal,
         listener: SnapshotListener,
     ) -> None:
-        super().__init__(home)
+        super().__init__(context)
         self._machine = machine
         self._members = members
         self._store = store
@@ -87,8 +87,8 @@ class Snapshots(Component):
         """Called with the path of a snapshot that cannot be read, and the error."""
         self.may_compact = True
         """False while the node has damaged files: a snapshot must then be read back before the log is compacted."""
-        self._send_alarm = home.timers.alarm(self._send_due)
-        self._resume_alarm = home.timers.alarm(self._resume)
+        self._send_timer = context.timers.timer(self._send_due)
+        self._resume_timer = context.timers.timer(self._resume)
         self._closed = False
         self.has_work = True
         """Whether `advance_taking()` may have something to do."""
@@ -275,7 +275,7 @@ class Snapshots(Component):
         # A longer step waited for the disk or for the processor, so that time does not count.
         seconds = min(now - began, STEP_SECONDS)
         self._rests_until = now + seconds * (1 / BUSY_SHARE - 1)
-        self._resume_alarm.set(self._rests_until)
+        self._resume_timer.set(self._rests_until)
         return self._rests_until > now
 
     def _taking_failed(self, error: StorageError) -> None:
@@ -287,16 +287,16 @@ class Snapshots(Component):
         self._listener.snapshot_failed(error)
 
     def back_off(self) -> None:
-        """Begin no automatic snapshot for RETRY_SECONDS."""
-        self._not_before = self._clock() + RETRY_SECONDS
-        self._resume_alarm.set(self._not_before)
+        """Begin no automatic snapshot for SNAPSHOT_RETRY_SECONDS."""
+        self._not_before = self._clock() + SNAPSHOT_RETRY_SECONDS
+        self._resume_timer.set(self._not_before)
 
     def _resume(self, now: float) -> None:
         """Go on after a rest or a failure. An alarm keeps only its earliest time, so set it again for a later one."""
         self.has_work = True
         for until in (self._rests_until, self._not_before):
             if until > now:
-                self._resume_alarm.set(until)
+                self._resume_timer.set(until)
 
     def _may_take(self) -> bool:
         return not self._closed and self._clock() >= self._not_before
@@ -372,10 +372,10 @@ class Snapshots(Component):
             raise StorageError("the log was compacted, and there is no snapshot to send")
         self._store.pin(self.newest)
         self._sending[peer] = SnapshotSending(peer, self.newest, self._settings.snapshot_send_rate)
-        self._send_alarm.set(self._clock())
+        self._send_timer.set(self._clock())
         self._emit(
             "snapshot.sending",
-            peer=self._directory.name_of(peer),
+            peer=self._address_book.name_of(peer),
             index=self.newest.index,
             size_bytes=self.newest.size_bytes,
         )
@@ -412,7 +412,7 @@ class Snapshots(Component):
                 sending.sent(now)
                 self._transport.send_request(peer, request)
         if self._sending:
-            self._send_alarm.set(min(sending.resend_at for sending in self._sending.values()))
+            self._send_timer.set(min(sending.resend_at for sending in self._sending.values()))
 
     def _is_whole(self, sending: SnapshotSending) -> bool:
         """Check more of a snapshot before it is sent. Return whether the check is complete and found no damage."""
@@ -464,13 +464,13 @@ class Snapshots(Component):
             # Done without "installed": the member already had all entries of the snapshot.
             self._emit(
                 "snapshot.sent",
-                peer=self._directory.name_of(peer),
+                peer=self._address_book.name_of(peer),
                 index=sending.stored.index,
                 size_bytes=sending.stored.size_bytes,
             )
             self._end_sending(peer)
         else:
-            self._send_alarm.set(sending.resend_at)
+            self._send_timer.set(sending.resend_at)
 
     def note_receiving(self, peer: NodeId) -> None:
         """Note that data is still arriving at `peer`, so its chunk is not lost."""

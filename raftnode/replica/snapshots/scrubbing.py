@@ -29,20 +29,20 @@ class Scrubber(Component):
     The first scrub begins one interval after the start, because a start reads the log and the newest snapshot.
     """
 
-    def __init__(self, home: ReplicaContext, *, wal: Wal, store: SnapshotStore, snapshots: Snapshots) -> None:
-        super().__init__(home)
+    def __init__(self, context: ReplicaContext, *, wal: Wal, store: SnapshotStore, snapshots: Snapshots) -> None:
+        super().__init__(context)
         self._wal = wal
         self._store = store
         self._snapshots = snapshots
-        self._alarm = home.timers.alarm(self._step)
-        self._began = home.clock()
+        self._timer = context.timers.timer(self._step)
+        self._began = context.clock()
         """When the last scrub began."""
         self._unread: Iterator[int] | None = None
         """The rest of the scrub that is under way, as sizes in bytes."""
         self._is_requested = False
         self._next_extra = float("-inf")
         """The earliest time for a scrub that was requested."""
-        self._alarm.set(self._due)
+        self._timer.set(self._due)
 
     @property
     def _due(self) -> float:
@@ -63,7 +63,7 @@ class Scrubber(Component):
         """Begin an extra scrub soon. A disk that damaged one file may have damaged more."""
         self._is_requested = True
         if self._unread is None:
-            self._alarm.set(self._due)
+            self._timer.set(self._due)
 
     def _step(self, now: float) -> None:
         if self._unread is None and now >= self._due:
@@ -75,10 +75,10 @@ class Scrubber(Component):
             read += size
             if read >= STEP_BYTES or self._clock() >= began + STEP_SECONDS:
                 seconds = max(read / self._settings.scrub_rate, (self._clock() - began) / BUSY_SHARE)
-                self._alarm.set(began + seconds)
+                self._timer.set(began + seconds)
                 return
         self._unread = None
-        self._alarm.set(self._due)
+        self._timer.set(self._due)
 
     def _scrub(self) -> Iterator[int]:
         """Read all files, and yield the size of each part."""

@@ -45,7 +45,7 @@ class Desk:
     def flush(self) -> None:
         """Answers are not buffered here."""
 
-    def has_room(self, client: Hashable) -> bool:
+    def is_writable(self, client: Hashable) -> bool:
         return client not in self.slow
 
     def caller(self, client: Hashable) -> None:
@@ -90,9 +90,9 @@ def home_of(
         1, "cluster", cluster_name, own, f"n{own}", "instance", f"h{own}:1", "voter", configuration, ""
     )
     events = EventLog("n1", 1, 1, lambda: 0.0)
-    directory = AddressBook(identity, node)
+    address_book = AddressBook(identity, node)
     return ReplicaContext(
-        node, SETTINGS, clock, directory, events, Timers(), transport or Desk(), dict.fromkeys(COUNTERS, 0)
+        node, SETTINGS, clock, address_book, events, Timers(), transport or Desk(), dict.fromkeys(COUNTERS, 0)
     )
 
 
@@ -110,22 +110,28 @@ class Parts:
         self.machine = SessionMachine(KvMachine())
         self.desk = Desk()
         self.disk = Disk()
-        self.home = home_of(self.node, self.clock, self.desk, cluster_name)
-        self.directory, self.events, self.timers = self.home.directory, self.home.events, self.home.timers
-        self.replies = Replies(self.home)
-        admission = Admission(self.directory.identity, {}, lambda node, instance: None)
+        self.context = home_of(self.node, self.clock, self.desk, cluster_name)
+        self.address_book, self.events, self.timers = (
+            self.context.address_book,
+            self.context.events,
+            self.context.timers,
+        )
+        self.replies = Replies(self.context)
+        admission = Admission(self.address_book.identity, {}, lambda node, instance: None)
         self.expiry = Expiry(**self.handed_in("machine", "durability"))
         self.levels = Levels(admission=admission, has_snapshot=lambda: False, **self.handed_in("machine", "durability"))
-        self.reach = Connectivity(self.home)
+        self.connectivity = Connectivity(self.context)
         for peer in self.node.configuration.members():
             if peer != self.node.node_id:
-                self.reach.opened(peer)
+                self.connectivity.opened(peer)
         self.failure_detector = FailureDetector(
-            sent_to=lambda peer: (0, 0), connected=self.reach.connected, **self.handed_in("durability")
+            sent_to=lambda peer: (0, 0), connected=self.connectivity.connected, **self.handed_in("durability")
         )
-        self.transferees = TransfereePicker(self.home, failure_detector=self.failure_detector, reach=self.reach)
-        self.transfers = Transfers(self.home)
-        self.held = PendingAdminRequests(**self.handed_in("failure_detector", "replies"))
+        self.transferees = TransfereePicker(
+            self.context, failure_detector=self.failure_detector, connectivity=self.connectivity
+        )
+        self.transfers = Transfers(self.context)
+        self.admin_requests = PendingAdminRequests(**self.handed_in("failure_detector", "replies"))
 
     def clock(self) -> float:
         """Return the time, which only `wait` moves."""
@@ -133,13 +139,22 @@ class Parts:
 
     def handed_in(self, *names: str) -> dict[str, Any]:
         """Return the home and these other arguments for a part."""
-        own = ("machine", "levels", "expiry", "replies", "failure_detector", "transferees", "transfers", "held")
+        own = (
+            "machine",
+            "levels",
+            "expiry",
+            "replies",
+            "failure_detector",
+            "transferees",
+            "transfers",
+            "admin_requests",
+        )
         every = {name: getattr(self, name, None) for name in own}
         every |= {
             "shown": lambda _, events: events,
             "durability": cast(Durability, self.disk),
         }
-        return {"home": self.home, **{name: every[name] for name in names}}
+        return {"context": self.context, **{name: every[name] for name in names}}
 
     def lead(self) -> None:
         """Let the only voter elect itself and apply what opens its term."""
@@ -163,7 +178,7 @@ class Parts:
         self.timers.expire(self.now)
 
 
-HANDED_IN = ("held", "durability", "replies")
+HANDED_IN = ("admin_requests", "durability", "replies")
 
 
 ADD = [MemberOperation(MemberAction.ADD_LEARNER, 0, "n2", "h2:1")]

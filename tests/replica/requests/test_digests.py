@@ -7,7 +7,7 @@ import pytest
 
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.replica.requests import digests
-from raftnode.replica.requests.digests import AWAIT_SECONDS, Digests
+from raftnode.replica.requests.digests import ENTRY_TIMEOUT, Digests
 from raftnode.wire import client as wire
 from raftnode.wire.client import ErrorCode
 from raftnode.wire.digests import log_digest_input
@@ -96,9 +96,9 @@ def test_a_digest_waits_for_its_entry_but_not_for_long() -> None:
     for _ in range(2):
         stage.digests.of_keys("c", wire.GetKeysDigest(1, 5))
         assert (stage.digests.awaited, len(stage.digests)) == (5, 1)
-        stage.parts.wait(AWAIT_SECONDS / 2)
+        stage.parts.wait(ENTRY_TIMEOUT / 2)
         assert stage.codes() == []
-        stage.parts.wait(AWAIT_SECONDS / 2)
+        stage.parts.wait(ENTRY_TIMEOUT / 2)
         assert stage.codes() == [("c", ErrorCode.BUSY)]
         assert (stage.digests.awaited, len(stage.digests)) == (0, 0)
 

@@ -58,7 +58,7 @@ def test_a_full_disk_takes_no_change_and_a_lone_voter_has_no_successor() -> None
     parts, members = setup()
     parts.disk.full = True
     members.change("c", wire.ChangeMembers(1, ADD))
-    leadership = LeadershipRequests(**parts.handed_in("held", "replies", "transferees", "transfers"))
+    leadership = LeadershipRequests(**parts.handed_in("admin_requests", "replies", "transferees", "transfers"))
     leadership.transfer("d", wire.TransferLeadership(2))
     codes = [answer.code for _, answer in parts.desk.take() if isinstance(answer, wire.Failed)]
     assert codes == [ErrorCode.NO_SPACE, ErrorCode.REFUSED]

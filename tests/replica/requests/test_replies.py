@@ -35,8 +35,8 @@ def test_no_answer_is_made_for_a_client_that_does_not_read() -> None:
     replies = parts.replies
     parts.desk.slow.add("slow")
     for number in range(3):
-        replies.answer_when_room("slow", number, making(parts, number))
-        replies.answer_when_room("fast", number, making(parts, number))
+        replies.answer_when_writable("slow", number, making(parts, number))
+        replies.answer_when_writable("fast", number, making(parts, number))
     next_turn(replies)
     assert ids(parts) == [("fast", 0), ("fast", 1), ("fast", 2)]
     assert len(replies) == 3
@@ -53,8 +53,8 @@ def test_a_turn_makes_answers_for_a_slice_of_time_and_each_client_in_turn() -> N
     replies = parts.replies
     replies.begin_slice()
     for number in range(5):
-        replies.answer_when_room("many", number, making(parts, number, 2 * SLICE_SECONDS))
-    replies.answer_when_room("one", 7, making(parts, 7))
+        replies.answer_when_writable("many", number, making(parts, number, 2 * SLICE_SECONDS))
+    replies.answer_when_writable("one", 7, making(parts, 7))
     assert ids(parts) == [("many", 0)]
     assert replies.has_work
     next_turn(replies)
@@ -70,7 +70,7 @@ def test_no_memory_ends_nothing_but_the_request() -> None:
     def make() -> Answer:
         raise MemoryError
 
-    parts.replies.answer_when_room("c", 3, make)
+    parts.replies.answer_when_writable("c", 3, make)
     ((_, answer),) = parts.desk.take()
     assert isinstance(answer, Failed)
     assert (answer.id, answer.code, answer.outcome) == (3, ErrorCode.BUSY, wire.NOT_DONE)
@@ -81,9 +81,9 @@ def test_what_is_held_back_is_forgotten_with_its_client_and_answered_at_the_end(
     parts = Parts()
     parts.desk.slow |= {"gone", "there"}
     for name in ("gone", "there"):
-        parts.replies.answer_when_room(name, 1, making(parts, 1))
+        parts.replies.answer_when_writable(name, 1, making(parts, 1))
     parts.replies.forget("gone")
-    parts.replies.fail_held()
+    parts.replies.fail_deferred()
     ((client, answer),) = parts.desk.take()
     assert client == "there"
     assert isinstance(answer, Failed)
