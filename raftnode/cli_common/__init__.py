@@ -1,1 +1,1 @@
-"""What both commands share: errors, exit codes, advice, streams and signals. Begin with errors.py."""
+"""What both programs share: errors, exit codes, advice, streams and signals. Begin with errors.py."""

@@ -80,7 +80,7 @@ class Progress:
         self.outside_commit_quorum = False
         """It is in REPLICATE, and the latest commit did not need its answer."""
         self.batch_due = now
-        """As a spare, it gets no further entries before this time, except with a request that must be sent."""
+        """Outside the commit quorum, it gets no entries before this time, except with a request that must be sent."""
         self.probe: tuple[int, int] | None = None
         """In PROBE: (last index, bytes) of the one request in flight."""
         self.unanswered = False

@@ -1,4 +1,7 @@
-"""The read index for linearizable reads: a barrier that a quorum confirms after the read arrived (thesis 6.4)."""
+"""The read index (ReadIndex, thesis 6.4): a barrier for linearizable reads, which a quorum confirms after they arrived.
+
+`replica/requests/reads.py` serves the reads, and lists what could make one stale.
+"""
 
 from operator import attrgetter
 

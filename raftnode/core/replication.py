@@ -99,7 +99,7 @@ def send_deadline(state: RaftState, latest: float) -> float:
 
 
 def release_spares(state: RaftState, index: int) -> None:
-    """Send the entries that are held back, before those up to `index` are discarded: a spare must need no snapshot."""
+    """Send the delayed entries before those up to `index` are discarded, so that no member needs a snapshot."""
     ready = Ready(messages=state.outgoing_entries)
     for progress in state.progress.values():
         if progress.state is ProgressState.REPLICATE and state.log.snapshot_index < progress.next_index <= index:
@@ -329,7 +329,7 @@ def _collect_for(state: RaftState, progress: Progress, now: float, ready: Ready)
             _ask_for_snapshot(state, progress, now, ready)
             return
         probing = progress.state is ProgressState.PROBE
-        # Do not send the same entries with every heartbeat to a member that is silent or has no room.
+        # Do not send the same entries with every heartbeat to a member that is silent or has a full disk.
         waiting = progress.next_index <= log.last_index and not (
             (probing and progress.unanswered) or progress.cannot_store
         )

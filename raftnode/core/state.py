@@ -152,7 +152,7 @@ class RaftState:
         self.commit_broadcast_deadline: float | None = None
         """When to send the members a commit index that no entry has carried to them."""
         self.spare_deadline: float | None = None
-        """When to send the entries that are held back for a spare."""
+        """When to send the delayed entries to members outside the commit quorum."""
         self.round = 0
         self.round_wanted = False
         self.probed_round = 0

@@ -179,7 +179,7 @@ class RepeatedLog:
         self._repeats: RateLimiter[tuple[str, str, tuple[str, str]]] = RateLimiter(clock)
 
     def line(self, level: str, event: str, remote: str, kind: tuple[str, str], **fields: object) -> None:
-        """Write a line, unless it is held back. `remote` is the address that caused it; empty: none did.
+        """Write a line, unless it is suppressed. `remote` is the address that caused it; empty: none did.
 
         `kind` is a field and its value. Other fields do not count: the other side may vary their text.
         """
@@ -189,7 +189,7 @@ class RepeatedLog:
             self._log.line(level, event, **({"remote": remote} if remote else {}), **fields, **dict([kind]), **more)
 
     def log_suppressed(self) -> None:
-        """Write how many lines were held back, once a minute."""
+        """Write how many lines were suppressed, once a minute."""
         for (event, host, kind), held in self._repeats.ended():
             self._log.line("warn", event, **({"remote": host} if host else {}), **dict([kind]), repeated=held)
 

@@ -41,7 +41,7 @@ class PauseMonitor:
     def __init__(self) -> None:
         self._beat = BOOT_CLOCK(), time.process_time()
         self._latest = (0.0, 0.0)
-        """When the latest standstill began and ended."""
+        """When the latest pause began and ended."""
         self._waits: deque[tuple[float, float]] = deque(maxlen=BEATS_KEPT)
         """The time of each recent wake-up, and `_waited()` then."""
         self._counters = SCHEDULER_COUNTERS

@@ -1,4 +1,4 @@
-"""The base class of a replica's parts, and the objects that they share."""
+"""The base class of a replica's components, and the objects that they share."""
 
 from collections.abc import Callable, Hashable
 from typing import NamedTuple, Protocol

@@ -38,7 +38,7 @@ from raftnode.wire.details import Durations
 from raftnode.wire.peer import PeerResponse
 
 DISK_FULL_RETRY_SECONDS: Final = 1.0
-"""How long a node waits for room before it tries to write again."""
+"""How long a node waits for free space before it tries to write again."""
 
 SLOW_SYNC_SECONDS: Final = 1.0
 """An fsync of this length is recorded as an event: the node does nothing else, and a leader may be deposed."""
@@ -73,7 +73,7 @@ class Durability(Component):
         self.sync_times = Durations.none()
         """Each write and fsync of the log."""
         self.recent_sync_times = RecentDurations(context.clock)
-        # The alarm only starts a turn, which writes again.
+        # The timer only starts a turn, which writes again.
         self._timer = context.timers.timer(lambda now: None)
         self._watermark_timer = context.timers.timer(self._save_watermark)
         self._watermark_due = False
@@ -132,7 +132,7 @@ class Durability(Component):
         return True
 
     def _save_level(self) -> None:
-        """Keep the promise of `promise_level()`. Raises LogFullError if the disk has no room for it."""
+        """Keep the promise of `promise_level()`. Raises LogFullError if the disk is full."""
         if self._level > self._kept_level:
             try:
                 self._keep_level(self._level)

@@ -1,4 +1,4 @@
-"""A node: its parts, and the turn in which they work together. The package's docstring explains both."""
+"""A node: its components, and the turn in which they work together. The package's docstring explains both."""
 
 import random
 from collections.abc import Callable, Hashable
@@ -87,7 +87,7 @@ SPARE_BATCH_DELAY: Final = 0.005
 
 
 class Replica:
-    """A node: its parts, and the turn in which they work together.
+    """A node: its components, and the turn in which they work together.
 
     Any call may raise StorageError or InvariantError. The process must then end without sending anything more.
     """
@@ -144,7 +144,7 @@ class Replica:
         self._build_role_handling(context)
 
     def _build_storage(self, context: ReplicaContext, data_dir: DataDir) -> None:
-        """Build the parts that write the log and the snapshots, and that find and repair damage."""
+        """Build the components that write the log and the snapshots, and that find and repair damage."""
         wal, store, machine = self._storage, self.snapshot_store, self.machine
         self.durability = Durability(
             context, storage=wal, stall_detector=self._stall_detector, keep_level=data_dir.raise_level
@@ -163,7 +163,7 @@ class Replica:
         self.healer = Healer(context, wal=wal, store=store, snapshots=self.snapshots, scrubber=self._scrubber)
 
     def _build_peer_handling(self, context: ReplicaContext) -> None:
-        """Build the parts that handle the messages of other members, and that track their health."""
+        """Build the components that handle the messages of other members, and that track their health."""
         self._connectivity = connectivity = Connectivity(context)
         self._failure_detector = failure_detector = FailureDetector(
             context, durability=self.durability, sent_to=self.snapshots.sent_to, connected=connectivity.connected
@@ -184,7 +184,7 @@ class Replica:
         )
 
     def _build_request_handling(self, context: ReplicaContext, process: Process, started_wall: float) -> None:
-        """Build the parts that answer clients."""
+        """Build the components that answer clients."""
         self.status = StatusReport(
             context,
             machine=self.machine,
@@ -213,7 +213,7 @@ class Replica:
         )
 
     def _build_role_handling(self, context: ReplicaContext) -> None:
-        """Build the parts that react to a new role or leader, and that give up the leadership."""
+        """Build the components that react to a new role or leader, and that give up the leadership."""
         durability, failure_detector, connectivity = self.durability, self._failure_detector, self._connectivity
         requests, transferees, transfers = self.requests, self.transferees, self._transfers
         auto_transfer = AutoTransfer(

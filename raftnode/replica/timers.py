@@ -25,7 +25,7 @@ class Timer:
         self._at = NEVER
 
     def set(self, deadline: float) -> None:
-        """Ring at `deadline` at the latest. After a ring the alarm is off until it is set again."""
+        """Fire at `deadline` at the latest. After that the timer is off until it is set again."""
         if deadline < self._at:
             self._at = deadline
             self._timers.push(deadline, self)
@@ -35,22 +35,22 @@ class Timer:
         return self._at == deadline
 
     def cancel(self) -> None:
-        """Never ring again, and release the objects that `callback` refers to."""
+        """Never fire again, and release the objects that `callback` refers to."""
         self._at = NEVER
         self._callback = _cancelled
 
     def fire(self, now: float) -> None:
-        """Switch the alarm off, and call its function."""
+        """Switch the timer off, and call its function."""
         self._at = NEVER
         self._callback(now)
 
 
 def _cancelled(now: float) -> None:
-    raise AssertionError("a cancelled alarm rings")
+    raise AssertionError("a cancelled timer fires")
 
 
 class Timers:
-    """The alarms of one replica."""
+    """The timers of one replica."""
 
     def __init__(self) -> None:
         self._heap: list[tuple[float, int, Timer]] = []
@@ -62,11 +62,11 @@ class Timers:
         return len(self._heap)
 
     def timer(self, callback: Callable[[float], None]) -> Timer:
-        """Return a new alarm, which is off."""
+        """Return a new timer, which is off."""
         return Timer(self, callback)
 
     def push(self, deadline: float, timer: Timer) -> None:
-        """Add a deadline. Alarms call this."""
+        """Add a deadline. Timers call this."""
         self._count += 1
         heap = self._heap
         heapq.heappush(heap, (deadline, self._count, timer))
@@ -76,14 +76,14 @@ class Timers:
             self._length_max = 2 * len(heap) + LENGTH_MIN
 
     def next_deadline(self) -> float:
-        """Return when the next alarm rings; NEVER: none is set."""
+        """Return when the next timer fires; NEVER: none is set."""
         heap = self._heap
         while heap and not heap[0][2].is_set_to(heap[0][0]):
             heapq.heappop(heap)
         return heap[0][0] if heap else NEVER
 
     def expire(self, now: float) -> None:
-        """Ring every alarm that is due, once, in the order of their deadlines."""
+        """Fire every timer that is due, once, in the order of their deadlines."""
         heap = self._heap
         if not heap or heap[0][0] > now:
             return

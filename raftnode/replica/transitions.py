@@ -22,7 +22,7 @@ _CAMPAIGNS: Final = (NodeRole.PRE_CANDIDATE, NodeRole.CANDIDATE, NodeRole.LEADER
 
 
 class Transitions(Component):
-    """Compares the core's state with that of the last turn, and adapts the parts that depend on it."""
+    """Compares the core's state with that of the last turn, and adapts the components that depend on it."""
 
     def __init__(
         self,
@@ -62,7 +62,7 @@ class Transitions(Component):
         """When the turn began in which this node was last elected. Earlier delays cannot have cost it the lead."""
 
     def notice(self) -> None:
-        """Emit events for a new role or leader, and adapt the parts that depend on them or on the members."""
+        """Emit events for a new role or leader, and adapt the components that depend on them or on the members."""
         node = self._node
         role, term, leader = node.role, node.current_term, node.leader_id
         if (role, term, leader) == self._seen and self._configuration is node.configuration:

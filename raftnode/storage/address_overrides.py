@@ -30,14 +30,14 @@ class AddressOverride(msgspec.Struct, frozen=True):
     new: str
 
     def after(self, known: str) -> "AddressOverride | None":
-        """Return the move to keep if the configuration has the address `known`; None: it no longer applies."""
+        """Return the override to keep if the configuration has the address `known`; None: it no longer applies."""
         if known == self.new:
             return AddressOverride("", self.new)
         return self if known in (self.old, "") else None
 
 
 Overrides = Mapping[int, AddressOverride]
-"""The moves of members, by their ids."""
+"""The overrides of members, by their ids."""
 
 
 def current_address(overrides: Overrides, node: int, known: str) -> str:
@@ -47,7 +47,7 @@ def current_address(overrides: Overrides, node: int, known: str) -> str:
 
 
 def read_overrides(data_dir: str) -> dict[int, AddressOverride]:
-    """Return the moves that a data directory has. Raises DataDirError."""
+    """Return the overrides that a data directory has. Raises DataDirError."""
     fs, path = RealFilesystem(), posixpath.join(data_dir, FILE_NAME)
     if not fs.exists(path):
         return {}
@@ -60,7 +60,7 @@ def read_overrides(data_dir: str) -> dict[int, AddressOverride]:
 
 
 def save_overrides(data_dir: DataDir, overrides: Overrides) -> None:
-    """Replace the moves of a locked data directory. Raises StorageError."""
+    """Replace the overrides of a locked data directory. Raises StorageError."""
     path = posixpath.join(data_dir.path, FILE_NAME)
     write_atomically(RealFilesystem(), path, msgspec.json.format(msgspec.json.encode(dict(overrides))) + b"\n")
 

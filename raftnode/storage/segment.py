@@ -58,7 +58,7 @@ _BATCH: Final = struct.Struct("<2sBHIQII")
 _COVERED: Final = struct.Struct("<2sBHIQI")
 _END: Final = b"\xe5"
 _AHEAD_BYTES: Final = 1 << 19
-"""How far a log is read ahead, at least. This is more than the room after its last batch."""
+"""How far a log is read ahead, at least. This is more than the preallocated space after its last batch."""
 
 
 LATER_ADVICE: Final = (
@@ -298,12 +298,12 @@ class Window:
         self._buffer = b""
         self._start = 0
         self._usable = 0
-        """How much of the buffer may be used. The rest is long enough to hold the room after a log."""
+        """How much of the buffer may be used. The rest is long enough to hold a log's preallocated space."""
 
     def read(self, offset: int, size: int) -> bytes:
         """Return `size` bytes from `offset`; fewer only at the end of the file.
 
-        The end of a log is read together with the room after it, because another process may write there in between.
+        The end of a log is read together with its preallocated space, because another process may be writing there.
         """
         begin = offset - self._start
         if begin < 0 or begin + size > self._usable:

@@ -1,13 +1,13 @@
-"""Writes at the end of the newest segment, mostly over zeros that are there already.
+"""Writes at the end of the newest segment, mostly into preallocated space.
 
 An fsync takes much longer if the file has grown, because the file system then has to write its journal too. So a small
-write that makes the file grow is followed by room for those after it:
+write that makes the file grow is followed by zeros, which later writes replace:
 
     [head|batch|batch|batch|00000000000000]
                            ^ offset        ^ size
 
-Zeros are never a batch: the log ends where only zeros follow. A large write gets no room: to write nearly everything
-twice would take longer than the journal.
+Zeros are never a batch: the log ends where only zeros follow. A large write preallocates nothing: to write nearly
+everything twice would take longer than the journal.
 """
 
 from typing import Final
@@ -16,21 +16,21 @@ from raftnode.storage.filesystem import File, NoSpaceError
 from raftnode.storage.segment import HEAD_BYTES
 
 PREALLOCATE_BYTES: Final = 256 * 1024
-"""How much is written ahead of the batches. `segment.py` reads further than this, to find the log's end."""
+"""How much is preallocated. `segment.py` reads further than this, to find the log's end."""
 
 WRITES_PER_PREALLOCATION: Final = 8
-"""A write gets room after it only if this many writes of its size fit there."""
+"""A write preallocates only if this many writes of its size fit into that space."""
 
 
 class LogFullError(NoSpaceError):
-    """The disk has no room for what is staged. Nothing was written; `sync()` may be tried again later."""
+    """The disk is too full for what is staged. Nothing was written; `sync()` may be tried again later."""
 
 
 class SegmentEnd:
     """The end of the segment that is written to. `offset` is where the next write begins."""
 
     def __init__(self, segment_bytes: int, preallocate_bytes: int) -> None:
-        """No room reaches beyond `segment_bytes`, so that a full segment ends with its last batch."""
+        """Nothing is preallocated beyond `segment_bytes`, so that a full segment ends with its last batch."""
         self._segment_bytes = segment_bytes
         self._preallocate_bytes = preallocate_bytes
         self.offset = self._size = HEAD_BYTES

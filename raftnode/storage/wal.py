@@ -194,9 +194,9 @@ class Wal(LogStorage):
         )
 
     def has_room(self) -> bool:
-        """Return whether the disk has any room left.
+        """Return whether the disk has any free space.
 
-        If the file system reports less than a block, a write is tried: it may keep room for root, or not count at all.
+        If the file system reports less than a block, a write is tried: it may reserve space for root, or not count.
         """
         probe, free = b"room" * 1024, self._fs.free_bytes(self._path)
         if free is None or free >= len(probe):

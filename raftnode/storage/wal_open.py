@@ -108,7 +108,7 @@ class LogOpening:
         assert newest is not None
         file = self.segments[max(self.segments)].file
         if newest.size > newest.end:
-            # Cut the preallocated room too: like the last write, it may never have reached the disk.
+            # Cut the preallocated space too: like the last write, it may never have reached the disk.
             file.truncate(newest.end)
         # The process before this one may have died between the last write and its fsync, or because that fsync
         # failed. The system may then consider the data clean, so it is written once more.

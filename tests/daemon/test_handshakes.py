@@ -2,7 +2,7 @@
 
 import asyncio
 
-from raftnode.daemon.tls.handshakes import STEPS_A_TURN, Handshakes
+from raftnode.daemon.tls.handshakes import STEPS_PER_ITERATION, Handshakes
 
 
 class Caller:
@@ -43,11 +43,11 @@ def test_each_turn_of_the_loop_makes_a_few_steps_members_first() -> None:
         assert served == []
         for turn in range(1, 4):
             await asyncio.sleep(0)
-            assert len(served) == turn * STEPS_A_TURN
+            assert len(served) == turn * STEPS_PER_ITERATION
         assert served[:3] == ["member", "client 999", "client 998"]
         handshakes.add(Caller("another member", served), is_member=True)
         await asyncio.sleep(0)
-        assert served[3 * STEPS_A_TURN] == "another member"
+        assert served[3 * STEPS_PER_ITERATION] == "another member"
         while len(handshakes):
             await asyncio.sleep(0)
         assert len(served) == 1002
@@ -65,7 +65,7 @@ def test_a_crowd_that_comes_at_once_gets_in_one_after_the_other() -> None:
             handshakes.add(client, is_member=False)
         for _ in range(100):
             await asyncio.sleep(0)
-        assert sum(client.steps for client in clients) == 100 * STEPS_A_TURN
+        assert sum(client.steps for client in clients) == 100 * STEPS_PER_ITERATION
         assert sum(client.steps == 1 for client in clients) <= 1
 
     asyncio.run(main())
@@ -87,7 +87,7 @@ def test_who_needs_many_steps_holds_up_nobody_else() -> None:
         handshakes.add(client, is_member=False)
         await asyncio.sleep(0)
         assert client.steps == 1
-        for _ in range(2 * 100 // STEPS_A_TURN):
+        for _ in range(2 * 100 // STEPS_PER_ITERATION):
             await asyncio.sleep(0)
         assert client.steps == 2
 

@@ -16,7 +16,7 @@ from raftnode.core.errors import StorageError
 from raftnode.core.messages import AppendEntriesRequest, AppendEntriesResponse
 from raftnode.daemon.network import inbound, links
 from raftnode.daemon.network.outbound import OutboundConnection
-from raftnode.daemon.tls.handshakes import STEPS_A_TURN, PendingHandshake
+from raftnode.daemon.tls.handshakes import STEPS_PER_ITERATION, PendingHandshake
 from raftnode.daemon.tls.security import OFF, OPTIONAL, REQUIRED
 from raftnode.wire import hello
 from raftnode.wire.client import GetStatus, Read, ReadResult, decode_answer
@@ -584,7 +584,7 @@ def test_heartbeats_go_on_while_many_shake_hands(files: Files) -> None:
             before = node.replica.turns
             answers = await asyncio.gather(*[wire.answer() for wire in wires])
             assert {type(answer) for answer in answers} == {Welcome}
-            assert node.replica.turns - before >= 40 // STEPS_A_TURN
+            assert node.replica.turns - before >= 40 // STEPS_PER_ITERATION
             for wire in wires:
                 await wire.close()
 

@@ -42,7 +42,7 @@ MUTATED = (
     "raftnode/daemon/network/inbound.py",
     "raftnode/daemon/network/connections.py",
     "raftnode/daemon/network/outbound.py",
-    "raftnode/daemon/flow_control.py",
+    "raftnode/daemon/network/flow_control.py",
     "raftnode/daemon/loop.py",
 )
 """fnmatch patterns: a star also stands for folders."""

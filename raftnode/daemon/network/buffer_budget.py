@@ -35,8 +35,8 @@ READ_BYTES: Final = 256 * 1024
 class Holder(Protocol):
     """A client's connection."""
 
-    def set_over_budget(self, waits: bool) -> None:
-        """Stop reading, or go on."""
+    def set_over_budget(self, is_over: bool) -> None:
+        """Pause or resume reading."""
 
     def fail(self, counter: str, reason: str) -> None: ...
 

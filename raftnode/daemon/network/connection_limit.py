@@ -1,10 +1,10 @@
 """Decides which connections to keep when there are too many. Identities may be unproven, so only their use counts.
 
-members     always have a place
-clients     as many as limits.connections; an idle client gives way to an active one. A TLS handshake counts as a client
+members     are always kept
+clients     have limits.connections slots; an idle client yields to an active one. A TLS handshake counts as a client
 the rest    connections without a Hello, nodes that are not members, and clients beyond the limit, which may only make
-            operators' requests. They have the reserved places and the clients' free places, because a burst of clients
-            is accepted before any Hello is read. If all are taken, a new connection replaces the oldest idle one.
+            operators' requests. They use the reserved slots and the free client slots, because a burst of clients is
+            accepted before any Hello is read. If all are taken, a new connection replaces the oldest idle one.
 """
 
 import os
@@ -46,7 +46,7 @@ CONNECTIONS_RESERVED: Final = 256
 """Accepted connections above the clients' limit."""
 
 EVICT_IDLE_SECONDS: Final = 2.0
-"""How long a client must have made no request before another client may take its place."""
+"""How long a client must have made no request before another client may take its slot."""
 
 LOOKED_AT_MAX: Final = 100
 """How many clients to check in search of an idle one."""
@@ -74,7 +74,7 @@ class ConnectionLimiter:
         self._reserved: dict[LimitedConnection, None] = {}
 
     def opened(self, connection: LimitedConnection, *, is_expected: bool = False) -> None:
-        """Give a new connection a reserved place until its Hello.
+        """Give a new connection a reserved slot until its Hello.
 
         If all others are busy, it gets none, unless it `is_expected`: it comes from a member's machine.
         """
@@ -97,17 +97,17 @@ class ConnectionLimiter:
         self.closed(connection)
 
     def welcome_client(self, connection: LimitedConnection) -> None:
-        """Give a client one of the clients' places, if one is free."""
+        """Give a client a client slot, if one is free."""
         if len(self._clients) < self.clients_max:
             self._reserved.pop(connection, None)
             self._clients[connection] = None
 
     def has_client_slot(self, connection: LimitedConnection) -> bool:
-        """Return whether this guest has a client's place, so that all its requests are served."""
+        """Return whether this connection has a client slot, so that all its requests are served."""
         return connection in self._clients
 
     def may_ask(self, connection: LimitedConnection, request: AnyRequest) -> bool:
-        """Return whether to serve this client's request. A request for data needs a client's place."""
+        """Return whether to serve this client's request. A request for data needs a client slot."""
         if connection in self._clients or not request.uses_keys:
             return True
         if len(self._clients) >= self.clients_max:
@@ -161,7 +161,7 @@ class InboundConnections:
 
     def begins_handshake(self, connection: InboundConnection) -> None:
         """Note that a connection has begun a TLS handshake."""
-        # With a client's place, a flood of newer connections cannot replace it between two steps.
+        # With a client slot, a flood of newer connections cannot replace it between two steps.
         self.limiter.welcome_client(connection)
 
     def welcome_client(self, connection: InboundConnection) -> None:

@@ -1,6 +1,6 @@
-"""Finds members as which two processes run, because a data directory was copied.
+"""Detects two processes that run as one member, because a data directory was copied.
 
-A node that was restarted never comes back as its former run. Two processes take turns instead, because each new
+A node that was restarted never comes back as its former run. Two processes alternate instead, because each new
 connection from a member replaces the one before:
 
     connections from node 4:   run a, run b, run a    both run
@@ -26,7 +26,7 @@ class DuplicateNodes:
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
         self._runs: dict[int, dict[str, Place]] = {}
-        """For each member its runs, the latest one last, each with its place."""
+        """For each member its runs, the latest one last, each with its host and data directory."""
         self._seen: dict[int, float] = {}
         """When a former run of a member last came back."""
 
@@ -53,7 +53,7 @@ class DuplicateNodes:
         self._seen.pop(peer, None)
 
     def places(self) -> dict[int, list[Place]]:
-        """Return the members as which two processes run now, by id, with the places of both."""
+        """Return the host and the data directory of both processes of each duplicated member, by its id."""
         begin = self._clock() - DUPLICATE_EXPIRY_SECONDS
         return {peer: sorted([*self._runs[peer].values()][-2:]) for peer, seen in self._seen.items() if seen >= begin}
 

@@ -25,9 +25,9 @@ from raftnode.core.messages import (
     RequestVoteRequest,
     TimeoutNowRequest,
 )
-from raftnode.daemon.flow_control import FlowControl, Pause
 from raftnode.daemon.network.buffer_budget import BufferBudget
 from raftnode.daemon.network.connections import HELLO_TIMEOUT, PAUSE_BYTES, ConnectionHandler, FramedConnection
+from raftnode.daemon.network.flow_control import FlowControl, Pause
 from raftnode.daemon.network.inflight import InflightLimiter
 from raftnode.daemon.tls.handshakes import Handshakes
 from raftnode.daemon.tls.security import REQUIRED
@@ -122,7 +122,7 @@ class InboundHandler(ConnectionHandler, Protocol):
     def accepted_closed(self, connection: "InboundConnection") -> None: ...
     def client_requests(self, connection: "InboundConnection", requests: list[AnyRequest]) -> None: ...
     def on_writable(self) -> None:
-        """Called when a client has read enough for the answers that were held back."""
+        """Called when a client has read enough for the deferred answers."""
 
 
 class InboundConnection(FramedConnection):
@@ -141,7 +141,7 @@ class InboundConnection(FramedConnection):
         self.peer: int | None = None
         """The peer's node id, 0 for a client, None before its Hello."""
         self.is_member = False
-        """Whether the peer is a member, for which the backlog has no limits."""
+        """Whether the peer is a member, to which the buffer budget does not apply."""
         self.is_expected = False
         """Whether it comes from a member's machine, so that its handshake comes first."""
         self.caller: Caller | None = None
@@ -234,7 +234,7 @@ class InboundConnection(FramedConnection):
     def _queue_handshake(self, tls: TlsStream, data: bytes) -> None:
         """Keep `data` for the next step of the handshake, and pause reading until then."""
         if not tls.has_begun:
-            # A caller without a complete TLS greeting gets neither a client's place nor a step.
+            # A caller without a complete TLS greeting gets neither a client slot nor a step.
             data = tls.recognize(data)
             if not data:
                 return
@@ -347,7 +347,7 @@ class InboundConnection(FramedConnection):
         self.handler.peer_messages(peer, messages)
 
     def _take_requests(self, bodies: list[bytes]) -> None:
-        """Pass on the requests for which there is room. The others wait, undecoded, and reading pauses."""
+        """Pass on the requests that the limits allow. The others wait, undecoded, and reading pauses."""
         if bodies:
             self._asked_at = self._loop.time()
         requests_max, is_paused = self.handler.requests_in_flight_max, self._is_behind()
@@ -396,7 +396,7 @@ class InboundConnection(FramedConnection):
     def is_writable(self) -> bool:
         """Whether the other side has read enough for another answer. If not, `on_writable()` will be called.
 
-        A closed connection always has room: its answers are dropped, and no request may wait for it.
+        A closed connection is always writable: its answers are dropped, and no request may wait for it.
         """
         if self.is_open and self._is_behind():
             self._flow.has_deferred_answers = True
@@ -452,7 +452,7 @@ class InboundConnection(FramedConnection):
 
     @property
     def idle_since(self) -> float | None:
-        """The time of its last request; None while a request is unanswered, or a handshake waits for its turn."""
+        """The time of its last request; None while a request is unanswered, or a handshake waits for its step."""
         return None if self._inflight_limiter or self._handshake_data else self._asked_at
 
     def pause_writing(self) -> None:
@@ -465,6 +465,6 @@ class InboundConnection(FramedConnection):
         self.handler.buffer_budget.note_answers(self, 0)
         self._resume_waiting_work()
 
-    def set_over_budget(self, waits: bool) -> None:
-        """Stop reading, because this node already holds too much data for clients; or go on."""
-        self._flow.set_paused(Pause.SHARED_BUDGET, waits)
+    def set_over_budget(self, is_over: bool) -> None:
+        """Pause reading, because all clients together use too much memory; or resume it."""
+        self._flow.set_paused(Pause.SHARED_BUDGET, is_over)

@@ -1,6 +1,6 @@
 """Decides which TLS handshake goes on next. Each takes a millisecond of computing, and must not delay heartbeats.
 
-Each turn of the event loop makes a few steps, for members' machines first. The loop does its other work between turns:
+Each iteration of the event loop makes a few steps, for members' machines first. The loop does other work in between:
 after a restart, ten thousand clients may connect at once.
 
 A handshake of an accepted connection takes two steps, and a third if the Hello comes later. All steps must end within
@@ -12,11 +12,11 @@ import asyncio
 from collections.abc import Callable
 from typing import Final, Protocol
 
-STEPS_A_TURN: Final = 4
+STEPS_PER_ITERATION: Final = 4
 
 
 class PendingHandshake(Protocol):
-    """A connection whose handshake waits for its turn."""
+    """A connection whose handshake waits for its step."""
 
     def shake_hands(self) -> None:
         """Make one step."""
@@ -73,11 +73,11 @@ class Handshakes:
     def _schedule(self) -> None:
         if not self._is_scheduled and len(self):
             self._is_scheduled = True
-            asyncio.get_running_loop().call_soon(self._turn)
+            asyncio.get_running_loop().call_soon(self._run_steps)
 
-    def _turn(self) -> None:
+    def _run_steps(self) -> None:
         self._is_scheduled = False
-        for _ in range(min(STEPS_A_TURN, len(self))):
+        for _ in range(min(STEPS_PER_ITERATION, len(self))):
             queue = self._members if len(self._members) else self._others
             if len(queue):
                 queue.pop().shake_hands()

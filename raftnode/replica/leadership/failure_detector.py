@@ -1,10 +1,10 @@
 """The leader's failure detector: decides whether each member can acknowledge an entry now, and if not, why.
 
-Messages from before a question prove nothing: a voter may have sent one just before it died. So the leader sends a
-round of messages after the question, and counts only the answers to that round:
+Messages from before a probe prove nothing: a voter may have sent one just before it died. So the leader sends a
+round of messages for the probe, and counts only the answers to that round:
 
-    question = evidence.ask()                       a round begins in this turn
-    evidence.standings(question, awaited)           None: some `awaited` members may still answer
+    probe = detector.ask()                    a round begins in this turn
+    detector.member_health(probe, awaited)    None: some `awaited` members may still answer
 
 Membership changes, their evaluation, transfers of leadership and the status all use this one judgment.
 """
@@ -56,7 +56,7 @@ HealthByMember = Mapping[NodeId, MemberHealth]
 
 @dataclass(slots=True)
 class Probe:
-    """A question that only the members' answers can decide.
+    """A round of messages, whose answers show which members are up.
 
     `round` began after the request arrived, at `asked_at`; answers are awaited for `patience` seconds.
     """
@@ -124,7 +124,7 @@ class FailureDetector(Component):
         self.worked_until: float | None = None
         """When this leader could last commit an entry, set by WriteWatch; None: never in this term, or no leader."""
 
-    # Questions.
+    # Probes.
 
     def ask(self, patience_max: float = float("inf")) -> Probe:
         """Ask every member for a sign of life. Raises NotLeader."""
@@ -134,7 +134,7 @@ class FailureDetector(Component):
         """Return the state of every member; None while more of `awaited` may answer, at most until `probe.until`.
 
         This does not wait for members without a connection, and waits only briefly for members that have long been
-        silent. An old question is asked again. Raises NotLeader.
+        silent. An old probe is repeated. Raises NotLeader.
         """
         now = self._clock()
         if now > probe.until + probe.patience:

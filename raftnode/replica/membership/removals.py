@@ -32,7 +32,7 @@ class Removals(Component):
         self._patience = context.settings.election_timeout_min / 2
         """How many seconds a removed node stays connected. A removed leader hands over in this time."""
         self._timer = context.timers.timer(self._hang_up)
-        # An alarm, because a starting node may find its removal while it still reads its log.
+        # A timer, because a starting node may find its removal while it still reads its log.
         self._leave_timer = context.timers.timer(self._leave)
         self._leaving: set[NodeId] = set()
         self._untold: set[NodeId] = set()

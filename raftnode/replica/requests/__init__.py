@@ -1,1 +1,11 @@
-"""Answers the requests of clients. Begin with router.py, then writes.py and reads.py."""
+"""Answers the requests of clients. Begin with router.py, then writes.py and reads.py.
+
+writes.py        proposals, and their flow control with inflight.py
+reads.py         linearizable reads with the read index
+polls.py         watches and other long polls
+lock_queues.py   the waiters of locks
+expiry.py        keys with a TTL, by the time of cluster_clock.py
+members.py       membership changes; leadership.py has leadership transfer
+pending.py       the base class of requests that wait; queued.py has those that cannot begin yet
+replies.py       sends the answers
+"""

@@ -1,4 +1,4 @@
-"""Keeps requests that wait. Each is a ticket until it is answered, exactly once.
+"""Keeps pending requests, and answers each exactly once.
 
 For speed or simplicity, three kinds wait elsewhere: writes in `writes.py`, linearizable reads in `reads.py`, and
 answers to clients that read slowly in `replies.py`.
@@ -26,7 +26,7 @@ PendingT = TypeVar("PendingT", bound=PendingRequest)
 
 
 class PendingRequests(Component, Generic[PendingT]):
-    """A part of the replica whose requests wait.
+    """A component whose requests wait.
 
     It answers a request with `_answer()`, and defines in `_expired()` how a request ends at its deadline.
     """
@@ -39,7 +39,7 @@ class PendingRequests(Component, Generic[PendingT]):
         self._replies = replies
         self._timers = context.timers
         self.timer_of: dict[PendingT, Timer] = {}
-        """The requests that wait, each with the alarm for its deadline."""
+        """The requests that wait, each with the timer for its deadline."""
         self._of_client: dict[Hashable, dict[PendingT, None]] = {}
 
     def __len__(self) -> int:

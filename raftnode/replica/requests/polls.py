@@ -167,7 +167,7 @@ class Polls(PendingRequests[Poll]):
         return self._clock() + min(wait_ms, WAIT_MS_MAX) / 1000
 
     def _try(self, poll: Poll) -> None:
-        """Answer a poll when its client has room for an answer. If there is nothing to return then, the poll waits."""
+        """Answer a poll when its connection is writable. If there is nothing to return then, the poll waits."""
 
         def make() -> Answer | None:
             answer = poll.attempt()

@@ -21,7 +21,7 @@ from raftnode.wire.client import STATUS_PROBE_S, AnyRequest, ErrorCode
 from raftnode.wire.codes import Refusal
 
 ADMIN_REQUESTS_MAX: Final = 64
-"""How many requests may be held at a time, because every turn checks each. Further requests are answered BUSY."""
+"""How many requests may be pending at a time, because every turn checks each. Further requests are answered BUSY."""
 
 RequestT = TypeVar("RequestT", wire.ChangeMembers, wire.TransferLeadership)
 
@@ -42,7 +42,7 @@ class PendingAdminRequest(PendingRequest, Generic[RequestT]):
     refusal: tuple[Refusal, str] | None = None
 
     def decide(self) -> None:
-        """Grant the request, refuse it, or hold it again."""
+        """Grant the request, refuse it, or let it wait again."""
         self.decider(self)
 
 
@@ -62,7 +62,7 @@ class PendingAdminRequests(
         decider: Callable[[PendingAdminRequest[RequestT]], None],
         wait_s: float = 0.0,
     ) -> None:
-        """Ask the members for a sign of life, and let `decider` decide, again in each turn while it is held."""
+        """Ask the members for a sign of life, and let `decider` decide, again in each turn while it waits."""
         if len(self) >= ADMIN_REQUESTS_MAX:
             message = f"{len(self)} requests about members wait already"
             self._replies.fail(client, request.id, ErrorCode.BUSY, message)
@@ -74,9 +74,9 @@ class PendingAdminRequests(
         ).decide()
 
     def member_health(self, pending: PendingAdminRequest[RequestT], awaited: Iterable[NodeId]) -> HealthByMember | None:
-        """Return the members' states since the request arrived; None: the request is held while `awaited` may answer.
+        """Return the members' states since the request arrived; None: the request waits while `awaited` may answer.
 
-        It is also held until this leader has committed an entry of its term, because it cannot change members before.
+        It also waits until this leader has committed an entry of its term, because it cannot change members before.
         """
         member_health = self._failure_detector.member_health(pending.probe, awaited)
         if member_health is None:
@@ -87,7 +87,7 @@ class PendingAdminRequests(
         return member_health
 
     def retry_until_deadline(self, pending: PendingAdminRequest[RequestT], refusal: Refusal, text: str) -> bool:
-        """Hold a request that cannot be granted yet, because of `refusal`. Return False if its deadline has passed."""
+        """Keep a request that cannot be granted yet, because of `refusal`. Return False if its deadline has passed."""
         if self._clock() >= pending.deadline:
             return False
         pending.refusal = refusal, text
@@ -95,7 +95,7 @@ class PendingAdminRequests(
         return True
 
     def retry(self) -> None:
-        """Decide again about all held requests. Call it only while this node leads, and before the turn's fsync."""
+        """Decide again about all pending requests. Call it only while this node leads, and before the turn's fsync."""
         for pending in self.take_all():
             pending.decide()
 
@@ -113,7 +113,7 @@ class PendingAdminRequests(
     def _expired(
         self, pending: PendingAdminRequest[wire.ChangeMembers] | PendingAdminRequest[wire.TransferLeadership]
     ) -> None:
-        """Refuse a request after its deadline. The alarm also starts a turn, which decides about the others."""
+        """Refuse a request after its deadline. The timer also starts a turn, which decides about the others."""
         if pending.refusal is not None and pending.deadline <= self._clock():
             self._answer(pending, refused(pending.request_id, *pending.refusal))
 

@@ -48,8 +48,8 @@ class Reads(Component):
     """The linearizable reads of a replica that are not answered yet.
 
     Each read is in one of three lists: confirmed, in a barrier, or without a barrier. In this order, the lists have the
-    reads in the order of their arrival, and so of their deadlines. Tickets would make each read take a microsecond
-    longer, which is half of its time.
+    reads in the order of their arrival, and so of their deadlines. A `PendingRequest` would make a read take a
+    microsecond longer, which is half of its time.
     """
 
     def __init__(self, context: ReplicaContext, *, machine: SessionMachine, expiry: Expiry, replies: Replies) -> None:
@@ -126,7 +126,7 @@ class Reads(Component):
         self.serve(client, request, local=True)
 
     def serve(self, client: Hashable, request: LinearizableRequest, local: bool = False) -> None:
-        """Answer a request from this node's state, as soon as the client has room for the answer.
+        """Answer a request from this node's state, as soon as the client's connection is writable.
 
         More entries may be applied by then. This is correct, because the answer is never older than the request.
         """

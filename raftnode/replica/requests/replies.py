@@ -1,4 +1,4 @@
-"""Sends the answers to requests. Makes large answers only when there is room and time for them."""
+"""Sends the answers to requests. Defers large answers while a client reads slowly or the turn is long."""
 
 from collections import deque
 from collections.abc import Callable, Hashable
@@ -68,7 +68,7 @@ class Replies(Component):
             self.answer(client, answer)
 
     def answer_next_turn(self, client: Hashable, request_id: int, make: Make) -> None:
-        """Answer with what `make` returns in the next turn, or later if there is no time or room for it."""
+        """Answer with what `make` returns in the next turn, or later if the turn is long or the client is slow."""
         self.defer(client, request_id, make)
         self.has_work = True
 
@@ -82,7 +82,7 @@ class Replies(Component):
         return self._transport.is_writable(client)
 
     def defer(self, client: Hashable, request_id: int, make: Make) -> None:
-        """Make an answer after the client's earlier ones, in a turn that has time and room for it."""
+        """Make an answer after the client's earlier ones, once its connection is writable and a turn has time."""
         self._deferred.setdefault(client, deque()).append((request_id, make))
 
     def is_writable(self, client: Hashable) -> bool:
@@ -90,7 +90,7 @@ class Replies(Component):
         return client not in self._deferred and self._transport.is_writable(client)
 
     def resume(self) -> None:
-        """Begin a turn's first slice, and make the held answers for which there is room. The clients take turns."""
+        """Begin a turn's first slice, and make the deferred answers to writable connections, round-robin."""
         self.begin_slice()
         self.has_work = False
         if not self._deferred:
@@ -125,13 +125,13 @@ class Replies(Component):
             return unreadable(request_id, error)
 
     def forget(self, client: Hashable) -> None:
-        """Drop the held answers of a disconnected client."""
+        """Drop the deferred answers of a disconnected client."""
         self._deferred.pop(client, None)
         for key in [key for key in self._followed if key[0] == client]:
             self._followed.pop(key)(None)
 
     def fail_deferred(self) -> None:
-        """Answer all held requests, because this node is stopping."""
+        """Answer all deferred requests, because this node is stopping."""
         deferred, self._deferred = self._deferred, {}
         for client, requests in deferred.items():
             for request_id, _ in requests:
@@ -160,7 +160,7 @@ class Replies(Component):
         self.fail(client, request_id, ErrorCode.SHUTTING_DOWN, "this node is shutting down", outcome)
 
     def fail_no_space(self, client: Hashable, request_id: int) -> None:
-        """Answer that this leader's disk has no room for an entry."""
+        """Answer that this leader's disk is too full for an entry."""
         message = f"the disk of {self._address_book.own_name}, which leads, is full: free some room"
         self.fail(client, request_id, ErrorCode.NO_SPACE, message)
 

@@ -1,4 +1,4 @@
-"""Passes each client request to the part that answers it, or lets it wait for a leader.
+"""Passes each client request to the component that answers it, or lets it wait for a leader.
 
 Every request is answered exactly once, unless its client disconnects.
 """
@@ -113,7 +113,7 @@ class Router(Component):
         self._pending = [
             component.timer_of for component in (*self._dropped, self.members, self._awaiting_leader, self._early)
         ]
-        """The requests that wait as tickets. Most turns have none, and one `any()` finds that out."""
+        """The pending requests of each component. Most turns have none, and one `any()` finds that out."""
 
     def _handler_table(self) -> dict[type[AnyRequest], Callable[[Hashable, Any], None]]:
         """Return the function that answers each type of request, except the frequent types: see `_dispatch()`."""

@@ -21,7 +21,7 @@ WAITING_MAX: Final = 1000
 
 @dataclass(slots=True, eq=False)
 class _PendingStatus(PendingRequest):
-    """A request that waits for the members' answers. The requests of one turn share a question."""
+    """A request that waits for the members' answers. The requests of one turn share a probe."""
 
     probe: Probe
 
@@ -37,7 +37,7 @@ class Statuses(PendingRequests[_PendingStatus]):
         status: Callable[[HealthByMember | None], NodeStatus],
         replies: Replies,
     ) -> None:
-        """`status` returns this node's status, with the members' standings if they are given."""
+        """`status` returns this node's status, with the members' health if that is given."""
         super().__init__(context, replies)
         self._failure_detector = failure_detector
         self._status = status

@@ -73,7 +73,7 @@ _index_of: Final = attrgetter("index")
 class PendingProposals:
     """Waiters by log index, in the order of their deadlines.
 
-    Tickets would make each write take a microsecond longer, which is a sixth of its time.
+    A `PendingRequest` would make each write take a microsecond longer, which is a sixth of its time.
     """
 
     def __init__(self) -> None:

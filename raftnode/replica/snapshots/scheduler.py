@@ -292,7 +292,7 @@ class Snapshots(Component):
         self._resume_timer.set(self._not_before)
 
     def _resume(self, now: float) -> None:
-        """Go on after a rest or a failure. An alarm keeps only its earliest time, so set it again for a later one."""
+        """Go on after a rest or a failure. A timer keeps only its earliest time, so set it again for a later one."""
         self.has_work = True
         for until in (self._rests_until, self._not_before):
             if until > now:

@@ -3,15 +3,15 @@
 The node stops reading from the socket. The kernel's buffers then fill, and TCP stops the sender. Reading resumes when
 every reason has ended:
 
-    reason                  begins                                          ends
-    UNANSWERED_REQUESTS     too many requests are in flight (`inflight_limiter.py`)   some are answered
-    UNREAD_ANSWERS          the write buffer exceeds PAUSE_BYTES            the client has read most of it
-    SHARED_BUDGET           all clients hold too much (`buffer_budget.py`)        others have finished their frames
-    HANDSHAKE               a TLS handshake is queued (`handshakes.py`)     its step is done
-    DRAINING                the connection must close                       never
+    reason                begins                                           ends
+    UNANSWERED_REQUESTS   too many requests are in flight (`inflight.py`)  some are answered
+    UNREAD_ANSWERS        the write buffer exceeds PAUSE_BYTES             the client has read most of it
+    SHARED_BUDGET         clients use too much (`buffer_budget.py`)        others have finished their frames
+    HANDSHAKE             a TLS handshake is queued (`tls/handshakes.py`)  its step is done
+    DRAINING              the connection must close                        never
 
 Requests that were already read could still produce many large answers. So the replica asks `is_writable()` before it
-makes the answer to a read, and holds the request back while the client is behind (`replica/requests/replies.py`).
+makes the answer to a read, and defers the answer while the client is behind (`replica/requests/replies.py`).
 If a client reads nothing for WRITE_TIMEOUT, its connection is closed.
 
 The first three reasons do not apply to members, because a paused member would delay heartbeats. The leader limits what
@@ -43,7 +43,7 @@ class FlowControl:
         """Why the connection is not read; empty: it is read."""
         self.is_write_buffer_full = False
         self.has_deferred_answers = False
-        """Whether the replica holds answers back until there is room for them."""
+        """Whether the replica has deferred answers until the connection is writable."""
 
     def set_paused(self, reason: Pause, applies: bool) -> None:
         """Add or remove a reason. The first reason pauses reading, and removing the last one resumes it."""
