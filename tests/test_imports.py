@@ -341,6 +341,27 @@ def test_command_modules_do_not_import_each_other() -> None:
     assert found == set()
 
 
+def test_the_files_that_a_docstring_of_raftnode_names_exist() -> None:
+    """Docstrings are the map of the source, and a moved file leaves a wrong one behind."""
+    paths = sorted((ROOT / "raftnode").rglob("*.py"))
+    files = [path.as_posix() for path in (*paths, *(ROOT / "raftctl").rglob("*.py"))]
+    # The docstrings in testing/ name the files of their examples.
+    named = {
+        name
+        for path in paths
+        if path.parent.name != "testing"
+        for name in re.findall(r"[\w/]+\.py\b", _docstring_of(path))
+    }
+    assert {name for name in named if not any(file.endswith(f"/{name}") for file in files)} == set()
+
+
+def _docstring_of(path: Path) -> str:
+    """Return a module's docstring, without the time that parsing takes."""
+    text = path.read_text()
+    assert text.startswith('"""'), f"{path} has no docstring"
+    return text.split('"""', 2)[1]
+
+
 def test_every_module_imports_only_what_its_room_may() -> None:
     """The core imports nothing above it, and so on upwards; the rules are the table above."""
     assert violations(ROOT) == []

@@ -1,4 +1,4 @@
-"""Decides whether to trust the sender id in an unauthenticated message.
+"""Leader stickiness (thesis 4.2.3): decides whether to trust the sender id in an unauthenticated message.
 
 A node that lags must follow even an unknown leader, which may have joined later. But while a node is in contact with
 its leader, it accepts another leader only from among the members, and only for a term within `TERM_LEAP_MAX`.

@@ -1,4 +1,16 @@
-"""Leadership transfer: bring the target up to date, then ask it to campaign at once (thesis 3.10)."""
+"""Leadership transfer: bring the target up to date, then ask it to campaign at once (thesis 3.10).
+
+    begin() -> the target's log matches -> TimeoutNow -> it campaigns without a pre-vote -> note_successor()
+
+What could go wrong, and what prevents it:
+
+- New entries keep the target behind. The leader refuses proposals during a transfer.
+- The target fails, and writes stay blocked. `expire()` ends the transfer after one election timeout.
+- Voters that hear their leader refuse the target. Its vote request says that a leader asked for it (`stickiness.py`).
+- The old leader serves a lease read after the target has won. Sending TimeoutNow ends its lease.
+
+`replica/leadership/leadership_transfer.py` decides when to transfer, and to which voter.
+"""
 
 from raftnode.core.errors import NotLeader, ProposalRejected
 from raftnode.core.messages import TimeoutNowRequest

@@ -1,4 +1,8 @@
-"""The connections that a node keeps to its peers, redialed with exponential backoff."""
+"""The connections that a node keeps to its peers, redialed with exponential backoff.
+
+The delay doubles after each failure, up to RECONNECT_MAX. It has jitter, so that nodes do not redial in step. A peer
+that connects to this node is alive, so `redial_now()` skips the delay.
+"""
 
 import asyncio
 import contextlib
@@ -20,9 +24,9 @@ RECONNECT_MAX: Final = 1.0
 """Seconds between two attempts to reach a peer: doubled from the first to the last, with jitter."""
 
 BACKOFF_RESET_SECONDS: Final = 5.0
-"""If a peer closes a connection sooner than this, the pauses go on growing.
+"""If a peer closes a connection sooner than this, the delays go on growing.
 
-For example, it may be unable to read the log entries of a later version. The pauses never exceed RECONNECT_MAX, so that
+For example, it may be unable to read the log entries of a later version. The delays never exceed RECONNECT_MAX, so that
 the peer still hears from its leader.
 """
 
