@@ -120,7 +120,11 @@ def find_leaderships(events: Sequence[EventRecord]) -> list[Leadership]:
     by_term: dict[int, Leadership] = {}
     current: dict[str, Leadership] = {}
     for event in events:
-        if leader := {"leader.changed": text_of(event, "to"), "leader.ready": event.node}.get(event.type):
+        leader = text_of(event, "to") if event.type == "leader.changed" else ""
+        # leader.ready has its successor's term if a leader commits and steps down in one turn. Prefer its election.
+        if event.type == "leader.ready" and (event.node not in current or current[event.node].end):
+            leader = event.node
+        if leader:
             leadership = by_term.setdefault(event.term, Leadership(leader, event.term, seconds_of(event)))
             if leader == event.node:
                 leadership.has_events, current[leader] = True, leadership

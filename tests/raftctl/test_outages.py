@@ -352,6 +352,21 @@ def test_the_restart_of_the_last_original_member_was_no_outage() -> None:
     )
 
 
+def test_a_leader_that_commits_and_steps_down_at_once_does_not_lead_the_next_term() -> None:
+    """Its leader.ready event has the term of its successor."""
+    (outage,) = outages_in(
+        scripted_events("""
+        1 n1 1 leader.changed from=null to=n1
+        1 n2 1 leader.changed from=null to=n1
+        2 n1 2 leader.ready
+        2 n1 2 role.changed   was=leader now=follower no_writes_seconds=0
+        3 n2 2 leader.changed from=null to=n2
+        3 n2 2 leader.ready
+    """)
+    )
+    assert (outage.begun, outage.ended) == (2.0, 3.0)
+
+
 def false_outages(history: History) -> list[Outage]:
     """Return the outages during which writes succeeded: in each view, from all events and from each node's own."""
     found = []
