@@ -1,4 +1,13 @@
-"""Your own replicated object: a Raft node inside a Python program. See raftnode-embedded(7)."""
+"""Your own replicated object: a Raft node inside a Python program. See raftnode-embedded(7).
+
+Begin with machine.py and node.py, which programs use. blocking.py has the node for programs without asyncio.
+
+    the node        options.py, lifecycle.py and thread.py run it; local.py and network.py carry its calls
+    a call          adapter.py applies it; signature.py and results.py encode it; isolation.py sets its context
+    exact values    values.py encodes them; equality.py compares them; corrections.py restores what msgpack loses
+    snapshots       snapshot.py and fields.py
+    upgrades        version.py and declarations.py describe a class; transition.py makes calls during an upgrade
+"""
 
 from raftnode.embedded.blocking import BlockingNode
 from raftnode.embedded.errors import CommandFailed

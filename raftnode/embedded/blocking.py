@@ -12,7 +12,7 @@ from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
 from raftnode.client.arguments import Duration
 from raftnode.embedded.loop_thread import LoopThread
 from raftnode.embedded.machine import Machine
-from raftnode.embedded.node import LONG_S, Node
+from raftnode.embedded.node import ADMIN_TIMEOUT_S, Node
 from raftnode.embedded.state_lock import StateLock
 from raftnode.wire.client import NodeStatus, SnapshotInfo
 
@@ -196,7 +196,9 @@ class BlockingNode(Generic[M]):
         """Wait until `reading()` shows every command that ended before this call, on any node. Raises NotDone."""
         self._run(self._node.refresh)
 
-    def add_member(self, name: str, address: str, *, observer: bool = False, timeout: Duration = LONG_S) -> None:
+    def add_member(
+        self, name: str, address: str, *, observer: bool = False, timeout: Duration = ADMIN_TIMEOUT_S
+    ) -> None:
         """Add a voter, or an observer. Start its node with `join=`, before or during this call."""
         self._run(lambda: self._node.add_member(name, address, observer=observer, timeout=timeout))
 
@@ -208,7 +210,7 @@ class BlockingNode(Generic[M]):
         """Make the voter `name` the leader; None: the other voter with the longest log."""
         self._run(lambda: self._node.transfer_leadership(name))
 
-    def snapshot(self, *, timeout: Duration = LONG_S) -> SnapshotInfo:
+    def snapshot(self, *, timeout: Duration = ADMIN_TIMEOUT_S) -> SnapshotInfo:
         """Save this node's state on its disk, and shorten its log. The node also does this regularly."""
         return self._run(lambda: self._node.snapshot(timeout=timeout))
 

@@ -24,9 +24,9 @@ T = TypeVar("T")
 class Lifecycle:
     """The running part of a `Node`, which it shares with the results of its `with_timeout()`."""
 
-    def __init__(self, opening: NodeOptions, adapter: Adapter[Any]) -> None:
-        self.name = opening.name
-        self._opening = opening
+    def __init__(self, options: NodeOptions, adapter: Adapter[Any]) -> None:
+        self.name = options.name
+        self._options = options
         self._adapter = adapter
         self._thread: NodeThread | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -42,7 +42,7 @@ class Lifecycle:
         if self._thread is not None:
             raise RuntimeError("a Node runs once, because its machine has changed: make a new Node and a new machine")
         self._loop = asyncio.get_running_loop()
-        self._thread = thread = NodeThread(self._opening, self._adapter, changing)
+        self._thread = thread = NodeThread(self._options, self._adapter, changing)
         thread.start()
         try:
             await asyncio.wait((thread.started, thread.ended), return_when=asyncio.FIRST_COMPLETED)
@@ -60,7 +60,7 @@ class Lifecycle:
 
         status = thread.status
         has_tls = status.tls is not None and status.tls.mode != "off"
-        trust = load_tls_config(self._opening.tls_directory if has_tls else None)
+        trust = load_tls_config(self._options.tls_directory if has_tls else None)
         guard = ClusterGuard(status.cluster_id, trust=trust)
         guard.on_left_out = warn
         if trust is not None:
@@ -85,7 +85,7 @@ class Lifecycle:
                 self._network.close()
         if not thread.ended.done():
             stuck = f"node {self.name} did not stop within {patience:g} s: its disk may hang"
-            locked = f"{self._opening.path} stays locked until the disk answers or this process ends"
+            locked = f"{self._options.path} stays locked until the disk answers or this process ends"
             thread.end(NodeFailed(f"{stuck}; {locked}"))
 
     def raise_unseen_failure(self) -> None:

@@ -37,7 +37,7 @@ from raftnode.wire.client import (
 )
 from raftnode.wire.codes import Refusal
 
-LONG_S: Final = 60.0
+ADMIN_TIMEOUT_S: Final = 60.0
 """How long a new member may take to catch up, and a snapshot to be written, by default."""
 
 CATCH_UP_SHARE: Final = 0.9
@@ -100,7 +100,7 @@ class Node(Generic[M]):
         Only a new directory needs `members` or `join`. Afterwards, the log says who is a member.
         """
         self._adapter = Adapter(machine)
-        opening = NodeOptions.of(
+        options = NodeOptions.of(
             data_dir,
             self._adapter.id,
             name=name,
@@ -112,7 +112,7 @@ class Node(Generic[M]):
             settings=settings,
             credentials=credentials,
         )
-        self._lifecycle = Lifecycle(opening, self._adapter)
+        self._lifecycle = Lifecycle(options, self._adapter)
         self._timeout: float | None = None
 
     async def __aenter__(self) -> Self:
@@ -263,7 +263,9 @@ class Node(Generic[M]):
 
     # Operations. They raise NotDone, OutcomeUnknown and Refused, and it is safe to repeat them.
 
-    async def add_member(self, name: str, address: str, *, observer: bool = False, timeout: Duration = LONG_S) -> None:
+    async def add_member(
+        self, name: str, address: str, *, observer: bool = False, timeout: Duration = ADMIN_TIMEOUT_S
+    ) -> None:
         """Add a voter, or an observer. Start its node with `join=`, before or during this call.
 
         A voter is a learner at first, and gets its vote when it has caught up. If that takes longer than `timeout`
@@ -284,7 +286,7 @@ class Node(Generic[M]):
         while True:
             try:
                 # A leader holds a request only for a while.
-                wait = min(catch_up.remaining(), LONG_S)
+                wait = min(catch_up.remaining(), ADMIN_TIMEOUT_S)
                 await self._change(MemberOperation(MemberAction.PROMOTE, member), deadline, wait)
                 return
             except Refused as error:
@@ -306,7 +308,7 @@ class Node(Generic[M]):
         await self._lifecycle.ask(dispatcher.call_leader(TransferLeadership(0, target), self._step(deadline)))
         await self._follow(deadline)
 
-    async def snapshot(self, *, timeout: Duration = LONG_S) -> SnapshotInfo:
+    async def snapshot(self, *, timeout: Duration = ADMIN_TIMEOUT_S) -> SnapshotInfo:
         """Save this node's state on its disk, and shorten its log. The node also does this regularly."""
         deadline = Deadline(self._long_seconds(timeout))
         call = self._lifecycle.dispatcher().call_node(self.status().address, TriggerSnapshot(0), deadline)
@@ -343,9 +345,9 @@ class Node(Generic[M]):
         return min(check_seconds("timeout", timeout), math.inf if self._timeout is None else self._timeout)
 
     def _long_seconds(self, timeout: Duration) -> float:
-        """Return the same for an argument with the default LONG_S, which a longer `with_timeout()` replaces too."""
-        seconds = self._seconds(None if timeout is LONG_S else timeout)
-        return LONG_S if seconds is None else seconds
+        """Return the same for a default of ADMIN_TIMEOUT_S, which a longer `with_timeout()` replaces too."""
+        seconds = self._seconds(None if timeout is ADMIN_TIMEOUT_S else timeout)
+        return ADMIN_TIMEOUT_S if seconds is None else seconds
 
 
 def _find(members: list[MemberStatus], name: str) -> MemberStatus:

@@ -49,7 +49,7 @@ from raftnode.storage.forks import guard_forks
 from raftnode.wire.calls import MachineId
 from raftnode.wire.client import NodeStatus
 
-STATUS_SECONDS: Final = 0.05
+STATUS_MAX_AGE_S: Final = 0.05
 """How old the figures of the status may be. A change of the leader or of the members shows at once."""
 
 LOOP_CHECK_SECONDS: Final = 0.25
@@ -84,20 +84,20 @@ class NodeThread:
     """The node's latest status. It exists once `started` is done."""
 
     def __init__(
-        self, opening: NodeOptions, adapter: Adapter[Any], changing: Callable[[], AbstractContextManager[object]]
+        self, options: NodeOptions, adapter: Adapter[Any], changing: Callable[[], AbstractContextManager[object]]
     ) -> None:
         """The node's thread is in a `changing()` block while the machine changes."""
-        self._opening = opening
+        self._options = options
         self._changing = changing
         self._adapter = adapter
         adapter.obstacle = self._obstacle
-        self.machine_id: MachineId | None = opening.machine
+        self.machine_id: MachineId | None = options.machine
         self._program = asyncio.get_running_loop()
         self._loop: asyncio.AbstractEventLoop | None = None
         self.machine: SessionMachine = ProgramMachine(adapter, self._in_program)
         self.runtime_type: type[Runtime] = LocalRuntime
-        self.tls_directory = opening.credentials
-        self.log = _ProgramLog(opening.name, wall_clock=time.time)
+        self.tls_directory = options.credentials
+        self.log = _ProgramLog(options.name, wall_clock=time.time)
         self.settings = NodeSettings()
         self.failures: list[str] = []
         self._values: dict[str, Any] = {}
@@ -134,7 +134,7 @@ class NodeThread:
         """Open the data directory, and run the node."""
         guard_forks()
         # If the program exits without stopping the node, that is a crash for it, which loses nothing.
-        threading.Thread(target=self._run, name=f"raftnode {self._opening.name}", daemon=True).start()
+        threading.Thread(target=self._run, name=f"raftnode {self._options.name}", daemon=True).start()
 
     def stop(self) -> None:
         """Begin to stop. `ended` is done afterwards."""
@@ -194,20 +194,20 @@ class NodeThread:
         block_signals()
         failure = None
         try:
-            with denials_explained(str(self._opening.path)):
+            with denials_explained(str(self._options.path)):
                 error = self._serve()
         except BaseException as raised:
             error = raised
         if error is not None:
-            failure = NodeFailed(_explain(self._opening.name, error))
+            failure = NodeFailed(_explain(self._options.name, error))
             failure.__cause__ = error
         _soon(self._program, partial(self.end, failure))
 
     def _serve(self) -> BaseException | None:
-        self.settings, self._values = self._opening.read_settings()
+        self.settings, self._values = self._options.read_settings()
         self.log.configure(self.settings.log_level, self.settings.log_format)
         with (
-            contextlib.closing(self._opening.open(self._adapter, self.settings)) as data_dir,
+            contextlib.closing(self._options.open(self._adapter, self.settings)) as data_dir,
             self._pause_monitor,
             asyncio.Runner(loop_factory=new_event_loop) as runner,
         ):
@@ -256,13 +256,13 @@ class NodeThread:
                 return f"{name} has {known}, and this call needs version {version}: start the new program there first"
             # A new cluster works with a majority, so its first call does not wait for the others.
             if known is None and self._adapter.version:
-                return f"{name} has not been up since {self._opening.name} started: start it, or remove it"
+                return f"{name} has not been up since {self._options.name} started: start it, or remove it"
         return None
 
     def _note_start(self) -> None:
         # Only now, because a program that cannot read the log must leave the directory as it was.
         with contextlib.suppress(NoSpaceError):  # The next start tries again.
-            self._data_dir.keep_machine(self._opening.machine.as_tuple(), self._opening.machine.declarations)
+            self._data_dir.keep_machine(self._options.machine.as_tuple(), self._options.machine.declarations)
         self._show()
         _soon(self._program, partial(self.started.set_result, None))
 
@@ -276,7 +276,7 @@ class NodeThread:
             self._show()
         elif not self._shows_later:
             self._shows_later = True
-            asyncio.get_running_loop().call_later(STATUS_SECONDS, self._show_figures)
+            asyncio.get_running_loop().call_later(STATUS_MAX_AGE_S, self._show_figures)
         has_moved = self._applied != node.last_applied
         self._applied = node.last_applied
         if answered or (has_moved and self._readers):

@@ -7,7 +7,7 @@ import pytest
 
 from raftnode.client import NotDone, OutcomeUnknown, Refused
 from raftnode.embedded import Node
-from raftnode.embedded.node import LONG_S
+from raftnode.embedded.node import ADMIN_TIMEOUT_S
 from tests.embedded.nodes import Counters, address, cluster
 from tests.support.processes import READY_SECONDS
 
@@ -57,7 +57,7 @@ def test_a_snapshot_from_the_leader_is_a_change(tmp_path: Path) -> None:
 
 def test_a_timeout_covers_the_catching_up_of_a_new_member(tmp_path: Path) -> None:
     async def main() -> None:
-        async with cluster(tmp_path, "a") as nodes, asyncio.timeout(LONG_S / 2):
+        async with cluster(tmp_path, "a") as nodes, asyncio.timeout(ADMIN_TIMEOUT_S / 2):
             await nodes["a"].refresh()
             # It is Refused, unless a busy machine delays the leader's answer.
             with pytest.raises((Refused, OutcomeUnknown)):
