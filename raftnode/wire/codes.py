@@ -72,17 +72,6 @@ def role_cause(event: EventRecord) -> str:
     return str(event.data.get("code") or legacy.role_cause(str(event.data.get("reason", ""))))
 
 
-def role_details(event: EventRecord) -> str:
-    """Return the text of a role.changed event for people, without the words for its cause.
-
-    If a disk or a pause kept a leader from its work, the text ends before what followed from that.
-    """
-    details = str(event.data.get("reason", "")).partition(": ")[2]
-    if role_cause(event) in (RoleCause.SLOW_DISK, RoleCause.FULL_DISK, RoleCause.PAUSED):
-        return details.partition("; then ")[0]
-    return details
-
-
 def electors(event: EventRecord) -> set[int]:
     """Return the ids of the voters that elected a node, from its role.changed event; empty for other events."""
     if role_cause(event) != RoleCause.ELECTED:

@@ -52,23 +52,18 @@ def test_only_a_refusal_has_a_code() -> None:
 
 
 @pytest.mark.parametrize(
-    ("reason", "cause", "details"),
+    ("reason", "cause"),
     [
-        ("no leader: none is known", RoleCause.NO_LEADER, "none is known"),
-        ("no leader: the connection to node 3 broke", RoleCause.LEADER_DISCONNECTED, "the connection to node 3 broke"),
-        (
-            "no leader: node 3 was last heard from 1.7 s ago",
-            RoleCause.LEADER_SILENT,
-            "node 3 was last heard from 1.7 s ago",
-        ),
-        ("slow disk: an fsync took 4.0 s; then lost: ...", RoleCause.SLOW_DISK, "an fsync took 4.0 s"),
-        ("higher term: node 2 is in term 8", RoleCause.HIGHER_TERM, "node 2 is in term 8"),
-        ("a later version's words", "", ""),
+        ("no leader: none is known", RoleCause.NO_LEADER),
+        ("no leader: the connection to node 3 broke", RoleCause.LEADER_DISCONNECTED),
+        ("no leader: node 3 was last heard from 1.7 s ago", RoleCause.LEADER_SILENT),
+        ("slow disk: an fsync took 4.0 s; then lost: ...", RoleCause.SLOW_DISK),
+        ("higher term: node 2 is in term 8", RoleCause.HIGHER_TERM),
+        ("a later version's words", ""),
     ],
 )
-def test_the_cause_of_a_new_role_is_read_from_an_old_nodes_text(reason: str, cause: str, details: str) -> None:
-    event = role_changed(reason)
-    assert (codes.role_cause(event), codes.role_details(event)) == (cause, details)
+def test_the_cause_of_a_new_role_is_read_from_an_old_nodes_text(reason: str, cause: str) -> None:
+    assert codes.role_cause(role_changed(reason)) == cause
 
 
 def test_the_voters_of_an_election_are_a_list_and_were_a_text() -> None:
