@@ -3,7 +3,7 @@
     python -m tests.faults.deadlines                                  the whole table, in about half an hour
     python -m tests.faults.deadlines --fault frozen --calls 100       the rows of some faults
 
-Every call ends within its timeout plus ALLOWED_S, or plus ALLOWED_MANY_S with thousands of calls at once. A call that
+Every call ends within its timeout plus ALLOWED_S, or plus ALLOWED_MANY_S with MANY calls at once. A call that
 has time enough to find the new leader succeeds. After the fault the same client works at once.
 """
 
@@ -24,14 +24,17 @@ from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import ask_all
 from raftnode.wire.client import GetStatus
 from tests.faults.clusters import proxied_cluster, running_cluster
-from tests.support.callers import ENDLESS, MANY_THREADS, Again, Burst, Callers, ClientKind, ClockWatcher, Ended, callers
+from tests.support.callers import ENDLESS, Again, Burst, Callers, ClientKind, ClockWatcher, Ended, callers
 from tests.support.processes import ProcessCluster
 from tests.support.proxy import ProxyNetwork
 
 ALLOWED_S = 0.1
 ALLOWED_MANY_S = 1.0
-MANY = 10_000
-"""From so many calls at once on, ALLOWED_MANY_S holds, and some may fail for lack of time."""
+MANY: dict[ClientKind, int] = {"AsyncClient": 10_000, "Client": 300}
+"""From so many calls at once on, ALLOWED_MANY_S holds, and some may fail for lack of time.
+
+Each number exceeds its client's CALLS_MAX, so that most calls wait for a permit.
+"""
 
 FINDS_LEADER_S = 1.0
 """A call succeeds if the cluster has a new leader so long before the call's deadline."""
@@ -173,14 +176,14 @@ class Row:
     ended: Ended
     again: Again
     machine_s: float
-    """How late this machine is without a client: an idle process, or plain waits (`sleeps_late`, `Ended.floor_s`)."""
+    """How late this machine is without a client: an idle process, or plain waits (`sleeps_late`)."""
     outage_s: float | None
     """How long after the calls were made a node led that the fault left alone; None: not before the timeout."""
 
     def problems(self) -> list[str]:
         """Return what is not as it is promised."""
         burst, outcomes = self.burst, self.ended.outcomes
-        allowed = ALLOWED_MANY_S if burst.calls >= MANY else ALLOWED_S
+        allowed = ALLOWED_MANY_S if burst.calls >= MANY[burst.client] else ALLOWED_S
         found = []
         if self.ended.late_s - self.machine_s > allowed:
             found.append(f"{self.ended.late_s * 1000:.0f} ms late")
@@ -188,7 +191,7 @@ class Row:
             found.append(f"{', '.join(sorted(wrong))} {self.ended.example}".strip())
         if failed := outcomes.total() - outcomes["ok"]:
             has_time = self.outage_s is not None and self.outage_s + FINDS_LEADER_S < burst.timeout
-            if burst.calls < MANY and (self.fault.name == "none" or has_time):
+            if burst.calls < MANY[burst.client] and (self.fault.name == "none" or has_time):
                 found.append(f"{failed} failed with time left")
         if self.again.failures:
             found.append(f"unusable afterwards: {self.again.error}")
@@ -239,9 +242,6 @@ def line(cells: Sequence[str]) -> str:
 
 def sleeps_late(burst: Burst, process: Callers, endpoints: Sequence[str]) -> float:
     """Return how late plain sleeps end if there are as many at once as the burst has calls."""
-    if burst.client == "Client" and burst.calls >= MANY_THREADS:
-        # Such a burst measures its own floor: see `Ended.floor_s`.
-        return 0.0
     process.prepare(endpoints, replace(burst, operations=("sleep",), timeout=1.0))
     process.call()
     late = process.ended().late_s
@@ -269,7 +269,7 @@ def measure(
         machine = clock.worst_s()
     settled(cluster)
     again = [process.again() for process in used]
-    return [Row(fault, b, e, a, max(machine, e.floor_s), outage) for b, e, a in zip(bursts, ended, again, strict=True)]
+    return [Row(fault, b, e, a, machine, outage) for b, e, a in zip(bursts, ended, again, strict=True)]
 
 
 def cut_off(network: ProxyNetwork) -> Happening:
@@ -325,10 +325,9 @@ def main() -> None:
     wrong = 0
     floor: dict[tuple[ClientKind, int], float] = {}
     with tempfile.TemporaryDirectory() as path, running_stage(Path(path)) as stage, callers(1) as (processes, clock):
-        for fault, calls, client, operation, timeout in itertools.product(
+        for fault, (client, calls), operation, timeout in itertools.product(
             [fault for fault in FAULTS if options.fault in fault.name],
-            options.calls or (1, 100, MANY),
-            options.client or get_args(ClientKind),
+            [(kind, count) for kind in options.client or MANY for count in options.calls or (1, 100, MANY[kind])],
             options.operation or ("put", "get"),
             options.timeout or (0.3, 1.0, 2.0),
         ):

@@ -60,7 +60,7 @@ def test_calls_end_within_their_timeout(stage: Stage, processes: Processes, faul
 
 @pytest.mark.skipif(not DEEP, reason="only in the deep run")
 @pytest.mark.parametrize(("client", "name", "timeout"), CROWDS)
-def test_thousands_of_calls_end_within_their_timeout(
+def test_calls_that_wait_for_a_permit_end_within_their_timeout(
     stage: Stage, processes: Processes, client: ClientKind, name: str, timeout: float
 ) -> None:
     """The time that the interpreter and the kernel need for as many plain waits does not count."""
@@ -70,7 +70,7 @@ def test_thousands_of_calls_end_within_their_timeout(
         floor = sleeps_late(bursts[0], processes[0][0], stage.direct.endpoints)
         return [replace(row, machine_s=max(row.machine_s, floor)) for row in measure(stage, fault, bursts, *processes)]
 
-    check(with_floor, [Burst(client, ("put", "get"), MANY, timeout)])
+    check(with_floor, [Burst(client, ("put", "get"), MANY[client], timeout)])
 
 
 def check(run: Callable[[list[Burst]], list[Row]], bursts: list[Burst]) -> None:

@@ -2,19 +2,16 @@
 
 The calls run in a process of their own, because a test's other threads (proxies, pytest) would delay them. How late
 such a call ends depends on the machine, too: `ClockWatcher` measures that beside it, and the operation "sleep" shows
-what the same number of plain sleeps does. Thousands of threads have `_PlainWaits` among them.
+what the same number of plain sleeps does.
 """
 
 import asyncio
 import contextlib
-import ctypes
-import statistics
-import sys
 import threading
 import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from multiprocessing import get_context
 from multiprocessing.connection import Connection
 from typing import Any, Literal
@@ -30,31 +27,6 @@ OVERTIME_S = 30.0
 HEALED_S = 30.0
 """How long a healed cluster may take to accept writes there."""
 
-STACK_BYTES = 256 * 1024
-"""Ten thousand threads with the default of 8 MiB each would not fit."""
-
-SWITCH_S = 10.0
-"""How long a thread may keep the interpreter while MANY_THREADS wait for it.
-
-With the default of 5 ms, CPython's waiting threads wake so often that they take both cores: then even a plain
-`time.sleep(1)` in 10,000 threads takes up to a minute. The time is longer than a burst lasts, so that they never do.
-"""
-
-FUTEX_SLOTS = 16_384
-"""The size of the kernel's hash table for the threads of this process that wait.
-
-Recent Linux kernels size it by the number of cores: 16 slots for two. With 10,000 waiting threads, waking one of them
-then searches hundreds, or nearly all if its lock shares a slot with the interpreter's lock.
-"""
-PR_FUTEX_HASH, PR_FUTEX_HASH_SET_SLOTS, PR_FUTEX_HASH_GET_SLOTS = 78, 1, 2
-
-SYSTEM_CALLS = 8
-"""About how many system calls a request over a new connection needs. Each of them gives up the interpreter."""
-
-PLAIN_EVERY = 100
-"""Among MANY_THREADS, one plain wait runs for so many calls."""
-
-MANY_THREADS = 1000
 STEP_S = 0.002
 
 ENDLESS = "no end"
@@ -88,8 +60,6 @@ class Ended:
     """How many calls succeeded ("ok"), raised an error of each kind, or did not end."""
     example: str = ""
     """One of the errors that are neither NotDone nor OutcomeUnknown."""
-    floor_s: float = 0.0
-    """How much of `late_s` is due to the interpreter and the kernel; see `_PlainWaits`."""
 
 
 @dataclass
@@ -204,18 +174,7 @@ def _watch_clock(pipe: Connection) -> None:
 # What happens in the process of the callers.
 
 
-def _enlarge_futex_table() -> None:
-    def prctl(operation: int, slots: int = 0) -> int:
-        return int(ctypes.CDLL(None).prctl(PR_FUTEX_HASH, *map(ctypes.c_ulong, (operation, slots, 0, 0))))
-
-    # Older kernels do not know the request. They have one large table for all processes.
-    if sys.platform == "linux" and prctl(PR_FUTEX_HASH_GET_SLOTS) >= 0:
-        prctl(PR_FUTEX_HASH_SET_SLOTS, FUTEX_SLOTS)
-        assert prctl(PR_FUTEX_HASH_GET_SLOTS) == FUTEX_SLOTS
-
-
 def _serve(pipe: Connection) -> None:
-    _enlarge_futex_table()
     with contextlib.suppress(EOFError):
         while True:
             endpoints, burst = pipe.recv()
@@ -257,46 +216,6 @@ class _Times:
         return Ended(max([*self._late, *(now - made - self._burst.timeout for made in open_)]), outcomes, self._example)
 
 
-class _PlainWaits:
-    """Threads among the callers that wait for a bare lock until the timeout, and then make SYSTEM_CALLS.
-
-    After each system call, a thread queues for the interpreter behind all threads that woke in the meantime. These
-    threads are in the same queue as the calls, under the same load, so they are as late as any client has to be. The
-    client's own work delays them too: `floor_s()` takes that out again.
-    """
-
-    def __init__(self, timeout: float, go: threading.Event) -> None:
-        self._timeout = timeout
-        self._go = go
-        self._threads: list[threading.Thread] = []
-        self._late: list[float] = []
-        self._cpu: list[float] = []
-
-    def add(self) -> None:
-        self._threads.append(threading.Thread(target=self._wait, daemon=True))
-        self._threads[-1].start()
-
-    def _wait(self) -> None:
-        lock = threading.Lock()
-        lock.acquire()
-        self._go.wait()
-        began, cpu = time.monotonic(), time.thread_time()
-        lock.acquire(timeout=self._timeout)
-        self._cpu.append(time.thread_time() - cpu)
-        for _ in range(SYSTEM_CALLS):
-            time.sleep(0)
-        self._late.append(time.monotonic() - began - self._timeout)
-
-    def floor_s(self, late_calls_cpu: Sequence[float]) -> float:
-        """Return how late the waits ended, less the CPU time that late calls needed beyond that of a wait."""
-        if not self._threads:
-            return 0.0
-        for thread in self._threads:
-            thread.join()
-        work_s = sum(late_calls_cpu) - len(late_calls_cpu) * statistics.fmean(self._cpu)
-        return max(0.0, max(self._late) - max(0.0, work_s))
-
-
 class _Again:
     """Tries until one succeeds, or for OVERTIME_S. Each is made `with` this."""
 
@@ -335,13 +254,10 @@ def _serve_threads(pipe: Connection, endpoints: list[str], burst: Burst) -> None
         with Client(endpoints, timeout=HEALED_S) as other:
             other.put("there", "yes")
     times, go, left = _Times(burst), threading.Event(), threading.Semaphore(0)
-    plain = _PlainWaits(burst.timeout, go)
-    late_calls_cpu: list[float] = []
 
     def work(number: int) -> None:
         operation = burst.operations[number % len(burst.operations)]
         go.wait()
-        began, cpu = time.monotonic(), time.thread_time()
         times.make(number)
         try:
             match operation:
@@ -355,17 +271,9 @@ def _serve_threads(pipe: Connection, endpoints: list[str], burst: Burst) -> None
             times.end(number, error)
         else:
             times.end(number)
-        if time.monotonic() - began > burst.timeout:
-            late_calls_cpu.append(time.thread_time() - cpu)
         left.release()
 
-    threading.stack_size(STACK_BYTES)
-    usual_s = sys.getswitchinterval()
-    if burst.calls >= MANY_THREADS:
-        sys.setswitchinterval(SWITCH_S)
     for number in range(burst.calls):
-        if burst.calls >= MANY_THREADS and number % PLAIN_EVERY == 0:
-            plain.add()
         threading.Thread(target=work, args=(number,), daemon=True).start()
     pipe.send("ready")
     pipe.recv()
@@ -374,8 +282,7 @@ def _serve_threads(pipe: Connection, endpoints: list[str], burst: Burst) -> None
     for _ in range(burst.calls):
         if not left.acquire(timeout=max(0.0, give_up - time.monotonic())):
             break
-    pipe.send(replace(times.result(), floor_s=plain.floor_s(late_calls_cpu)))
-    sys.setswitchinterval(usual_s)
+    pipe.send(times.result())
     pipe.recv()
     # The comparison is fair: at this moment the cluster takes the writes of a new client.
     with Client(endpoints, timeout=HEALED_S) as other:
