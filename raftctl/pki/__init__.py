@@ -1,4 +1,4 @@
-"""Makes the certificates of a cluster, and keeps them in its pki directory."""
+"""Makes the certificates of a cluster, and keeps them in its pki directory. Begin with directory.py."""
 
 import os
 import sys
