@@ -3,6 +3,7 @@
 from collections.abc import Callable
 
 from raftnode.core import roles
+from raftnode.core.causes import RoleReason
 from raftnode.core.config import RaftConfig
 from raftnode.core.messages import TimeoutNowRequest
 from raftnode.core.node import RaftNode
@@ -92,7 +93,7 @@ def the_hard_state_comes_in_every_ready(patch: Patch) -> None:
 def a_deposed_leader_names_itself(patch: Patch) -> None:
     real = roles.become_follower
 
-    def follow(state: RaftState, term: int, leader_id: NodeId | None, reason: str) -> None:
+    def follow(state: RaftState, term: int, leader_id: NodeId | None, reason: RoleReason) -> None:
         before = state.leader_id
         real(state, term, leader_id, reason)
         state.leader_id = leader_id or before

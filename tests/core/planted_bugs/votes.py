@@ -1,6 +1,7 @@
 """Bugs in what a voter grants."""
 
 from raftnode.core import election, roles
+from raftnode.core.causes import RoleReason
 from raftnode.core.log import RaftLog
 from raftnode.core.messages import RequestVoteRequest, RequestVoteResponse
 from raftnode.core.node import RaftNode
@@ -82,7 +83,7 @@ def pre_votes_for_a_log_that_is_behind(patch: Patch) -> None:
 def the_vote_is_forgotten_within_a_term(patch: Patch) -> None:
     real = roles.become_follower
 
-    def follow(state: RaftState, term: int, leader_id: NodeId | None, reason: str) -> None:
+    def follow(state: RaftState, term: int, leader_id: NodeId | None, reason: RoleReason) -> None:
         real(state, term, leader_id, reason)
         state.voted_for = None
 
@@ -93,7 +94,7 @@ def the_vote_is_forgotten_within_a_term(patch: Patch) -> None:
 def the_vote_is_kept_into_the_next_term(patch: Patch) -> None:
     real = roles.become_follower
 
-    def follow(state: RaftState, term: int, leader_id: NodeId | None, reason: str) -> None:
+    def follow(state: RaftState, term: int, leader_id: NodeId | None, reason: RoleReason) -> None:
         vote = state.voted_for
         real(state, term, leader_id, reason)
         state.voted_for = vote
