@@ -1,12 +1,12 @@
 """Log messages and counters of a client."""
 
-import logging
 import time
+from collections.abc import Callable
 from typing import Final
 
 from raftnode.client.errors import ClientError, Conflict, NotDone, OutcomeUnknown
 
-log: Final = logging.getLogger("raftnode.client")
+LOGGER: Final = "raftnode.client"
 
 LOG_INTERVAL_S: Final = 1.0
 """The shortest time between two similar log messages: thousands of calls may repeat their requests at once."""
@@ -26,10 +26,15 @@ class ClientStats:
         self.retries = 0
         self.connections = 0
         self.leader_changes = 0
+        self._log: Callable[..., None] = lambda *_: None
         self._leader = ""
         self._quiet_until = 0.0
         self._connected_at: dict[str, float] = {}
         """When a connection to each address was last logged."""
+
+    def log_to(self, log: Callable[..., None]) -> None:
+        """Log new connections, leaders and retries, with a function like `Logger.info`. raftctl only counts them."""
+        self._log = log
 
     def counters(self) -> dict[str, int]:
         """Return all counters by their names."""
@@ -58,14 +63,14 @@ class ClientStats:
         self.connections += 1
         if (now := time.monotonic()) >= self._connected_at.get(address, 0.0) + LOG_INTERVAL_S:
             self._connected_at[address] = now
-            log.info("connected to node %d at %s", node_id, address)
+            self._log("connected to node %d at %s", node_id, address)
 
     def answered(self, leader: str) -> None:
         """Count and log a new leader."""
         if leader != self._leader:
             if self._leader:
                 self.leader_changes += 1
-                log.info("%s leads now, after %s", leader, self._leader)
+                self._log("%s leads now, after %s", leader, self._leader)
             self._leader = leader
 
     def repeats(self, reason: str) -> None:
@@ -73,9 +78,11 @@ class ClientStats:
         self.retries += 1
         if (now := time.monotonic()) >= self._quiet_until:
             self._quiet_until = now + LOG_INTERVAL_S
-            log.info("trying again (%d times so far): %s", self.retries, reason)
+            self._log("trying again (%d times so far): %s", self.retries, reason)
 
 
 def log_warning(text: str, error: BaseException | None = None) -> None:
     """Log a warning, with the traceback of `error`. If the program has not set up logging, it goes to stderr."""
-    log.warning("%s", text, exc_info=error)
+    import logging
+
+    logging.getLogger(LOGGER).warning("%s", text, exc_info=error)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import TypeVar
@@ -12,6 +13,7 @@ from raftnode.client.dispatch.dispatcher import Dispatcher
 from raftnode.client.dispatch.network import ClientNetwork
 from raftnode.client.errors import NotDone
 from raftnode.client.keys.reading import Paginator, expect
+from raftnode.client.stats import LOGGER
 from raftnode.wire import kv
 from raftnode.wire.client import Consistency, Read, Request
 
@@ -32,6 +34,7 @@ class Store:
         self.timeout = check_seconds("timeout", timeout)
         self.dispatcher = Dispatcher(endpoints, network, explain_s=0.0)
         self.stats = network.guard.stats
+        self.stats.log_to(logging.getLogger(LOGGER).info)
 
     def deadline(self, timeout: Duration | None) -> Deadline:
         """Return the deadline of a call that begins now."""

@@ -1,7 +1,6 @@
 """Reads files that people name and edit: their paths, their permissions, and their text."""
 
 import errno
-import logging
 import os
 import re
 import stat
@@ -38,6 +37,8 @@ def _holds_data(path: str) -> bool:
 @cache
 def _warn(literal: str, expanded: str) -> None:
     """Log the warning once per process. Without a logging handler it goes to standard error."""
+    import logging
+
     logging.getLogger("raftnode.paths").warning(
         "warning: %s is used, because it exists; to use %s instead, move it there", literal, expanded
     )

@@ -53,7 +53,7 @@ def test_a_successful_get_loads_nothing_for_reports_or_errors(cluster: FakeClust
     """Scripts run it in loops, and imports take most of its time."""
     assert cli("kv put k v").code == 0
     others = {"raftctl.client_errors", "raftctl.output.report", "raftctl.view", "raftnode.client.client", "tomlkit"}
-    assert loaded("kv get k", UNUSED | others) == set()
+    assert loaded("kv get k", UNUSED | others | {"logging"}) == set()
 
 
 def test_completion_loads_the_command_and_no_more() -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections import deque
 from collections.abc import Awaitable, Callable
 from threading import RLock
@@ -11,7 +12,7 @@ from raftnode.client.arguments import Duration, check_callback, check_seconds
 from raftnode.client.backoff import Backoff
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import ClientClosed, ClientError, NotAllowed, NotDone
-from raftnode.client.stats import log
+from raftnode.client.stats import LOGGER
 from raftnode.client.store import Store
 from raftnode.client.sync import WakeEvent
 from raftnode.client.watches.reader import WatchReader
@@ -161,7 +162,7 @@ class WatchCache:
                 if isinstance(result := self.on_change(change), Awaitable):
                     await result
             except Exception:
-                log.exception("on_change of a mirror failed for the key %r", change.key)
+                logging.getLogger(LOGGER).exception("on_change of a mirror failed for the key %r", change.key)
 
     def _take(self, result: kv.ChangesResult) -> bool:
         """Apply changes that continue this cache. Return False if the node no longer knows some of them."""
