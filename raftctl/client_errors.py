@@ -183,7 +183,7 @@ def _refused(error: client.Refused) -> CommandError:
                 code="E_NO_SPACE",
             )
         case _:
-            what, _, why = message.partition(": ")
+            what, why = legacy.what_and_why(message)
             return _checked(error.reason_code, what, why or "nothing was done")
 
 

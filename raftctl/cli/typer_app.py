@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Annotated, Any, Final
 
 import typer
+from typer.core import TyperGroup
 from typer.exceptions import TyperException
 
 from raftctl.cli import registry
@@ -93,6 +94,23 @@ def _misspelled(verb: str, paths: Iterable[str]) -> str | None:
     return None if found is None else _called(found, paths)
 
 
+class _UnknownCommand(Exception):
+    """A word stands where a command's name must be. `path` is the command line before it."""
+
+    def __init__(self, word: str, path: str) -> None:
+        super().__init__(f"no such command {word!r}")
+        self.path = path
+
+
+class _Group(TyperGroup):
+    """A group that raises _UnknownCommand, because typer's own error has the word only inside a sentence."""
+
+    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
+        if self.get_command(ctx, args[0]) is None:
+            raise _UnknownCommand(args[0], ctx.command_path)
+        return super().resolve_command(ctx, args)
+
+
 def build(
     paths: Iterable[str], runner: Callable[[Command, dict[str, RawValue]], None], listed: Iterable[str] = ()
 ) -> typer.Typer:
@@ -101,6 +119,7 @@ def build(
     Commands in `listed` have only a name, to correct misspelled ones. They cannot run.
     """
     settings: dict[str, Any] = {
+        "cls": _Group,
         "add_completion": False,
         "rich_markup_mode": None,
         "pretty_exceptions_enable": False,
@@ -181,15 +200,16 @@ def run_typer(arguments: Sequence[str], runner: Callable[[Command, dict[str, Raw
         # typer catches KeyboardInterrupt, and returns this exit code.
         if group.main(list(arguments), prog_name="raftctl", standalone_mode=False) == EXIT_INTERRUPTED:
             raise KeyboardInterrupt
+    except _UnknownCommand as error:
+        what, path = str(error), error.path
+        if (meant := command_meant(leading_options(arguments)[1])) is not None:
+            what, path = f"{what}. Did you mean '{meant}'?", f"raftctl {meant}"
+        raise UsageError(what, "nothing was done", f"see: {path} --help") from error
     except TyperException as error:
         context = getattr(error, "ctx", None)
         path = context.command_path if context is not None else "raftctl"
         describe = getattr(error, "format_message", None)
         message = str(describe()) if describe is not None else str(error)
-        if message.startswith("No such command"):
-            message = message.partition(".")[0]
-            if (meant := command_meant(leading_options(arguments)[1])) is not None:
-                message, path = f"{message}. Did you mean '{meant}'?", f"raftctl {meant}"
         raise UsageError(
             message[:1].lower() + message[1:].rstrip("."), "nothing was done", f"see: {path} --help"
         ) from error

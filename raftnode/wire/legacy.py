@@ -83,6 +83,17 @@ def damage(reason: str) -> tuple[str, str]:
 # Present nodes have no field for these either. Tests use their real sentences.
 
 
+def what_and_why(message: str) -> tuple[str, str]:
+    """Return the two parts of a refusal: what was refused, and why. The second is empty if the node gave none."""
+    what, _, why = message.partition(": ")
+    return what, why
+
+
+def without_session(summary: str) -> str:
+    """Return the summary of a log entry without the session and the sequence number at its end."""
+    return re.sub(r" \[session \d+ #\d+\]$", "", summary)
+
+
 def names_node(reason: str, name: str) -> bool:
     """Return whether the reason for a revoked certificate is about the node `name`."""
     return f" node {name} " in reason

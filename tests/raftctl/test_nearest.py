@@ -116,3 +116,8 @@ def test_a_word_like_no_command_suggests_none(cli: Cli) -> None:
     """A wrong guess would lead further away."""
     for line in ("xyzzy", "kv xyzzy"):
         assert "Did you mean" not in cli(line).err
+
+
+@pytest.mark.parametrize("line", ["a.b", "kv a.b"])
+def test_an_unknown_command_is_named_as_it_was_typed(cli: Cli, line: str) -> None:
+    assert "no such command 'a.b'" in cli(line).err
