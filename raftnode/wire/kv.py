@@ -440,42 +440,42 @@ def increments(command: KvCommand, key: bytes) -> bool:
     return any(isinstance(operation, Increment) and operation.key == key for operation in operations_of(command))
 
 
-def describe_command(command: bytes) -> str:
+def describe_command(command: bytes, show_key: Callable[[bytes], str] | None = None) -> str:
     """Return one printable line for an operator, such as `put "key" (256 bytes)`. It never raises."""
     try:
-        return _describe(decode_command(command))
+        return _describe(decode_command(command), show_key or printable)
     except SerializationError:
         return f"not a key-value command ({counted(len(command), 'byte')})"
 
 
-def _describe(command: KvCommand | GetKey) -> str:
+def _describe(command: KvCommand | GetKey, show: Callable[[bytes], str]) -> str:
     match command:
         case Put(key=key, value=value, expected_revision=revision):
-            return f"put {printable(key)} ({counted(len(value), 'byte')}){_if_revision(revision)}"
+            return f"put {show(key)} ({counted(len(value), 'byte')}){_if_revision(revision)}"
         case PutExpiring(key=key, value=value, ttl_ms=ttl_ms, expected_revision=revision):
             ttl = f"a TTL of {ttl_ms / 1000:.13g} s" if ttl_ms else "no TTL"
-            return f"put {printable(key)} ({counted(len(value), 'byte')}) with {ttl}{_if_revision(revision)}"
+            return f"put {show(key)} ({counted(len(value), 'byte')}) with {ttl}{_if_revision(revision)}"
         case CompareAndSet(key=key, expected=expected, value=value):
             condition = "absent" if expected is None else printable(expected)
-            return f"compare-and-set {printable(key)} ({counted(len(value), 'byte')}) if {condition}"
+            return f"compare-and-set {show(key)} ({counted(len(value), 'byte')}) if {condition}"
         case Delete(key=key, expected_revision=revision):
-            return f"delete {printable(key)}{_if_revision(revision)}"
+            return f"delete {show(key)}{_if_revision(revision)}"
         case Increment(key=key, delta=delta):
-            return f"increment {printable(key)} by {delta}"
+            return f"increment {show(key)} by {delta}"
         case GetKey(key=key):
-            return f"get {printable(key)}"
+            return f"get {show(key)}"
         case Expire(keys=keys):
-            return f"expire {_some([printable(key) for key, _ in keys], 'key')}"
+            return f"expire {_some([show(key) for key, _ in keys], 'key')}"
         case Renew(keys=keys):
-            return f"renew {_some([printable(key) for key, _ in keys], 'key')}"
+            return f"renew {_some([show(key) for key, _ in keys], 'key')}"
         case DeletePrefix(prefix=prefix, limit=limit):
-            return f"delete up to {counted(limit, 'key')} that begin with {printable(prefix)}"
+            return f"delete up to {counted(limit, 'key')} that begin with {show(prefix)}"
         case Clock(ms=ms):
             return f"advance the cluster clock by {ms / 1000:g} s"
         case Transact(when=when, then=then, otherwise=otherwise):
             condition = f" ({counted(len(when), 'condition')})" if when else ""
-            text = f"transaction{condition}: {_some([_describe(o) for o in then], 'operation')}"
-            return f"{text}; else {_some([_describe(o) for o in otherwise], 'operation')}" if otherwise else text
+            text = f"transaction{condition}: {_some([_describe(o, show) for o in then], 'operation')}"
+            return f"{text}; else {_some([_describe(o, show) for o in otherwise], 'operation')}" if otherwise else text
 
 
 def _if_revision(revision: int | None) -> str:

@@ -1,8 +1,8 @@
 """The table of log entries on a terminal. It also says whether a conditional write was applied."""
 
-import re
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from typing import Final
 
 from raftctl.cli.context import CommandContext
@@ -12,16 +12,14 @@ from raftctl.offline.log_entries import OPERATIONS, left_out, operation
 from raftctl.output.output import Output, note_wrapped
 from raftctl.output.terminal import Row
 from raftctl.output.text import escape_key
-from raftnode.wire import kv
+from raftnode.cli_common.text import printable
+from raftnode.wire import kv, legacy
 from raftnode.wire.client import LogEntryView
-from raftnode.wire.entries import OpenEntry, decode_entry
+from raftnode.wire.entries import OpenEntry, decode_entry, describe_data
 from raftnode.wire.frame import FrameError
 
 MAY_BE_CONDITIONAL: Final = frozenset(OPERATIONS.values()) - {OPERATIONS[kv.Renew], OPERATIONS[kv.Clock]}
 """The operations of which a bundle without values does not show whether they had a condition."""
-
-SESSION: Final = r" \[session \d+ #\d+\]$"
-"""The end of a summary, which only -o wide shows."""
 
 
 class EntryTable:
@@ -53,14 +51,16 @@ class EntryTable:
         index, term, kind, *numbers, summary = self._row(view)
         command, result = _command(view), ""
         if command is not None:
-            summary = _with_readable_keys(summary, command)
+            if not _has_ascii_keys(command):
+                # A node's summary escapes every byte that is not ASCII.
+                summary = printable(describe_data(view.entry.data, partial(kv.describe_command, show_key=_quoted)))
             if is_conditional(command):
                 result = outcome(command, self._changes.of(view.entry.index) if self._changes else None)
         elif left_out(view) and operation(view) in MAY_BE_CONDITIONAL:
             result = UNKNOWN
         self._has_unknown |= result == UNKNOWN
         if not self._is_wide:
-            kind, summary = kind.replace("configuration", "config"), re.sub(SESSION, "", summary)
+            kind, summary = kind.replace("configuration", "config"), legacy.without_session(summary)
         cells = [index, term, kind, *numbers, f"{result}: {summary}" if result else summary]
         return Row(cells, "" if result in ("", APPLIED) else "yellow")
 
@@ -90,17 +90,13 @@ def _command(view: LogEntryView) -> kv.KvCommand | None:
         return None
 
 
-def _with_readable_keys(summary: str, command: kv.KvCommand) -> str:
-    """Return a summary with its keys as `kv list` shows them. A node escapes every byte that is not ASCII."""
+def _has_ascii_keys(command: kv.KvCommand) -> bool:
     keys = (command.prefix,) if isinstance(command, kv.DeletePrefix) else kv.written_keys(command)
-    for key in keys:
-        if not key.isascii():
-            summary = summary.replace(kv.printable(key), _quoted(key))
-    return summary
+    return all(key.isascii() for key in keys)
 
 
 def _quoted(key: bytes) -> str:
-    """Return a key in quotes. A long key is shortened as in a node's summary, but not inside a character."""
+    """Return a key in quotes, as `kv list` shows it. A long key is shortened, but not inside a character."""
     end = kv.DESCRIBED_BYTES_MAX
     while 0 < end < len(key) and key[end] & 0xC0 == 0x80:
         end -= 1
