@@ -155,7 +155,7 @@ def test_every_command_in_the_examples_is_one_that_the_programs_take(script: Pat
 def test_a_command_that_does_not_exist_is_noticed(line: str) -> None:
     """The check of the commands is one: it refuses an unknown command, an unknown option, a missing argument."""
     ((program, arguments),) = commands_in(line)
-    with pytest.raises(Exception, match=r"no command|does not take|Missing parameter|no such command"):
+    with pytest.raises(Exception, match=r"no command|does not take|Missing parameter|[Nn]o such command"):
         check_command(program, arguments)
 
 

@@ -116,7 +116,7 @@ def _emit(ctx: CommandContext, title: str, findings: Sequence[Finding]) -> None:
         width = terminal_width(sys.stderr)
         for found in ready:
             text = f"{found.text}: " if found.next else found.text
-            note(*wrap("note: ", printable(text), width, "  ", command=printable(found.next)))
+            note(*wrap("note: ", printable(text), width, "  ", command=printable(found.next)), local_times=True)
         return
     ctx.output.emit(findings_report(title, ready, terminal_width(sys.stdout)))
 

@@ -190,7 +190,7 @@ class Output:
     def _table(self, report: "Report") -> None:
         if report.title:
             title = printable(report.title, keep="\n")
-            if sys.stdout.isatty():
+            if sys.stdout.isatty() and not report.title_has_keys:
                 title = with_local_times(title)
             if report.columns and self.is_terminal_table:
                 from raftctl.output.terminal import wrapped_title
@@ -238,7 +238,7 @@ def _json(schema: str, data: "Json") -> str:
     return json_text(with_schema(schema, data))
 
 
-def note(*lines: str, local_times: bool = True) -> None:
+def note(*lines: str, local_times: bool = False) -> None:
     """Print a message for people on standard error, one or more lines. Never data.
 
     `local_times`: a terminal shows its times as local times. Not for messages with keys, which may look like times.

@@ -45,6 +45,8 @@ class Report(NamedTuple):
     items: str = ""
     item_schema: str = ""
     names: Sequence[str] = ()
+    title_has_keys: bool = False
+    """A terminal shows the times in other titles as local times. A key may look like a time, and must not change."""
 
 
 def table_rows(columns: Sequence[Column], records: Sequence[Json]) -> list[list[str | None]]:

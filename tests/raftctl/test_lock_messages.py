@@ -1,5 +1,6 @@
 """The messages of raftctl lock are true when they are printed, and their commands work."""
 
+import pytest
 from hypothesis import given, settings
 
 from raftctl.commands.kv.values import decode_key
@@ -25,3 +26,11 @@ def test_an_outage_during_the_wait_is_named(cli: Cli) -> None:
         fall_silent(cluster, is_waiting)
         got = cli(f"lock k -e {cluster.endpoints} --wait 0.3s -- true")
     assert (got.code, "no node answers" in got.err, "k is taken" in got.err) == (124, True, False)
+
+
+def test_a_key_that_looks_like_a_time_stays_on_a_terminal(cli: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("_pytest.capture.CaptureIO.isatty", lambda _: True, raising=False)
+    key = "2026-01-02T03:04:05.000Z"
+    with FakeCluster(level=2) as cluster:
+        take(cluster, b"h2", key.encode())
+        assert f"{key} is held by h2" in cli(f"lock {key} -e {cluster.endpoints}").out
