@@ -1,9 +1,9 @@
 """Reads a log page by page, from a member or a data directory, and converts its entries to JSON and rows."""
 
 import os
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
 from typing import Any, Final, TypeVar
 
 from raftctl.bundle.recording import Recording
@@ -42,25 +42,14 @@ OFFLINE_COLUMNS: Final = (*COLUMNS[:4], Column("COMMITTED"), COLUMNS[4])
 T = TypeVar("T")
 
 
-@dataclass(frozen=True)
-class LogSource:
+class LogSource(ABC):
     """A log to read entries from. It is empty if `first_index` is above `last_index`."""
 
-    giver: Callable[[], str]
-    """Returns the name of the node that gives the entries. Another member may take over."""
     cluster_id: str | None
     first_index: int
     last_index: int
     committed_to: int
     """The last entry that is known to be committed."""
-    snapshots: Callable[[], tuple[tuple[int, str], ...]]
-    """Returns each snapshot's last entry and when it was taken, newest first."""
-    read: Callable[[int, int], Iterator[LogEntryView]]
-    """Gives the entries from one index to another, a page in memory at a time. Raises CommandError."""
-    begins_at: Callable[[], int]
-    """Asks for the first index again: entries may have been discarded since."""
-    requests: Callable[[], int] = lambda: 0
-    """Returns how many requests for entries were made so far."""
     data_dir: str | None = None
     """None: a member's log, of which only committed entries are shown."""
     segments: tuple[tuple[str, int], ...] | None = None
@@ -69,9 +58,25 @@ class LogSource:
     """The error for a part of the log that cannot be read, if there is one."""
 
     @property
+    @abstractmethod
     def node(self) -> str:
-        """The name of the node that gives the entries."""
-        return self.giver()
+        """The name of the node that gives the entries. Another member may take over."""
+
+    @abstractmethod
+    def read(self, first: int, last: int) -> Iterator[LogEntryView]:
+        """Give the entries `first`..`last`, with one page in memory at a time. Raises CommandError."""
+
+    @abstractmethod
+    def snapshots(self) -> tuple[tuple[int, str], ...]:
+        """Return each snapshot's last entry and when it was taken, newest first."""
+
+    def begins_at(self) -> int:
+        """Return the present first index: a member may have discarded entries since `first_index` was read."""
+        return self.first_index
+
+    def requests(self) -> int:
+        """Return how many requests for entries were made so far."""
+        return 0
 
     @property
     def columns(self) -> tuple[Column, ...]:
@@ -118,12 +123,12 @@ def log_source(ctx: CommandContext, node: str | None, data_dir: str | None) -> I
                 "a data directory is read from files, without asking a node",
                 "leave one of them out",
             )
-        with _offline(data_dir) as source:
-            yield source
+        with open_log(data_dir) as log:
+            yield _DirectorySource(log)
         return
     with ctx.cluster() as cluster:
         view = fetch_view(cluster, ROUND_S)
-        yield _online(ctx, cluster, view, _chosen(view, node), only=node is not None)
+        yield _MemberSource(ctx, cluster, view, _chosen(view, node), only=node is not None)
 
 
 @contextmanager
@@ -141,12 +146,12 @@ def log_sources(ctx: CommandContext, places: Sequence[str]) -> Iterator[list[Log
                 sources.append(stack.enter_context(_bundled(ctx, bundle, node)))
                 continue
             if _is_path(place):
-                sources.append(stack.enter_context(_offline(place)))
+                sources.append(_DirectorySource(stack.enter_context(open_log(place))))
                 continue
             if cluster is None:
                 cluster = stack.enter_context(ctx.cluster())
                 view = fetch_view(cluster, ROUND_S)
-            sources.append(_online(ctx, cluster, view, _named(view, place)))
+            sources.append(_MemberSource(ctx, cluster, view, _named(view, place)))
         yield sources
 
 
@@ -185,32 +190,42 @@ def _bundled(ctx: CommandContext, file: str, node: str) -> Iterator[LogSource]:
     recording = Recording(file)
     with Cluster(recording.endpoints, Deadline(ctx.timeout), recording=recording) as cluster:
         view = fetch_view(cluster, ROUND_S)
-        yield _online(ctx, cluster, view, find_one_member(view, node))
+        yield _MemberSource(ctx, cluster, view, find_one_member(view, node))
 
 
-def _online(ctx: CommandContext, cluster: Cluster, view: View, member: Member, *, only: bool = True) -> LogSource:
-    """Return a member's log; without `only`, other members may give parts of it."""
-    log = MemberLog(ctx, cluster, member.address if only else "")
-    if not only:
-        cluster.start_at(member.address)
-    names = {m.address: m.name for m in view.members}
-    status = member.status
-    if status is None:
-        # The member may still answer. If not, this raises the reason.
-        first, last = log.extent(min(SILENT_S, ctx.timeout))
-    else:
-        first, last = status.first_log_index, status.commit_index
-    return LogSource(
-        giver=lambda: member.name if only else names.get(cluster.node, member.name),
-        cluster_id=view.cluster_id,
-        first_index=first,
-        last_index=last,
-        committed_to=last,
-        snapshots=log.snapshots,
-        read=log.read,
-        begins_at=lambda: log.extent()[0],
-        requests=lambda: log.requests,
-    )
+class _MemberSource(LogSource):
+    """A member's log. Without `only`, other members may give parts of it."""
+
+    def __init__(self, ctx: CommandContext, cluster: Cluster, view: View, member: Member, *, only: bool = True) -> None:
+        self._log = MemberLog(ctx, cluster, member.address if only else "")
+        self._cluster = cluster
+        self._name = member.name
+        self._names_by_address = {} if only else {m.address: m.name for m in view.members}
+        if not only:
+            cluster.start_at(member.address)
+        self.cluster_id = view.cluster_id
+        if member.status is None:
+            # The member may still answer. If not, this raises the reason.
+            self.first_index, self.last_index = self._log.extent(min(SILENT_S, ctx.timeout))
+        else:
+            self.first_index, self.last_index = member.status.first_log_index, member.status.commit_index
+        self.committed_to = self.last_index
+
+    @property
+    def node(self) -> str:
+        return self._names_by_address.get(self._cluster.node, self._name)
+
+    def read(self, first: int, last: int) -> Iterator[LogEntryView]:
+        return self._log.read(first, last)
+
+    def snapshots(self) -> tuple[tuple[int, str], ...]:
+        return self._log.snapshots()
+
+    def begins_at(self) -> int:
+        return self._log.extent()[0]
+
+    def requests(self) -> int:
+        return self._log.requests
 
 
 class MemberLog:
@@ -254,35 +269,35 @@ class MemberLog:
         return tuple((s.index, s.created_at) for s in kept.snapshots)
 
 
-@contextmanager
-def _offline(data_dir: str) -> Iterator[LogSource]:
-    with open_log(data_dir) as log:
+class _DirectorySource(LogSource):
+    """The log in a data directory."""
 
-        def read(first: int, last: int) -> Iterator[LogEntryView]:
-            _check_first(log, first)
-            for view in log.read(first, last):
-                first = view.entry.index + 1
-                yield view
-            if first <= last and not log.damage:
-                raise NotFound(
-                    f"entry {first} disappeared while the log was read",
-                    f"{log.node} runs, and replaced the end of its log, or a snapshot covers it now",
-                    "repeat the command",
-                )
+    def __init__(self, log: OfflineLog) -> None:
+        self._log = log
+        self.cluster_id = log.cluster_id
+        self.first_index, self.last_index, self.committed_to = log.first_index, log.last_index, log.committed_to
+        self.data_dir = log.data_dir
+        self.segments = tuple(_segments(os.path.join(log.data_dir, data_files.WAL)))
+        self.damage = log.damaged() if log.damage else None
 
-        yield LogSource(
-            giver=lambda: log.node,
-            cluster_id=log.cluster_id,
-            first_index=log.first_index,
-            last_index=log.last_index,
-            committed_to=log.committed_to,
-            snapshots=lambda: log.snapshots,
-            read=read,
-            begins_at=lambda: log.first_index,
-            data_dir=data_dir,
-            segments=tuple(_segments(os.path.join(data_dir, data_files.WAL))),
-            damage=log.damaged() if log.damage else None,
-        )
+    @property
+    def node(self) -> str:
+        return self._log.node
+
+    def read(self, first: int, last: int) -> Iterator[LogEntryView]:
+        _check_first(self._log, first)
+        for view in self._log.read(first, last):
+            first = view.entry.index + 1
+            yield view
+        if first <= last and not self.damage:
+            raise NotFound(
+                f"entry {first} disappeared while the log was read",
+                f"{self.node} runs, and replaced the end of its log, or a snapshot covers it now",
+                "repeat the command",
+            )
+
+    def snapshots(self) -> tuple[tuple[int, str], ...]:
+        return self._log.snapshots
 
 
 def _segments(directory: str) -> Iterator[tuple[str, int]]:
