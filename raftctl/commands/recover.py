@@ -4,7 +4,7 @@ import errno
 import os
 import socket
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import chain, count
 from typing import Annotated, Any, Final
 
@@ -82,19 +82,7 @@ def recover(
 
     Example: raftctl recover demo/data/n1 demo/data/n2
     """
-    with storage_errors():
-        survivors = mark_reformatted([read_survivor(path) for path in dict.fromkeys(directories)])
-    for survivor in survivors:
-        # It may be the best directory, but only its own version can read it.
-        if survivor.is_whole:
-            raise of_later_version(survivor.data_dir, "; ".join(survivor.reasons))
-        if survivor.is_embedded:
-            raise RefusedError(
-                f"cannot recover from {survivor.data_dir}",
-                "it belongs to an embedded machine, and only its own program can run the commands in the log",
-                "keep a copy of the directory, and see A LOST DIRECTORY in raftnode-embedded(7)",
-                code="E_MACHINE",
-            )
+    survivors = _read_survivors(directories)
     ranked = rank(survivors)
     ordered = [*ranked, *(s for s in survivors if s not in ranked)]
     records = [_record(s, ranked) for s in ordered]
@@ -102,28 +90,7 @@ def recover(
     steps = _steps(ordered, voters, records) if voters else []
     for_people = ctx.output.format in ("table", "wide")
     # The commands can be given to a shell: raftctl recover DIR... | sh
-    (ctx.output.emit_beside if for_people else ctx.output.emit)(
-        Report(
-            "recover",
-            {
-                "cluster": {"id": ranked[0].cluster_id or None, "name": ranked[0].cluster_name or None}
-                if ranked
-                else None,
-                "best": ranked[0].data_dir if ranked else None,
-                "voters_here": voters.here if voters else [],
-                "voters_missing": voters.missing if voters else [],
-                "quorum_here": voters is not None and voters.quorum,
-                "longest_ttl_ms": max(survivor.longest_ttl_ms for survivor in survivors) or None,
-                "directories": records,
-                "commands": [c for step in steps for c in step.commands],
-            },
-            columns=COLUMNS,
-            rows=table_rows(COLUMNS, records),
-            items="directories",
-            item_schema="recover.directory",
-            names=[s.data_dir for s in ranked],
-        )
-    )
+    (ctx.output.emit_beside if for_people else ctx.output.emit)(_report(survivors, ranked, voters, records, steps))
     for record in records:
         for remark in record["remarks"]:
             ctx.note(escape_text(f"{record['data_dir']}: {remark}"), local_times=True)
@@ -143,6 +110,51 @@ def recover(
             ctx.note(warning)
     if for_people:
         ctx.output.emit_text("\n".join(_script(steps, runs=voters is None or not voters.quorum)))
+
+
+def _read_survivors(directories: Sequence[str]) -> list[Survivor]:
+    """Read the directories. Raises CommandError if this program cannot recover from one of them."""
+    with storage_errors():
+        survivors = mark_reformatted([read_survivor(path) for path in dict.fromkeys(directories)])
+    for survivor in survivors:
+        # It may be the best directory, but only its own version can read it.
+        if survivor.is_whole:
+            raise of_later_version(survivor.data_dir, "; ".join(survivor.reasons))
+        if survivor.is_embedded:
+            raise RefusedError(
+                f"cannot recover from {survivor.data_dir}",
+                "it belongs to an embedded machine, and only its own program can run the commands in the log",
+                "keep a copy of the directory, and see A LOST DIRECTORY in raftnode-embedded(7)",
+                code="E_MACHINE",
+            )
+    return survivors
+
+
+def _report(
+    survivors: list[Survivor],
+    ranked: list[Survivor],
+    voters: Voters | None,
+    records: list[dict[str, Any]],
+    steps: list[RescueStep],
+) -> Report:
+    return Report(
+        "recover",
+        {
+            "cluster": {"id": ranked[0].cluster_id or None, "name": ranked[0].cluster_name or None} if ranked else None,
+            "best": ranked[0].data_dir if ranked else None,
+            "voters_here": voters.here if voters else [],
+            "voters_missing": voters.missing if voters else [],
+            "quorum_here": voters is not None and voters.quorum,
+            "longest_ttl_ms": max(survivor.longest_ttl_ms for survivor in survivors) or None,
+            "directories": records,
+            "commands": [c for step in steps for c in step.commands],
+        },
+        columns=COLUMNS,
+        rows=table_rows(COLUMNS, records),
+        items="directories",
+        item_schema="recover.directory",
+        names=[s.data_dir for s in ranked],
+    )
 
 
 def _moves(ranked: list[Survivor]) -> Iterator[str]:

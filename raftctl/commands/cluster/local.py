@@ -39,7 +39,7 @@ from raftctl.local.processes import (
 )
 from raftctl.output.output import note
 from raftctl.output.report import Column, Report, list_report
-from raftnode.cli_common.advice import advise, raftctl
+from raftnode.cli_common.advice import Arguments, advise, raftctl
 from raftnode.cli_common.errors import (
     CommandError,
     ConflictError,
@@ -94,8 +94,7 @@ def up(
     """
     file = load_cluster_file(cluster_file, warn=ctx.note)
     picked = _on_this_machine(ctx, file, file.pick(node), is_named=bool(node))
-    founders_and_joined = [n for n in picked if n.kind == "voter" or exists(Path(n.data_path, data_files.IDENTITY))]
-    chosen = [replace(n, address=listening_address(n)) for n in founders_and_joined]
+    chosen = _startable(picked)
     deadline = Deadline(ctx.timeout)
     stopped = [n for n in chosen if not lock_held(n.data_path)]
     started = [n.name for n in stopped]
@@ -111,20 +110,10 @@ def up(
     children: list[Child] = []
     here = {n.name: n.address for n in chosen}
     addresses = [here.get(n.name, n.address) for n in file.nodes]
-    endpoints = ",".join(addresses)
-    reach = ("-e", endpoints, *(("--credentials", credentials) if credentials else ()))
-
-    def left() -> tuple[str, str, str]:
-        running = ", ".join(child.name for child in children)
-        stop = raftctl("cluster down -f", cluster_file)
-        return (
-            f"interrupted: {f'{running} keep running' if running else 'nothing was started'}",
-            "no leader was seen yet",
-            advise("check them", "status", *reach) + "; stop them: " + stop,
-        )
+    reach = ("-e", ",".join(addresses), *(("--credentials", credentials) if credentials else ()))
 
     report = None
-    with tell_if_interrupted(left):
+    with tell_if_interrupted(lambda: _left_running(children, cluster_file, reach)):
         for n in stopped:
             children.append(start_node(n.name, n.data_path, raftnode_command("run", "--data-dir", n.data_path)))
         try:
@@ -157,6 +146,22 @@ def up(
         Report("cluster.up", result, f"{title}\n{report.title}", report.columns, report.rows, names=started)
     )
     _say_who_moved(ctx, file, report)
+    ctx.note(_export_line(file, addresses, credentials, report))
+
+
+def _left_running(children: Sequence[Child], cluster_file: str, reach: Arguments) -> tuple[str, str, str]:
+    """Return the three lines of the error for an interrupted start."""
+    running = ", ".join(child.name for child in children)
+    stop = raftctl("cluster down -f", cluster_file)
+    return (
+        f"interrupted: {f'{running} keep running' if running else 'nothing was started'}",
+        "no leader was seen yet",
+        advise("check them", "status", *reach) + "; stop them: " + stop,
+    )
+
+
+def _export_line(file: ClusterFile, addresses: Sequence[str], credentials: str, report: Report) -> str:
+    """Return the shell command that makes later commands talk to this cluster."""
     used = f" RAFTCTL_CREDENTIALS={quote(os.path.abspath(credentials))}" if credentials else ""
     if not credentials and os.environ.get("RAFTCTL_CREDENTIALS"):
         # These credentials are for another cluster, because these nodes do not use TLS.
@@ -164,7 +169,13 @@ def up(
     # The cluster file may still have members that were removed.
     members = {member["name"] for member in report.data["members"]}
     current = [address for node, address in zip(file.nodes, addresses, strict=True) if node.name in members]
-    ctx.note(f"export RAFTCTL_ENDPOINTS={quote(','.join(current or addresses))}{used}")
+    return f"export RAFTCTL_ENDPOINTS={quote(','.join(current or addresses))}{used}"
+
+
+def _startable(nodes: Sequence[ClusterNode]) -> list[ClusterNode]:
+    """Return the founders and the nodes that have joined, each with the address at which it listens."""
+    members = [n for n in nodes if n.kind == "voter" or exists(Path(n.data_path, data_files.IDENTITY))]
+    return [replace(n, address=listening_address(n)) for n in members]
 
 
 def _on_this_machine(

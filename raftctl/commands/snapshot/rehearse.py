@@ -212,30 +212,9 @@ def rehearse(
         "keys": _keys_record(found.backup),
         "restore_seconds": round(restore_s, 3),
         "read_seconds": round(read_s, 3),
-        "live": None
-        if view is None
-        else {
-            "cluster": {"id": view.cluster_id, "name": view.name},
-            "index": found.live_index,
-            "entries_behind": behind,
-            "keys": _keys_record(found.live),
-            "keys_changed": found.changed,
-            "difference": found.difference or None,
-        },
+        "live": None if view is None else _live_record(view, found, behind),
     }
-    ctx.output.emit(
-        Report(
-            "snapshot.rehearse",
-            record,
-            _title(record),
-            [Column(c) for c in ("STATE", "INDEX", "KEYS", "SHA-256 OF THE KEYS")],
-            [
-                _row("backup", stored.index, found.backup),
-                *([] if view is None else [_row("live", found.live_index, found.live)]),
-            ],
-            names=["ok" if record["ok"] else "different"],
-        )
-    )
+    ctx.output.emit(_report(record, found))
     if found.difference:
         raise ConditionFalse(
             "the live cluster contradicts the backup",
@@ -243,6 +222,31 @@ def rehearse(
             advise("keep this backup, and those before it; see whether the members agree", "cluster verify"),
             code="E_DIFFERENT",
         )
+
+
+def _live_record(view: View, found: Rehearsal, behind: int | None) -> dict[str, Any]:
+    return {
+        "cluster": {"id": view.cluster_id, "name": view.name},
+        "index": found.live_index,
+        "entries_behind": behind,
+        "keys": _keys_record(found.live),
+        "keys_changed": found.changed,
+        "difference": found.difference or None,
+    }
+
+
+def _report(record: dict[str, Any], found: Rehearsal) -> Report:
+    return Report(
+        "snapshot.rehearse",
+        record,
+        _title(record),
+        [Column(c) for c in ("STATE", "INDEX", "KEYS", "SHA-256 OF THE KEYS")],
+        [
+            _row("backup", found.index, found.backup),
+            *([] if record["live"] is None else [_row("live", found.live_index, found.live)]),
+        ],
+        names=["ok" if record["ok"] else "different"],
+    )
 
 
 def _keys_record(keys: KeysFound) -> dict[str, Any]:

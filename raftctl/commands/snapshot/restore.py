@@ -104,21 +104,28 @@ def restore(
         snapshot=head_record(stored),
     )
     ctx.output.emit(Report("snapshot.restore", *record, names=[path]))
-    if not dry_run and level > 1:
+    if dry_run:
+        return
+    if level > 1:
         ctx.note(
             "if programs use locks, stop all nodes of the old cluster and wait for the longest time to live of a lock "
             "before you start the new cluster: until then, a holder may still be at work"
         )
-    if not dry_run and (machine := machine_of(stored)):
+    if machine := machine_of(stored):
         ctx.note(f"when every node is restored from the same file, start the program of {machine} on each directory")
-    elif not dry_run:
-        start: str = advise("start them", "cluster up -f", cluster_file) + ", or on each machine"
-        if not cluster.is_on_one_machine:
-            start = "and has its node.toml and the directory tls, start each on its machine"
+    else:
         # A directory that is copied to its machine may have another path there.
-        if data_dir or cluster.is_on_one_machine or is_surely_here(node.address):
-            start += f": raftnode run --data-dir {quote(path)}"
+        is_final = bool(data_dir) or cluster.is_on_one_machine or is_surely_here(node.address)
+        start = _how_to_start(cluster, cluster_file, path if is_final else "")
         ctx.note("when every node is restored from the same file, " + start)
+
+
+def _how_to_start(cluster: ClusterFile, cluster_file: str, data_dir: str) -> str:
+    """Return the advice for starting the restored nodes. `data_dir` is empty if its path on the node is not known."""
+    run = f": raftnode run --data-dir {quote(data_dir)}" if data_dir else ""
+    if cluster.is_on_one_machine:
+        return advise("start them", "cluster up -f", cluster_file) + f", or on each machine{run}"
+    return f"and has its node.toml and the directory tls, start each on its machine{run}"
 
 
 def _default_skip(ctx: CommandContext, cluster: ClusterFile, index: int, level: int) -> int:

@@ -80,6 +80,17 @@ KEEP: Final = (1, 1_000_000)
 T = TypeVar("T")
 
 
+class _Saved(NamedTuple):
+    """A complete backup."""
+
+    file: str
+    member: str
+    snapshot: SnapshotInfo
+    sha256: str
+    entries_missing: int
+    warning: str
+
+
 @command("snapshot save", connects=True, timeout=60.0)
 def save(
     ctx: CommandContext,
@@ -145,14 +156,8 @@ def save(
       raftctl snapshot save n1.snap --data-dir demo/data/n1 --entries all
     """
     _check_words(file, to, keep, data_dir, force=force)
-    if file is not None and file != STANDARD_OUTPUT and data_dir is None and os.path.isdir(file):
-        advice = "give the name of a file, or let the command name it: " + ctx.again(file=None, to=file, force=False)
-        raise UsageError(f"cannot write {file}", "this is a directory's name", advice, code="E_FILE")
     if file is not None:
-        # Check this before a snapshot is taken.
-        check_target(file, replace=force)
-        if not dry_run:
-            refuse_terminal(file, "a snapshot")
+        _check_file(ctx, file, is_offline=data_dir is not None, force=force, dry_run=dry_run)
     if data_dir is not None:
         _refuse(from_ is not None or existing, "--data-dir excludes --from and --existing", "no node is asked for it")
         assert file is not None, "--to was refused with --data-dir"
@@ -193,8 +198,23 @@ def save(
         if target.is_file:
             _confirm(ctx, cluster, member, snapshot)
         after = _view_after(ctx, cluster)
-    name = member.name
     missing, warning = _missing_entries(member, snapshot.index, view, after, is_named=from_ is not None)
+    _finish(ctx, _Saved(file, member.name, snapshot, sha256, missing, warning), backups)
+
+
+def _check_file(ctx: CommandContext, file: str, *, is_offline: bool, force: bool, dry_run: bool) -> None:
+    """Raise CommandError if FILE cannot be written. Call it before a snapshot is taken."""
+    if file != STANDARD_OUTPUT and not is_offline and os.path.isdir(file):
+        advice = "give the name of a file, or let the command name it: " + ctx.again(file=None, to=file, force=False)
+        raise UsageError(f"cannot write {file}", "this is a directory's name", advice, code="E_FILE")
+    check_target(file, replace=force)
+    if not dry_run:
+        refuse_terminal(file, "a snapshot")
+
+
+def _finish(ctx: CommandContext, saved: _Saved, backups: Backups | None) -> None:
+    """Remove old backups, and print the result. Raises CommandError after that if one could not be removed."""
+    file, name, snapshot, sha256, missing, warning = saved
     (removed, exception), failure = (
         (Rotation([]), None) if backups is None else backups.remove_old(file, snapshot.index)
     )
