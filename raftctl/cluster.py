@@ -98,7 +98,7 @@ class Cluster:
         return _run(self._network.ask_all(Round(addresses, deadline, enough=enough), request, any_cluster=any_cluster))
 
     def statuses(
-        self, patience: float | None = None, *, at_least: float = 0.0, probe: bool = True
+        self, within_s: float | None = None, *, at_least: float = 0.0, probe: bool = True
     ) -> tuple[list[NodeStatus], Answers[StatusResult]]:
         """Return the status of every node that answers, once each.
 
@@ -106,11 +106,11 @@ class Cluster:
 
         Raises Unreachable if no node answers.
 
-        The answers may take until the deadline, or with `patience` that many seconds, but at most half of the remaining
+        The answers may take until the deadline, or with `within_s` that many seconds, but at most half of the remaining
         time, so that the next request has the other half. They always get `at_least` that many seconds.
         """
         began = time.monotonic()
-        deadline = self.deadline if patience is None else self.deadline.for_one_try(patience)
+        deadline = self.deadline if within_s is None else self.deadline.for_one_try(within_s)
         if at_least > deadline.remaining():
             deadline = Deadline(at_least)
         self.asked = found = _run(self._dispatcher.survey(deadline, probe=probe))
@@ -131,29 +131,29 @@ class Cluster:
 
         leader = followed_leader([answer.status for answer in found.answers.values()])
         followers = [address for address, answer in found.answers.items() if answer.status.leader_id == leader]
-        patience = Deadline(max(FOLLOWER_ANSWER_S, min(deadline.remaining(), 2 * CONTACT_MS / 1000)))
+        wait_limit = Deadline(max(FOLLOWER_ANSWER_S, min(deadline.remaining(), 2 * CONTACT_MS / 1000)))
         while leader is not None:
             asked = time.monotonic()
-            answer = self.ask(followers[:1], GetStatus(0), patience).answers.get(followers[0])
+            answer = self.ask(followers[:1], GetStatus(0), wait_limit).answers.get(followers[0])
             contact = None if answer is None or answer.status.leader_id != leader else answer.status.leader_contact_ms
             if contact is None or contact > CONTACT_MS:
                 return
             if asked - contact / 1000 > began:
                 found.heard.add(leader)
                 return
-            if not patience.pause():
+            if not wait_limit.pause():
                 return
 
-    def leader_status(self, patience: float) -> NodeStatus:
-        """Return the leader's status. It may take `patience` seconds, or until the deadline, to find a leader."""
-        return _run(self._dispatcher.leader_status(self.deadline.capped(patience)))
+    def leader_status(self, within_s: float) -> NodeStatus:
+        """Return the leader's status. It may take `within_s` seconds, or until the deadline, to find a leader."""
+        return _run(self._dispatcher.leader_status(self.deadline.capped(within_s)))
 
-    def call_leader(self, request: Request[T], patience: float | None = None) -> T:
+    def call_leader(self, request: Request[T], within_s: float | None = None) -> T:
         """Send a request to the leader, even if the leader changes, and return the answer.
 
-        This may take until the deadline, or `patience` seconds.
+        This may take until the deadline, or `within_s` seconds.
         """
-        deadline = self.deadline if patience is None else self.deadline.capped(patience)
+        deadline = self.deadline if within_s is None else self.deadline.capped(within_s)
         return _run(self._dispatcher.call_leader(request, deadline))
 
     def start_at(self, address: str) -> None:

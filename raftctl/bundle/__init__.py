@@ -1,1 +1,1 @@
-"""Bundles: the answers of a cluster's nodes at one moment, in a file for commands to read. Begin with recording.py."""
+"""Bundles: the answers of a cluster's nodes at one moment, in a file that commands can read. Begin with format.py."""

@@ -12,14 +12,14 @@ from typing import TYPE_CHECKING, Any, Final
 from raftctl.cli.command import BUNDLE_PARAM, CONNECT_PARAMS, Arg, Command, check_bundle_option
 from raftctl.local.contexts import (
     DEFAULT_ENDPOINT,
-    DEFAULT_PLACE,
+    DEFAULT_ORIGIN,
     EndpointOrigin,
     EndpointSource,
     changing_contexts,
     config_path,
     contexts_for,
     current_context,
-    endpoint_places,
+    endpoint_origins,
     find_proof,
     ignored_config,
     load_contexts,
@@ -64,7 +64,7 @@ class CommandContext:
         """The options that came from the cluster file. A command that reads the same file does not need them."""
         self._cluster: Cluster | None = None
         self._has_saved_id = False
-        self._strangers = ""
+        self._foreign_warning = ""
         """The last warning about endpoints of another cluster."""
         self.output = Output(self.common.get("output"), self.common["color"])
 
@@ -75,20 +75,20 @@ class CommandContext:
         return self.command.timeout if given is None else float(given)
 
     @property
-    def place(self) -> EndpointOrigin:
-        """The place that names the nodes to ask: a flag, the environment, a context, or the default."""
-        return next(endpoint_places(self.common["endpoint"], self.common["context"]))
+    def endpoint_origin(self) -> EndpointOrigin:
+        """What names the nodes to ask: a flag, the environment, a context, or the default."""
+        return next(endpoint_origins(self.common["endpoint"], self.common["context"]))
 
     def ask_by_default(self, endpoints: Sequence[str], cluster_id: str, credentials: str) -> None:
         """Ask these nodes unless an option, a variable or the current context names the cluster.
 
         Call it before anything is asked. The current context counts only if it is of the same cluster.
         """
-        place = self.place
-        if not place.implicit or self.common.get("bundle") is not None:
+        origin = self.endpoint_origin
+        if not origin.implicit or self.common.get("bundle") is not None:
             return
-        if place.name != DEFAULT_PLACE:
-            current = place.read()
+        if origin.name != DEFAULT_ORIGIN:
+            current = origin.read()
             if (cluster_id and cluster_id == current.cluster_id) or not set(endpoints).isdisjoint(current.endpoints):
                 return
         self._from_file = frozenset(("endpoint",) if self.common["credentials"] else ("endpoint", "credentials"))
@@ -105,13 +105,13 @@ class CommandContext:
     @cached_property
     def source(self) -> EndpointSource:
         """The addresses to ask first, and the cluster that they must belong to. Raises CommandError."""
-        place = self.place
-        found, given = place.read(), self.common["cluster_id"]
-        if place.name == DEFAULT_PLACE and (missing := missing_config()):
+        origin = self.endpoint_origin
+        found, given = origin.read(), self.common["cluster_id"]
+        if origin.name == DEFAULT_ORIGIN and (missing := missing_config()):
             self.note(f"warning: RAFTCTL_CONFIG names {missing}, which does not exist; asking {DEFAULT_ENDPOINT}")
-        if place.context or place.name == DEFAULT_PLACE:
+        if origin.context or origin.name == DEFAULT_ORIGIN:
             self.warn_of_contexts()
-        proof = find_proof(self.common["credentials"], self.common["context"], place)
+        proof = find_proof(self.common["credentials"], self.common["context"], origin)
         return found._replace(
             cluster_id=given or found.cluster_id or proof.cluster_id,
             credentials=proof.credentials,
@@ -125,11 +125,11 @@ class CommandContext:
         cause = error.__cause__
         if "source" not in self.__dict__ or not (isinstance(cause, WrongCluster) or error.code in _OTHER_CREDENTIALS):
             return ""
-        place = self.place
-        owner = place.context or current_context(self.source.endpoints)[0]
+        origin = self.endpoint_origin
+        owner = origin.context or current_context(self.source.endpoints)[0]
         if isinstance(cause, WrongCluster):
             own_id = owner and not self.common["cluster_id"] and self.source.cluster_id
-            if place.context and cause.is_mixed and not self.source.cluster_id:
+            if origin.context and cause.is_mixed and not self.source.cluster_id:
                 (_, most), _ = max(cause.found.items(), key=lambda found: len(found[1]))
                 return advise(
                     f"if context {owner} means cluster {most}, save that", "context set", owner, "--cluster-id", most
@@ -157,7 +157,7 @@ class CommandContext:
 
         Not with --cluster-id, which is for one command. If it cannot be saved, this only prints a warning.
         """
-        name = self.place.context
+        name = self.endpoint_origin.context
         if not name or self.source.cluster_id or not cluster_id or self._has_saved_id:
             return
         self._has_saved_id = True
@@ -182,7 +182,7 @@ class CommandContext:
         """Say which endpoints of the context are no longer members, because a context without members is useless."""
         if self._cluster is None or self._cluster.asked is None or self.output.structured:
             return
-        name = self.place.context
+        name = self.endpoint_origin.context
         if not name:
             return
         from raftctl.view.fetch import former_members
@@ -208,7 +208,7 @@ class CommandContext:
     @property
     def names_endpoints(self) -> bool:
         """Whether a flag, the environment or a context names the nodes to ask, not only the default."""
-        return self.place.name != DEFAULT_PLACE
+        return self.endpoint_origin.name != DEFAULT_ORIGIN
 
     @cached_property
     def trust(self) -> "TlsConfig | None":
@@ -268,14 +268,14 @@ class CommandContext:
             Deadline(self.timeout),
             source.cluster_id,
             trust,
-            warn=self._warn_of_strangers,
+            warn=self._warn_of_foreign_nodes,
         )
         return self._cluster
 
-    def _warn_of_strangers(self, text: str) -> None:
+    def _warn_of_foreign_nodes(self, text: str) -> None:
         """Warn about endpoints that are left out, once per command."""
-        if text != self._strangers:
-            self._strangers = text
+        if text != self._foreign_warning:
+            self._foreign_warning = text
             self.note(text if self.command.path == "doctor" else advise(f"{text}; see why", "doctor"))
 
     def note(self, *lines: str, local_times: bool = False) -> None:
@@ -295,7 +295,7 @@ class CommandContext:
         said = (would,) if would else (f"would change: {word}", text)
         return record, "  ".join(filter(None, ("changed: false", *said)))
 
-    def again(self, **changes: Any) -> Advice:
+    def command_line(self, **changes: Any) -> Advice:
         """Return this command, with some values changed. `render()` adds the cluster's options."""
         options: list[str] = []
         arguments: list[str] = []

@@ -12,7 +12,7 @@ from raftctl.local.contexts import (
     Proof,
     changing_contexts,
     config_path,
-    endpoint_places,
+    endpoint_origins,
     find_context,
     find_proof,
     load_contexts,
@@ -223,7 +223,7 @@ def explain(
     Example: RAFTCTL_ENDPOINTS=10.0.0.1:7001 raftctl config explain
     """
     ctx.warn_of_contexts()
-    found_places = list(endpoint_places(endpoint, context))
+    found_places = list(endpoint_origins(endpoint, context))
     places = [(place.name, *_look(place)) for place in found_places]
     winner, used, problem = places[0]
     proof = Proof() if problem else find_proof(credentials, context, found_places[0])

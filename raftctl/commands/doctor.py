@@ -126,7 +126,7 @@ def _end(ctx: CommandContext, findings: Sequence[Finding], where: str, view: Vie
     if worst(findings) in (None, Severity.NOTE):
         return
     what = f"the check did not pass: {count_findings(findings)}"
-    advice = "do what the first one says, then look again: " + ctx.again()
+    advice = "do what the first one says, then look again: " + ctx.command_line()
     if view is None or (view.leader is not None and view.voters_up >= view.quorum):
         if view is not None and view.health == HEALTHY:
             where = "all members are up, but something else needs attention"

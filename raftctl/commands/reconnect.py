@@ -13,8 +13,8 @@ from raftnode.client.dispatch.blocking import pause
 LONG_POLL_S: Final = 2.0
 """How long a node may wait for something new. A short time also reveals a silent node early."""
 
-PAUSE_S: Final = 0.5
-AWAY: Final = (Unreachable, NoLeaderError, UnknownOutcomeError)
+RETRY_S: Final = 0.5
+OUTAGE_ERRORS: Final = (Unreachable, NoLeaderError, UnknownOutcomeError)
 """The errors of a request while no node can answer it."""
 
 T = TypeVar("T")
@@ -37,14 +37,14 @@ class Reconnector:
             try:
                 answer = call()
             except CommandError as error:
-                if not isinstance(error, AWAY):
+                if not isinstance(error, OUTAGE_ERRORS):
                     first = error.next_step + "; then " if isinstance(error, NotAllowedError) else ""
-                    error.next_step = first + "go on from there: " + self._ctx.again(**position)
+                    error.next_step = first + "go on from there: " + self._ctx.command_line(**position)
                     raise
                 if not away:
                     note(self._ctx.render(advise(f"{error.what}; still trying. See who is up", "status")))
                 away = True
-                self._cluster.pause(PAUSE_S)
+                self._cluster.pause(RETRY_S)
             else:
                 if away:
                     note("the cluster answers again: going on where it stopped")

@@ -1,1 +1,1 @@
-"""What a shell offers for a command line of raftctl or raftnode that is being typed. Begin with offer.py."""
+"""Shell completion for raftctl and raftnode. Begin with offer.py; shells.py has the scripts."""

@@ -50,11 +50,11 @@ RAFTNODE_COMMANDS: Final[Mapping[str, tuple[Param, ...]]] = {
 
 T = TypeVar("T")
 
-WHOLE_S: Final = 0.17
+BUDGET_S: Final = 0.17
 """How long the program may run. With the shell's own work, the user then waits at most 200 ms."""
 
-LEAST_S: Final = 0.1
-"""The least time for the nodes to answer, if a busy machine needed most of WHOLE_S to start the program."""
+ANSWER_MIN_S: Final = 0.1
+"""The least time for the nodes to answer, if a busy machine needed most of BUDGET_S to start the program."""
 
 KEYS: Final = 50
 """The most keys to offer, without those that `_keys_below()` adds."""
@@ -113,7 +113,7 @@ def _snapshots(_line: Line, begun: str) -> Iterator[str]:
 def _time_left() -> float:
     """Return how many seconds a node has to answer."""
     given = os.environ.get("RAFTCTL_COMPLETION_TIMEOUT")
-    return duration(given) if given else max(LEAST_S, WHOLE_S - time.process_time())
+    return duration(given) if given else max(ANSWER_MIN_S, BUDGET_S - time.process_time())
 
 
 class _Nodes:

@@ -30,7 +30,7 @@ QUIET_S: Final = 15.0
 REFUSED_S: Final = 75.0
 """A node that was refused within this time is still trying, because a repeated refusal is recorded once a minute."""
 
-BACKUP_S: Final = 7 * 86400.0
+BACKUP_AGE_MAX_S: Final = 7 * 86400.0
 """The age from which a backup is old."""
 
 
@@ -163,7 +163,7 @@ def find_old_backups(facts: Facts) -> Iterator[Finding]:
             "deletes data"
         )
         yield Finding(Severity.NOTE, "backup.none", "", text, save)
-    elif max(saved) < rfc3339(facts.now - BACKUP_S):
+    elif max(saved) < rfc3339(facts.now - BACKUP_AGE_MAX_S):
         made = f"it was made at {max(saved)}"
-        text = f"the last backup that the nodes know of is older than {human_duration(BACKUP_S)}: {made}"
+        text = f"the last backup that the nodes know of is older than {human_duration(BACKUP_AGE_MAX_S)}: {made}"
         yield Finding(Severity.NOTE, "backup.old", "", text, save)

@@ -51,7 +51,7 @@ def gather(cluster: Cluster, cluster_file: ClusterFile | None = None, access: st
     late = dict(_ask_removed(cluster, refused, removed))
     removed |= late
     found |= ask_details(cluster, late, cluster.deadline.capped(REMOVED_S))[0]
-    strangers = ask_details(cluster, asked.foreign_ids, cluster.deadline.capped(DETAILS_S), any_cluster=True)[0]
+    foreign_nodes = ask_details(cluster, asked.foreign_ids, cluster.deadline.capped(DETAILS_S), any_cluster=True)[0]
     live = {} if cluster.is_recorded else {m.id: nodes[m.name] for m in view.members if m.name in nodes}
     offsets = clock_offsets(ahead_by_id(live))
     # A bundle may be from another machine, or old.
@@ -77,7 +77,7 @@ def gather(cluster: Cluster, cluster_file: ClusterFile | None = None, access: st
         apart={name for name, (process, path) in here.items() if _is_apart((view.name, name), process, path)},
         elsewhere=dict(_find_moved(view, asked)),
         twins=_find_twins(asked),
-        foreign_directories={address: node.details.data_dir for address, node in strangers.items()},
+        foreign_directories={address: node.details.data_dir for address, node in foreign_nodes.items()},
         machine=machine,
         refusing_clocks=dict(_find_refusing_clocks(view, asked)),
         removed={a: (status, found.get(a)) for a, status in removed.items()} if view.leader is not None else {},

@@ -134,7 +134,7 @@ def ask_running_node(directory: NodeDirectory) -> RunningNode | None:
         trust = load_credentials(credentials) if credentials else None
     except CommandError as error:
         return RunningNode(address, known, failure=f"{error.what}: {error.why}")
-    patience = Deadline(ELECTION_S)
+    wait_limit = Deadline(ELECTION_S)
     details = None
     while True:
         asked = ask_all([address], GetStatus(0), Deadline(ASK_S), trust=trust)
@@ -152,7 +152,7 @@ def ask_running_node(directory: NodeDirectory) -> RunningNode | None:
         known = next((m.address for m in status.members if m.id == status.node_id), known)
         others = [m for m in status.members if m.id != status.node_id]
         found = RunningNode(address, known, status, details, credentials=credentials, others=others)
-        if found.is_in_touch or not patience.pause(POLL_S):
+        if found.is_in_touch or not wait_limit.pause(POLL_S):
             break
     if found.is_in_touch and status.role != "leader":
         there = ask_all([status.leader_address], GetStatus(0, probe=True), Deadline(ASK_S), trust=trust)

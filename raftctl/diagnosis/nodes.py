@@ -34,7 +34,7 @@ SET_BY_HAND: Final = "if it stays wrong, no time server can be reached: set it b
 ROUND_TRIPS: Final = 10
 """How many round trips should fit into the shortest election timeout."""
 
-CLOCK_S: Final = 1.0
+CLOCK_SKEW_MAX_S: Final = 1.0
 """If clocks differ by more, the order of events is unreliable, and certificates end at the wrong time."""
 
 
@@ -152,12 +152,12 @@ def find_wrong_clocks(facts: Facts) -> Iterator[Finding]:
     right = usual_clock(facts.nodes.values())
     # `right` may come from a node that took long to answer.
     doubt_s = max((node.doubt_s for node in facts.nodes.values()), default=0.0)
-    if len(facts.nodes) > 2 and abs(right) > CLOCK_S + doubt_s:
+    if len(facts.nodes) > 2 and abs(right) > CLOCK_SKEW_MAX_S + doubt_s:
         text = f"the clock of this machine is {_show_offset(-right)}, compared with the nodes"
         yield Finding(Severity.WARNING, "clock.wrong", "", text, SET_CLOCK, evidence=(SET_BY_HAND,))
     for name, node in facts.nodes.items():
         off = node.ahead_s - right
-        if abs(off) <= CLOCK_S + node.doubt_s + doubt_s:
+        if abs(off) <= CLOCK_SKEW_MAX_S + node.doubt_s + doubt_s:
             continue
         yield Finding(
             Severity.WARNING,

@@ -176,21 +176,21 @@ def data_dir_of(file: ClusterFile, node: ClusterNode) -> Path | None:
     return Path(node.data_path) if is_here else file.data_dir_there(node)
 
 
-NOBODY: Final = ("", "")
+NO_HOLDER: Final = ("", "")
 """Stands for the holder of a directory that is not a data directory."""
 
 
 def holder_of(data_dir: str) -> tuple[str, str] | None:
     """Return the names of the cluster and the node of a data directory on this machine.
 
-    NOBODY: it is not a data directory. None: permission was denied.
+    NO_HOLDER: it is not a data directory. None: permission was denied.
     """
     if os.path.isdir(data_dir) and not os.access(data_dir, os.R_OK | os.X_OK):
         return None
     try:
         identity = read_identity(data_dir)
     except (DataDirError, StorageError):
-        return NOBODY
+        return NO_HOLDER
     return identity.cluster_name, identity.node_name
 
 

@@ -22,7 +22,7 @@ from raftnode.wire.address import correct_address, parse_address, parse_member_a
 from raftnode.wire.files import QUOTATION_MARKS, decode_text, expand_home, load_toml, read_limited
 
 DEFAULT_ENDPOINT: Final = "127.0.0.1:7001"
-DEFAULT_PLACE: Final = "default"
+DEFAULT_ORIGIN: Final = "default"
 _ENDPOINT_FLAG: Final = "flag --endpoint"
 
 _CONFIG: Final = ("raftctl", "config.toml")
@@ -275,7 +275,7 @@ def _leads_nowhere(path: str) -> bool:
     return not os.path.exists(path)
 
 
-def endpoint_places(
+def endpoint_origins(
     flags: Sequence[str], context_flag: str | None, environment: Mapping[str, str] | None = None
 ) -> Iterator[EndpointOrigin]:
     """Yield every place that names endpoints, in order of precedence.
@@ -306,7 +306,7 @@ def endpoint_places(
             yield EndpointOrigin(
                 f"context {current} of {path}", lambda: in_context(current), implicit=True, context=current
             )
-    yield EndpointOrigin(DEFAULT_PLACE, lambda: EndpointSource((DEFAULT_ENDPOINT,)), implicit=True)
+    yield EndpointOrigin(DEFAULT_ORIGIN, lambda: EndpointSource((DEFAULT_ENDPOINT,)), implicit=True)
 
 
 def find_proof(credentials: str | None, context_flag: str | None, winner: EndpointOrigin) -> Proof:

@@ -167,10 +167,10 @@ class ProcessTree:
         if self.exit_code is None:
             _send([self._shared.pid], number)
 
-    def end(self, kill_at: float, patience: float = math.inf) -> bool:
+    def end(self, kill_at: float, within_s: float = math.inf) -> bool:
         """End all processes of the command: with SIGTERM now, and with SIGKILL at `kill_at`.
 
-        Return False if some are left: this user may not signal them, or they survive SIGKILL for `patience` seconds.
+        Return False if some are left: this user may not signal them, or they survive SIGKILL for `within_s` seconds.
         """
         self._shared.kill_at = kill_at
         self._reap()
@@ -179,7 +179,7 @@ class ProcessTree:
             _send(left, signal.SIGTERM)
             # A stopped process handles the signal only after it continues.
             _send(left, signal.SIGCONT)
-        limit = max(kill_at, now()) + patience
+        limit = max(kill_at, now()) + within_s
         while self._guard_code is None and not self.is_denied and now() < limit:
             self._wait_for_guard()
         self._is_ended = True

@@ -339,8 +339,8 @@ def wait_for_leader(cluster: Cluster, children: Sequence[Child], reach: Argument
         if view.leader is not None and all(
             s.leader_id == view.leader.node_id for s in statuses if s.node_id in members
         ):
-            for stranger in (s for s in statuses if s.node_id not in members):
-                note(advise(f"{stranger.node_name} runs, but the others refuse it; see what to do", "doctor", *reach))
+            for refused in (s for s in statuses if s.node_id not in members):
+                note(advise(f"{refused.node_name} runs, but the others refuse it; see what to do", "doctor", *reach))
             return report
         if not required and view.voters_up < view.quorum:
             note(f"no leader can be elected: {count_up(view.voters_up)}, {view.quorum} are needed")

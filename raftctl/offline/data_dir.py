@@ -187,7 +187,7 @@ def members_record(configuration: Any) -> dict[str, Any]:
     return {group: [member(node) for node in getattr(configuration, group)] for group in groups}
 
 
-LOOKS: Final = 3
+READ_ATTEMPTS: Final = 3
 """How often to start again if a running node removes a file before it is read."""
 
 T = TypeVar("T")
@@ -218,7 +218,7 @@ def read_again(read: Callable[[], T], holds: Callable[[T], bool] = lambda found:
     This is also done if the result does not satisfy `holds`, because files may have been removed. The last result
     always counts.
     """
-    for _ in range(LOOKS - 1):
+    for _ in range(READ_ATTEMPTS - 1):
         try:
             found = read()
         except (MissingFileError, NotFound):

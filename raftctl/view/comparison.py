@@ -192,11 +192,11 @@ class Comparison:
             found.agreed = agreed.sha256.hex()
             return
         position = first
-        patience = Deadline(self._timeout)
+        wait_limit = Deadline(self._timeout)
         while position <= found.last and self.active:
             pages = self._log_pages(position, found.last)
             if compacted := [name for name, a in pages.items() if isinstance(a, Failed)]:
-                if patience.passed:
+                if wait_limit.passed:
                     for side in (s for s in self.active if s.name in compacted):
                         side.unchecked = f"for {self._timeout:g} s it discarded its log faster than it could be read"
                     continue
@@ -205,7 +205,7 @@ class Comparison:
             lists = {n: a.entries for n, a in pages.items() if isinstance(a, LogResult)}
             if lists:
                 position += self._compare_entries(found, lists)
-                patience = Deadline(self._timeout)
+                wait_limit = Deadline(self._timeout)
                 share = (position - first) / max(1, found.last + 1 - first)
                 self._tick(f"compared the log up to entry {position - 1} of {found.last}", share)
 
@@ -397,7 +397,7 @@ class Comparison:
         """Return a page of each member's own keys, once it has applied `at_least`."""
         request = Read(0, page_query(start), Consistency.LOCAL)
         pages: dict[str, KeyPage] = {}
-        patience = Deadline(self._timeout)
+        wait_limit = Deadline(self._timeout)
         behind = list(sides)
         while behind:
             for name, answer in self._ask(behind, request).items():
@@ -406,7 +406,7 @@ class Comparison:
                 if page is not None and page.applied >= at_least:
                     pages[name] = page
             behind = [s for s in behind if s.name not in pages and not s.unchecked]
-            if behind and not patience.pause():
+            if behind and not wait_limit.pause():
                 for side in behind:
                     side.unchecked = f"it did not apply entry {at_least} within {self._timeout:g} s"
                 break
@@ -426,15 +426,15 @@ class Comparison:
         for side in sides:
             waiting.setdefault(side.address, []).append(side)
         answers: dict[str, T | Failed] = {}
-        patience = Deadline(self._timeout)
+        wait_limit = Deadline(self._timeout)
         while waiting:
-            found = self._cluster.ask(list(waiting), request, patience)
+            found = self._cluster.ask(list(waiting), request, wait_limit)
             if found.not_allowed is not None:
                 raise command_error(failed_error(found.not_allowed))
             lasting = {a: failed for a, failed in found.failed.items() if not failed.code.is_temporary}
             for address, answer in (found.answers | lasting).items():
                 answers |= dict.fromkeys((s.name for s in waiting.pop(address)), answer)
-            if waiting and not patience.pause():
+            if waiting and not wait_limit.pause():
                 for address, silent in waiting.items():
                     failure = found.failures.get(address)
                     for side in silent:

@@ -33,7 +33,7 @@ class NodeReport(NamedTuple):
     """The greatest possible error of `ahead_s`."""
 
 
-PATIENCE_S: Final = 1.0
+CLOCK_PROBE_S: Final = 1.0
 
 HERE: Final = 0
 """No node has this id."""
@@ -42,12 +42,12 @@ HERE: Final = 0
 def clocks_ahead(cluster: Cluster, addresses: Mapping[int, str]) -> dict[int, float]:
     """Return how many seconds each node's clock is ahead, like `ahead_by_id()`. `addresses` are by node id.
 
-    Nodes that do not answer within PATIENCE_S are left out. Half of that is the greatest error. For a recording, this
+    Nodes that do not answer within CLOCK_PROBE_S are left out. The error is at most half of it. For a recording, this
     is not known.
     """
     if cluster.is_recorded:
         return {}
-    found, *_ = ask_details(cluster, addresses.values(), cluster.deadline.capped(PATIENCE_S))
+    found, *_ = ask_details(cluster, addresses.values(), cluster.deadline.capped(CLOCK_PROBE_S))
     return ahead_by_id({node: found[address] for node, address in addresses.items() if address in found})
 
 
@@ -128,9 +128,9 @@ LEADER_S: Final = 5.0
 """How long to wait for a cluster to elect a leader, as in other commands."""
 
 
-def fetch_view(cluster: Cluster, patience: float | None = None, *, at_least: float = 0.0) -> View:
-    """Ask every node and return the cluster's view. Raises Unreachable if none answers in `patience` seconds."""
-    return view_of(*cluster.statuses(patience, at_least=at_least), cluster.now)
+def fetch_view(cluster: Cluster, within_s: float | None = None, *, at_least: float = 0.0) -> View:
+    """Ask every node and return the cluster's view. Raises Unreachable if none answers in `within_s` seconds."""
+    return view_of(*cluster.statuses(within_s, at_least=at_least), cluster.now)
 
 
 def view_when_led(cluster: Cluster) -> View:
@@ -138,10 +138,10 @@ def view_when_led(cluster: Cluster) -> View:
 
     Raises Unreachable if no node answers at the start, or in the end.
     """
-    patience = cluster.deadline.capped(LEADER_S)
+    wait_limit = cluster.deadline.capped(LEADER_S)
     view = fetch_view(cluster, ROUND_S)
     silence: Unreachable | None = None
-    while view.leader is None and patience.pause(POLL_S):
+    while view.leader is None and wait_limit.pause(POLL_S):
         try:
             # The last round gets some time too. Otherwise the nodes would seem silent.
             view, silence = fetch_view(cluster, ROUND_S, at_least=EXPLAIN_S), None

@@ -203,9 +203,9 @@ def _votes_to_take(wanted: Mapping[str, ClusterNode], members: _Members) -> Iter
 
     for member in sorted((m for m in voters.values() if m.name not in stay), key=cost):
         others = (m for m in voters.values() if m.up and not m.leads)
-        heirs = sorted(others, key=lambda m: (m.drained, m.name not in stay))
-        if member.leads and heirs:
-            yield Action.TRANSFER, replace(heirs[0], leads=True)
+        transferees = sorted(others, key=lambda m: (m.drained, m.name not in stay))
+        if member.leads and transferees:
+            yield Action.TRANSFER, replace(transferees[0], leads=True)
         elif _leaves(member, wanted):
             yield Action.REMOVE, member
         else:

@@ -199,16 +199,16 @@ def replaced_data(statuses: Sequence[NodeStatus]) -> tuple[list[str], list[str]]
     old: list[str] = []
     new: dict[str, None] = {}
     for status in with_data.values():
-        strangers = [
+        reformatted = [
             with_data[member.id].node_name
             for member in status.members
             if member.id != status.node_id
             and member.id in with_data
             and member.instance_id not in ("", with_data[member.id].instance_id)
         ]
-        if strangers:
+        if reformatted:
             old.append(status.node_name)
-            new |= dict.fromkeys(strangers)
+            new |= dict.fromkeys(reformatted)
     return old, list(new)
 
 

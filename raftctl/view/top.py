@@ -144,7 +144,7 @@ def _since(before: Durations | None, now: Durations | None) -> Durations | None:
     return Durations(counts, now.sum_us - before.sum_us, now.max_us)
 
 
-MORE_S: Final = 1.0
+FOLLOW_UP_S: Final = 1.0
 """How long nodes may take for more requests after their status, so that a node that stops delays little."""
 
 
@@ -187,7 +187,7 @@ class Sampler:
 
     def limit_more(self) -> None:
         """Give the next requests little time, because the nodes have just answered."""
-        self.cluster.deadline = Deadline(min(self._timeout, MORE_S))
+        self.cluster.deadline = Deadline(min(self._timeout, FOLLOW_UP_S))
 
 
 FIGURES: Final[Mapping[str, Callable[[TopFigures], str | None]]] = {

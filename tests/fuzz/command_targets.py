@@ -26,7 +26,7 @@ from raftctl.commands.kv.txn_words import transaction
 from raftctl.commands.kv.values import take_value
 from raftctl.commands.kv.watch_state import StateFile
 from raftctl.local.cluster_files import load_cluster_file
-from raftctl.local.contexts import endpoint_places
+from raftctl.local.contexts import endpoint_origins
 from raftctl.local.processes import Child, locked_by
 from raftctl.main import dispatch
 from raftctl.output.output import Output
@@ -205,7 +205,7 @@ def _environment(path: Path) -> Callable[[bytes], None]:
         text = os.fsdecode(data.replace(b"\0", b""))
         for name in ("RAFTCTL_ENDPOINTS", "RAFTCTL_CONTEXT"):
             with contextlib.suppress(CommandError):
-                next(endpoint_places((), None, {"RAFTCTL_CONFIG": str(path), name: text})).read()
+                next(endpoint_origins((), None, {"RAFTCTL_CONFIG": str(path), name: text})).read()
 
     return run
 

@@ -18,7 +18,7 @@ def test_a_watch_says_that_its_only_node_is_stale(
     for name in (
         "raftnode.client.watches.lag.LAG_CHECK_S",
         "raftnode.client.watches.lag.LAG_S",
-        "raftctl.commands.reconnect.PAUSE_S",
+        "raftctl.commands.reconnect.RETRY_S",
     ):
         monkeypatch.setattr(name, 0.0)
     full = wire.StatusResult(0, replace(cluster.status(2), storage_state="full"))

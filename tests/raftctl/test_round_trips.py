@@ -35,7 +35,7 @@ def test_a_duration_is_read_back(seconds: float) -> None:
 @example(1234.567)
 def test_a_repeated_command_has_the_same_duration(seconds: float) -> None:
     put = registry.load("kv put")
-    again = CommandContext(put, put.bind({"key": "k", "value": "v"})).again(ttl=seconds)
+    again = CommandContext(put, put.bind({"key": "k", "value": "v"})).command_line(ttl=seconds)
     raw = parse(put, shlex.split(again)[3:])
     assert raw is not None
     assert put.bind(raw)["ttl"] == pytest.approx(seconds, abs=1e-6, rel=0)

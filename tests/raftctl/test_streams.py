@@ -315,7 +315,7 @@ def test_a_stream_outlives_the_clusters_absence(
         return call_any(self, *arguments, **options)
 
     cli("kv put", "a b", "1")
-    monkeypatch.setattr("raftctl.commands.reconnect.PAUSE_S", 0.0)
+    monkeypatch.setattr("raftctl.commands.reconnect.RETRY_S", 0.0)
     monkeypatch.setattr(Dispatcher, "call_any", call)
     got = cli(line)
     assert (got.code, len(got.out.splitlines())) == (6, 1)

@@ -242,7 +242,7 @@ def apply(
 
 def _check(ctx: CommandContext, file: ClusterFile, view: View, steps: Sequence[Step]) -> None:
     """Raise CommandError if this command must not take the first step."""
-    step, again = steps[0], ctx.again()
+    step, again = steps[0], ctx.command_line()
     if step.action is Action.JOIN:
         joins = [s for s in steps if s.action is Action.JOIN and _can_join(view, s)]
         error = UnknownOutcomeError(
@@ -285,7 +285,7 @@ def _take(ctx: CommandContext, cluster: Cluster, file: ClusterFile, view: View, 
             change.is_wanted(removal_question(view, member), yes=yes, dry_run=False)
         if step.action is Action.PROMOTE:
             directory = data_dir_of(file, by_member_name(file.nodes, view)[member.name])
-            change_when_caught_up(change, view, member, ctx.again(), added=False, data_dir=directory)
+            change_when_caught_up(change, view, member, ctx.command_line(), added=False, data_dir=directory)
         else:
             change.make(view)
         change.wait_everywhere()
@@ -307,7 +307,7 @@ def _move(ctx: CommandContext, cluster: Cluster, view: View, member: Member, add
 
 def _not_moved(ctx: CommandContext, member: Member) -> UnknownOutcomeError:
     what, why, *lines, then = listen_lines(member)
-    error = UnknownOutcomeError(what, why, f"{then}, and repeat: " + ctx.again(), code="E_NOT_MOVED")
+    error = UnknownOutcomeError(what, why, f"{then}, and repeat: " + ctx.command_line(), code="E_NOT_MOVED")
     error.details = lines
     return error
 

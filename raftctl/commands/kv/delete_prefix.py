@@ -24,7 +24,9 @@ def delete_prefix(ctx: CommandContext, word: str, *, all_: bool, yes: bool, hex_
             "if you mean every key, add --all",
         )
     prefix = decode_key(word, hex_=hex_) if word else b""
-    require_yes(yes or dry_run, "deleting by prefix needs --yes", "see how many keys: " + ctx.again(dry_run=True))
+    require_yes(
+        yes or dry_run, "deleting by prefix needs --yes", "see how many keys: " + ctx.command_line(dry_run=True)
+    )
     with ctx.cluster() as cluster:
         prefix = resolve_prefix(cluster, prefix, "linearizable", hex_=hex_)
         # Without a question, it is enough to know that there is a key.
@@ -45,7 +47,7 @@ def delete_prefix(ctx: CommandContext, word: str, *, all_: bool, yes: bool, hex_
 
 def _delete(ctx: CommandContext, cluster: Cluster, prefix: bytes) -> tuple[int, int]:
     """Return how many keys were deleted, and the last revision. Raises CommandError."""
-    progress, again = ctx.progress(), "run it again for the rest: " + ctx.again()
+    progress, again = ctx.progress(), "run it again for the rest: " + ctx.command_line()
     count = 0
 
     def done() -> str:

@@ -131,7 +131,7 @@ def _warn_of_expiring(ctx: CommandContext, run: Importer) -> None:
         ctx.note(
             f"warning: the import does not write {counted(keys.count, 'key')} with a time to live in the cluster",
             f"such a key may be a lock; first: '{escape_key(keys.first)}'",
-            "if none of them is a lock, overwrite them: " + ctx.again(overwrite_expiring=True),
+            "if none of them is a lock, overwrite them: " + ctx.command_line(overwrite_expiring=True),
         )
     elif (keys := run.still_expiring).count:
         ctx.note(
@@ -150,11 +150,11 @@ def _name_format(ctx: CommandContext, source: InputFile, given: str) -> Iterator
         found, description = recognize(source) or ("", "")
         if given != "export":
             if found not in ("", given) and (found, given) != ("export", "jsonl"):
-                error.next_step += f"; if it is {description}, run: " + ctx.again(format_=found)
+                error.next_step += f"; if it is {description}, run: " + ctx.command_line(format_=found)
         elif found == "export":
-            error.next_step += "; if you edited it on purpose: " + ctx.again(format_="jsonl")
+            error.next_step += "; if you edited it on purpose: " + ctx.command_line(format_="jsonl")
         elif found:
-            again = "give its --format: " + ctx.again(format_=found)
+            again = "give its --format: " + ctx.command_line(format_=found)
             raise WrongFormat(f"{source.name} is not an export", f"it looks like {description}", again) from error
         else:
             error.next_step = f"for other data, give --format {'|'.join(READERS)}; or " + error.next_step

@@ -79,7 +79,7 @@ class Selection:
             raise UsageError(
                 f"the key '{escape_key(item.key)}' has a lease or is a lock",
                 f"{self.reader.name} does not say when it expires; with --expiring permanent, such keys never do",
-                "leave these keys out: " + ctx.again(expiring="skip"),
+                "leave these keys out: " + ctx.command_line(expiring="skip"),
             )
         if self.shortest is None or item.ttl_ms < self.shortest.ttl_ms:
             self.shortest = kv.PutExpiring(key, b"", item.ttl_ms)

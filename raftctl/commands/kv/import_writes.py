@@ -95,7 +95,7 @@ class Importer:
 
     def write_all(self, chosen: Selection) -> None:
         """Raises CommandError."""
-        progress, again = self._ctx.progress(), "run it again for the rest: " + self._ctx.again()
+        progress, again = self._ctx.progress(), "run it again for the rest: " + self._ctx.command_line()
         self._check_access(chosen)
         # If the level must rise, the first write does that. So a refusal comes before anything is written.
         self._in_transactions = self._has_transactions() or chosen.shortest is not None
@@ -143,7 +143,7 @@ class Importer:
             raise UsageError(
                 "the cluster does not accept the export's times to live",
                 error.what,
-                "leave these keys out: " + self._ctx.again(expiring="skip"),
+                "leave these keys out: " + self._ctx.command_line(expiring="skip"),
                 code=error.code,
             ) from error
 

@@ -86,10 +86,10 @@ def watch(
         after, save = _begin(cluster, wanted, after, state)
         save(after)
         tell_systemd("READY=1", f"STATUS=watches '{escape_key(wanted)[:200]}'")
-        changes, patience = _Changes(ctx, cluster, wanted, latest=latest), Reconnector(ctx, cluster)
+        changes, reconnector = _Changes(ctx, cluster, wanted, latest=latest), Reconnector(ctx, cluster)
         end = changes.newest() if once else math.inf
         while after < end:
-            page = changes.read(after) if once else patience.ask(partial(changes.wait, after), after=after)
+            page = changes.read(after) if once else reconnector.ask(partial(changes.wait, after), after=after)
             if page.lost_before > after:
                 handle(Gap(after, page.lost_before))
                 save(page.lost_before)

@@ -65,34 +65,34 @@ class CommandLock:
                 self.release(self._acquired)
             raise
 
-    def _wait(self, patience: Deadline) -> HeldKey:
+    def _wait(self, wait_limit: Deadline) -> HeldKey:
         """Wait in steps, and report between them what this host waits for."""
         is_first = True
         while True:
             try:
-                self._step(patience, is_first=is_first)
+                self._step(wait_limit, is_first=is_first)
             except CommandError as error:
-                if patience.passed or not self._outlasts(error):
+                if wait_limit.passed or not self._outlasts(error):
                     raise
                 self._obstacles.report(error)
-                self._cluster.pause(min(LOCK_RETRY_S, patience.remaining()))
-                if patience.passed:
+                self._cluster.pause(min(LOCK_RETRY_S, wait_limit.remaining()))
+                if wait_limit.passed:
                     raise
             else:
                 if (held := self._acquired) is not None:
                     self._has_answered = True
                     self._report(f"has {escape_key(held.key)}, with token {held.token}")
                     return held
-                if patience.passed:
+                if wait_limit.passed:
                     self._give_up()
                 if is_first and sys.stderr.isatty():
                     self._ctx.note(f"waiting for {self._key}, held by {self._holders()}")
             is_first = False
             self._signals.check()
 
-    def _step(self, patience: Deadline, *, is_first: bool) -> None:
+    def _step(self, wait_limit: Deadline, *, is_first: bool) -> None:
         """Wait for the lock for CHECK_S at most. Raises CommandError if the cluster fails or refuses."""
-        left, timeout = patience.remaining(), self._ctx.timeout
+        left, timeout = wait_limit.remaining(), self._ctx.timeout
         if not is_first:
             timeout = min(timeout, max(left, LAST_TRY_S))
         if self._terms.is_election and left > CHECK_S:
@@ -100,7 +100,7 @@ class CommandLock:
         if self._unreleased is not None:
             self._write(self._unreleased, kv.Delete(self._unreleased.key), Deadline(timeout))
             self._unreleased = None
-        left, step = patience.remaining(), NOTE_S if is_first else CHECK_S
+        left, step = wait_limit.remaining(), NOTE_S if is_first else CHECK_S
         self._contender.further_wait = max(left - step, 0.0)
         try:
             self._cluster.run(self._contend(min(left, step), timeout))
@@ -108,7 +108,7 @@ class CommandLock:
             if isinstance(error.__cause__, Refused) and self._terms.key and self._terms.ttl < TTL_S_MIN:
                 error.next_step = "give a longer --ttl"
             raise
-        if self._acquired is None and not patience.passed:
+        if self._acquired is None and not wait_limit.passed:
             if (cause := self._failure() or self._outage()) is not None:
                 self._obstacles.report(cause)
             else:

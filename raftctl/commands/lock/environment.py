@@ -33,7 +33,7 @@ def environment_for(ctx: CommandContext, key: bytes, token: int) -> dict[str, st
     elif ctx.common["context"]:
         found.pop("RAFTCTL_ENDPOINTS", None)
         found["RAFTCTL_CONTEXT"] = ctx.common["context"]
-    elif current := ctx.place.context:
+    elif current := ctx.endpoint_origin.context:
         # Somebody may run `context use` while the program runs.
         found["RAFTCTL_CONTEXT"] = current
     if ctx.common["endpoint"] or ctx.common["context"] or ctx.common["credentials"]:

@@ -32,7 +32,7 @@ from raftnode.client.dispatch.blocking import run
 from raftnode.client.locks.lease import now
 from raftnode.client.locks.renewer import HeldKey, LeaseRenewer
 
-REST_S: Final = 1.0
+YIELD_S: Final = 1.0
 """How long an election leaves the lock to the other candidates after the program has ended."""
 
 KILL_S: Final = 2.0
@@ -81,7 +81,7 @@ class Runner:
                     raise
                 self._start_failures.report(error)
             with self._signals.interruptible():
-                self._cluster.pause(REST_S)
+                self._cluster.pause(YIELD_S)
 
     def _is_ending(self) -> bool:
         return not ENDING.isdisjoint([*self._passed_on, *self._signals.pending])

@@ -37,11 +37,11 @@ from raftnode.wire.counted import counted
 if TYPE_CHECKING:
     from raftnode.client.connections.tls import TlsConfig
 
-STRANGER_S: Final = 1.0
+ADDRESS_PROBE_S: Final = 1.0
 """How long to wait for an answer from a new member's address, where usually nothing listens yet."""
 SLICE_S: Final = 1.0
 """How long the leader waits per request, so that progress can be shown in between."""
-ANSWER_S: Final = 0.2
+ANSWER_MARGIN_S: Final = 0.2
 """The time reserved before the deadline for the leader's answer after such a wait."""
 
 
@@ -93,15 +93,15 @@ def check_newcomer(view: View, name: str, address: str, trust: "TlsConfig | None
         parse_node_name(name)
     except ValueError as error:
         raise UsageError(f"{name!r} cannot be a member's name", f"it {error}", "choose another one") from error
-    check_stranger(view, address, trust)
+    check_foreign_node(view, address, trust)
 
 
-def check_stranger(view: View, address: str, trust: "TlsConfig | None", member: int = 0) -> None:
+def check_foreign_node(view: View, address: str, trust: "TlsConfig | None", member: int = 0) -> None:
     """Raise RefusedError if a node answers at `address` that is not the member with the id `member`.
 
     It may be a node of another cluster, a removed node, or another member. `trust` is used to connect to it.
     """
-    asked = ask_all([address], GetStatus(0), Deadline(STRANGER_S), trust=trust)
+    asked = ask_all([address], GetStatus(0), Deadline(ADDRESS_PROBE_S), trust=trust)
     next_step = "give the address at which the node will listen"
     if asked.denial is not None:
         raise RefusedError(f"another node answers at {address}", asked.denial.reason, next_step)
@@ -153,7 +153,7 @@ def change_when_caught_up(
             if member.snapshot_bytes:
                 done, of = member.snapshot_sent, member.snapshot_bytes
             report(f"catching up: {known}", done / max(1, of))
-            slice_ = Deadline(max(0.0, min(SLICE_S, cluster.deadline.remaining() - ANSWER_S)))
+            slice_ = Deadline(max(0.0, min(SLICE_S, cluster.deadline.remaining() - ANSWER_MARGIN_S)))
             try:
                 if member.promotable or slice_.seconds:
                     return change.propose(slice_.seconds).changed or lost is not None
@@ -188,12 +188,12 @@ def change_when_caught_up(
 
 
 def _find_obstacle(ctx: CommandContext, cluster: Cluster, member: Member) -> CommandError | None:
-    """Repeat the checks of the start after the timeout: the cluster has a leader, and no stranger has the address."""
+    """Repeat the checks of the start after the timeout: the cluster has a leader, and no other node has the address."""
     cluster.deadline = Deadline(EXPLAIN_S)
     try:
         view = as_leader_sees(cluster)
         if not member.up:
-            check_stranger(view, member.address, ctx.trust, member.id)
+            check_foreign_node(view, member.address, ctx.trust, member.id)
     except (NoLeaderError, Unreachable, RefusedError) as error:
         return error
     return None

@@ -7,7 +7,7 @@ from raftctl.cli.command import Arg
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
 from raftctl.commands.member.apply import ALL_CHECKS, Checks, MemberChange, wait_everywhere
-from raftctl.commands.member.catch_up import check_stranger
+from raftctl.commands.member.catch_up import check_foreign_node
 from raftctl.output.text import with_article
 from raftctl.view.cluster_view import DOWN, Member, View, build_view
 from raftctl.view.fetch import LEADER_S, POLL_S, as_leader_sees
@@ -100,9 +100,9 @@ def _successor(cluster: Cluster, before: NodeStatus, lost: UnknownOutcomeError) 
 
     Raises UnknownOutcomeError if none is elected within LEADER_S or by the deadline.
     """
-    patience = cluster.deadline.capped(LEADER_S)
+    wait_limit = cluster.deadline.capped(LEADER_S)
     known = f"{before.node_name} led in term {before.term}"
-    while patience.pause(POLL_S):
+    while wait_limit.pause(POLL_S):
         try:
             leader = as_leader_sees(cluster).leader
         except NoLeaderError:
@@ -137,7 +137,7 @@ def moving(
                 f"give another one; or move {other.name} first",
             )
     if check and member.address != address:
-        check_stranger(view, address, ctx.trust, member.id)
+        check_foreign_node(view, address, ctx.trust, member.id)
     return change_of(ctx, cluster, member, MemberAction.UPDATE, address=address)
 
 
@@ -167,9 +167,9 @@ def wait_for_move(change: MemberChange, member: Member, address: str) -> bool:
 
 def answers_at(cluster: Cluster, member: Member, address: str) -> bool:
     """Return whether a member answers at its new address. Wait up to ANSWER_S: it may not listen there yet."""
-    patience = cluster.deadline.capped(ANSWER_S)
+    wait_limit = cluster.deadline.capped(ANSWER_S)
     while silent_members(cluster, [member._replace(address=address)]):
-        if not patience.pause(POLL_S):
+        if not wait_limit.pause(POLL_S):
             return False
     return True
 

@@ -139,7 +139,7 @@ def update(
         if not answers:
             ctx.note(*listen_lines(moved))
             if changed:
-                back = ctx.again(address=found.address)
+                back = ctx.command_line(address=found.address)
                 ctx.note("but first check the address; if it is mistyped, give the right one, or go back: " + back)
     change.emit(
         changed,

@@ -101,7 +101,7 @@ def _await_applied(cluster: Cluster, member: Member, index: int) -> bool:
 
     Raises CannotGive at the deadline, or earlier if the member stays cut off from the leader.
     """
-    patience = cluster.deadline.for_one_try(LEADER_S)
+    wait_limit = cluster.deadline.for_one_try(LEADER_S)
     now: Member | None = member
     while cluster.deadline.pause():
         view = fetch_view(cluster, ROUND_S, at_least=ROUND_S)
@@ -111,8 +111,8 @@ def _await_applied(cluster: Cluster, member: Member, index: int) -> bool:
             return True
         is_led = barrier_of(view) is not None
         if is_led and now is not None and now.up:
-            patience = cluster.deadline.for_one_try(LEADER_S)
-        elif patience.passed:
+            wait_limit = cluster.deadline.for_one_try(LEADER_S)
+        elif wait_limit.passed:
             if not is_led:
                 return False
             break

@@ -84,7 +84,7 @@ def snapshot_record(node: str, snapshot: SnapshotInfo) -> dict[str, Any]:
     }
 
 
-LOOKS: Final = 8
+PROBES_PER_TIMEOUT: Final = 8
 """How often a member is asked for its status within the time after which it counts as silent."""
 
 
@@ -131,7 +131,7 @@ def _watch(cluster: Cluster, addresses: Sequence[str], silent_s: float) -> Itera
     over = threading.Event()
 
     def watch() -> None:
-        while not over.wait(silent_s / LOOKS):
+        while not over.wait(silent_s / PROBES_PER_TIMEOUT):
             found = cluster.ask(addresses, GetStatus(0), Deadline(silent_s), enough=lambda _: over.is_set())
             if not over.is_set():
                 silent.update(found.failures)
@@ -150,7 +150,7 @@ def ask_member(cluster: Cluster, member: Member, request: Request[T], resume_s: 
 
     `resume_s` is how long a lost member may take to come back. Raises MemberLost, CannotGive, CommandError.
     """
-    patience: Deadline | None = None
+    wait_limit: Deadline | None = None
     while True:
         found, silent = ask_watched(cluster, [member.address], request)
         if member.address in found.answers:
@@ -161,7 +161,7 @@ def ask_member(cluster: Cluster, member: Member, request: Request[T], resume_s: 
             if isinstance(failure, ConnectionDenied):
                 # The copies of access.toml may differ.
                 raise CannotGive(f"{member.name} does not admit this client", command_error(denied_error(failure)))
-            if cluster.deadline.passed and not silent and patience is None:
+            if cluster.deadline.passed and not silent and wait_limit is None:
                 late = f"{member.name} has not finished within {cluster.deadline.seconds:.3g} s"
                 advice = "give it more time, such as --timeout 10m; repeating the command is safe"
                 raise CannotGive(late, Unreachable(late, "it is up, and may still be working", advice))
@@ -175,9 +175,9 @@ def ask_member(cluster: Cluster, member: Member, request: Request[T], resume_s: 
             is_denied = failed.code is ErrorCode.DENIED
             what = f"{member.name} does not allow this" if is_denied else f"{failed.message} on {member.name}"
             raise CannotGive(what, command_error(failed_error(failed)))
-        if patience is None:
-            patience = cluster.deadline.capped(max(resume_s - (SILENT_S if silent else 0.0), 0.0))
-        if not patience.pause():
+        if wait_limit is None:
+            wait_limit = cluster.deadline.capped(max(resume_s - (SILENT_S if silent else 0.0), 0.0))
+        if not wait_limit.pause():
             raise MemberLost(
                 f"{member.name} does not answer",
                 why,

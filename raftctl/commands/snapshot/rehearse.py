@@ -289,7 +289,7 @@ def _live_cluster(
             # Check this before the restore, because a client that may copy snapshots may lack the right to read keys.
             read_keys(cluster, b"", ctx.timeout)
         except CommandError as error:
-            alone = ctx.again(compare=False)
+            alone = ctx.command_line(compare=False)
             if isinstance(error, NotAllowedError):
                 # The role backup is meant to read no keys, so more rights are the second choice.
                 right = "comparing needs the right to read keys; " + error.next_step
@@ -301,7 +301,7 @@ def _live_cluster(
             raise ConflictError(
                 f"the backup is of another cluster than the {view.name} that runs now",
                 f"it is of cluster {cluster_id}, and {view.cluster_id} answers; a restore or a recovery changes the id",
-                "name the right cluster, or rehearse without it: " + ctx.again(compare=False),
+                "name the right cluster, or rehearse without it: " + ctx.command_line(compare=False),
             )
         yield cluster, view
 

@@ -205,7 +205,9 @@ def save(
 def _check_file(ctx: CommandContext, file: str, *, is_offline: bool, force: bool, dry_run: bool) -> None:
     """Raise CommandError if FILE cannot be written. Call it before a snapshot is taken."""
     if file != STANDARD_OUTPUT and not is_offline and os.path.isdir(file):
-        advice = "give the name of a file, or let the command name it: " + ctx.again(file=None, to=file, force=False)
+        advice = "give the name of a file, or let the command name it: " + ctx.command_line(
+            file=None, to=file, force=False
+        )
         raise UsageError(f"cannot write {file}", "this is a directory's name", advice, code="E_FILE")
     check_target(file, replace=force)
     if not dry_run:
@@ -315,7 +317,7 @@ def _given(
     """Return the result of `give` for this member, or for another one if it cannot. `only`: the user named it."""
     if not only:
         return given_by_any(ctx, cluster, member, give, each_s=ctx.timeout, existing=existing)
-    other = "take it from another member: " + ctx.again(from_=None)
+    other = "take it from another member: " + ctx.command_line(from_=None)
     try:
         return member, give(member)
     except MemberLost as error:

@@ -310,7 +310,7 @@ def revoke(
     pending = None
     if places is not None:
         # Repeating the command with the node's name would also revoke a newer certificate.
-        check = ctx.again() if node is None else ctx.again(which=node.serial)
+        check = ctx.command_line() if node is None else ctx.command_line(which=node.serial)
         pending = _say_where_it_holds(ctx, authority, places, digest, which, check, is_repeated=not entries)
     is_node = any(c.identity.name == which and c.identity.kind == NODE for c in authority.issued)
     if is_node and (damage := authority.damage()):

@@ -129,9 +129,9 @@ def _say_what_to_copy(ctx: CommandContext, pki: "Pki", found: Sequence[Identity]
     nodes = {node.name: pki.directory / node.name for node in found if node.kind == NODE}
     if nodes:
         places = find_places(ctx, pki, own_cluster_file(ctx, pki, cluster_file))
-        if not places.silent and (strangers := [name for name in nodes if name not in places.found]):
+        if not places.silent and (non_members := [name for name in nodes if name not in places.found]):
             ctx.note(
-                f"warning: not a member: {', '.join(strangers)}; a node's certificate gives full access, so copy it "
+                f"warning: not a member: {', '.join(non_members)}; a node's certificate gives full access, so copy it "
                 "only to a machine that will join"
             )
         ctx.note(

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
-from raftctl.local.cluster_files import NOBODY, holder_of, is_of_this_machine, is_surely_here, load_cluster_file
+from raftctl.local.cluster_files import NO_HOLDER, holder_of, is_of_this_machine, is_surely_here, load_cluster_file
 from raftctl.recovery.rescue import HOST
 from raftctl.view.fetch import (
     ROUND_S,
@@ -326,7 +326,7 @@ def _place_in_file(file: ClusterFile | None, name: str) -> NodeMachine:
         return NodeMachine(name, host)
     holder = holder_of(node.data_path)
     is_local = is_loopback(parse_address(node.address)[0])
-    if (holder == (file.name, name) and is_surely_here(node.address)) or (is_local and holder in (None, NOBODY)):
+    if (holder == (file.name, name) and is_surely_here(node.address)) or (is_local and holder in (None, NO_HOLDER)):
         tls_dir = str(recorded_tls_dir(node.data_path) or "")
         return NodeMachine(
             name, host, node.data_path, is_here=True, tls_dir=tls_dir, is_embedded=_is_embedded(node.data_path)
