@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import Final
 
+from raftctl.view.cluster_view import view_of
 from raftnode import __version__
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.denials import connection_denied
@@ -106,8 +107,6 @@ def explain(error: client.ClientError, address: str = "") -> CommandError:
 
 def _no_leader(error: client.NoLeader) -> NoLeaderError:
     """Return the error that says why no leader took a request: the reason that a node gave, and who is not up."""
-    from raftctl.view.cluster_view import view_of
-
     view = view_of(error.statuses, Answers(error.failures.values()))
     # The answer may be as old as the request.
     said = [f"the last answer was: {error.said}"] if error.said else []

@@ -9,6 +9,7 @@ from functools import cached_property, partial
 from itertools import takewhile
 from typing import TYPE_CHECKING, Any, Final
 
+from raftctl.cli import registry
 from raftctl.cli.command import BUNDLE_PARAM, CONNECT_PARAMS, Arg, Command, check_bundle_option
 from raftctl.local.contexts import (
     DEFAULT_ENDPOINT,
@@ -324,8 +325,6 @@ class CommandContext:
 
     def _complete(self, arguments: Arguments) -> Arguments:
         """Return the arguments of an advised command with the options that it needs here."""
-        from raftctl.cli import registry
-
         found = registry.find(arguments)
         assert found is not None, "advice names a command"
         path, given = found[0], set(takewhile(lambda word: word != "--", arguments))

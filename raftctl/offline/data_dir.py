@@ -195,16 +195,15 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class Rebuilt:
-    """The state after entry `index`. The attributes that are `Any` have types of raftnode, which is loaded late."""
+    """The state after entry `index`."""
 
     node: str
     cluster_id: str
     index: int
     term: int
     members: Any
-    """A Configuration."""
-    machine: Any
-    """A SessionMachine."""
+    """A Configuration of the core, which raftctl does not import."""
+    machine: SessionMachine
     committed_index: int
     """The last entry that the directory proves to be committed."""
     last_index: int
