@@ -11,7 +11,7 @@ from raftnode.cli_common.errors import CommandError
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.blocking import BlockingNetwork, pause, run
-from raftnode.client.dispatch.dispatcher import Applied, Dispatcher
+from raftnode.client.dispatch.dispatcher import Dispatcher, WriteOutcome
 from raftnode.client.dispatch.fanout import Answers, Round
 from raftnode.client.errors import ClientError, NoNodeAnswers
 from raftnode.wire.client import GetStatus, NodeStatus, Request, StatusResult
@@ -183,7 +183,7 @@ class Cluster:
         """Return the result of a call of the client library that uses `dispatcher()`. Raises CommandError."""
         return _run(call)
 
-    def write(self, command: bytes) -> Applied:
+    def write(self, command: bytes) -> WriteOutcome:
         """Have the state machine apply `command` exactly once."""
         return _run(self._dispatcher.write(command, self.deadline))
 

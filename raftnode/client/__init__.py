@@ -24,7 +24,7 @@ A call goes down this list, and so do the imports. Begin with client.py.
     dispatch/       finds the leader, and retries requests
     connections/    connections to single nodes, the connection pool, and the failure detector
 
-All of them use these modules:
+The layers share these modules:
 
     errors.py       what can go wrong, grouped by what the caller can do next
     arguments.py    checks the callers' arguments

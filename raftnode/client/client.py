@@ -1,5 +1,8 @@
 """The blocking client.
 
+It shares its operations with `AsyncClient`, so they are coroutines. Here they never suspend: the network blocks, and
+`run()` drives them without an event loop.
+
 This module loads everything that a call needs. If the first call did so, a process that is forked while another thread
 loads a module would wait for that module forever.
 """
@@ -28,8 +31,7 @@ from raftnode.client.watches.factory import WatchFactory
 from raftnode.client.watches.iterators import Listing, Watcher
 from raftnode.client.watches.mirror import Mirror
 from raftnode.wire.client import Request
-from raftnode.wire.kv import Change, KeyValue, Transacted
-from raftnode.wire.kv import PutResult as Written
+from raftnode.wire.kv import Change, KeyValue, PutResult, Transacted
 
 T = TypeVar("T")
 
@@ -114,7 +116,7 @@ class Client:
         ttl: Duration | None = None,
         locked: HeldLock | None = None,
         timeout: Duration | None = None,
-    ) -> Written:
+    ) -> PutResult:
         """Set a key to a value.
 
         With `expected_revision`, only if the key is at that revision (0: it does not exist). Raises Conflict.

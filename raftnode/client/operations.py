@@ -25,8 +25,7 @@ from raftnode.client.locks.lock import HeldLock
 from raftnode.client.store import Store
 from raftnode.wire import kv
 from raftnode.wire.client import GetTtl, MemberStatus, NodeStatus, Request
-from raftnode.wire.kv import KeyValue, Transacted
-from raftnode.wire.kv import PutResult as Written
+from raftnode.wire.kv import KeyValue, PutResult, Transacted
 
 # Named here, because a method is called `list`.
 Members = list[MemberStatus]
@@ -54,7 +53,7 @@ class Operations:
         ttl: Duration | None = None,
         locked: HeldLock | None = None,
         timeout: Duration | None = None,
-    ) -> Written:
+    ) -> PutResult:
         """Set a key to a value.
 
         With `expected_revision`, only if the key is at that revision (0: it does not exist). Raises Conflict.
@@ -68,8 +67,8 @@ class Operations:
         if ttl is not None:
             command = kv.PutExpiring(name, content, as_ttl_ms(ttl), expected_revision)
         if locked is None:
-            return await self._store.write(command, Written, timeout)
-        return await self._write_locked(command, Written, locked, timeout)
+            return await self._store.write(command, PutResult, timeout)
+        return await self._write_locked(command, PutResult, locked, timeout)
 
     async def _write_locked(self, change: KeyWrite, expected: type[T], locked: HeldLock, timeout: Duration | None) -> T:
         """Change one key only while the lock is held. Raises LockLost, Conflict."""
@@ -187,7 +186,7 @@ class Operations:
         if locked is not None:
             return (await self._transact_locked(as_transaction(command), locked, self._store.deadline(timeout))).held
         try:
-            await self._store.write(command, Written, timeout)
+            await self._store.write(command, PutResult, timeout)
         except Conflict:
             return False
         return True

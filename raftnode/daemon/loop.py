@@ -2,8 +2,9 @@
 
     data_received -> receive_peer / receive_client  (queues)
     one turn()    -> handles, writes and answers everything that arrived
-    flush()       -> one write for each connection that has output: before the turn's fsync, and after the turn
+    flush()       -> one write for each client that has answers; messages to peers are sent at once
 
+A turn is one iteration of the Ready loop, as in etcd's raft.
 One port serves peers and clients. Each node dials every other member and sends its requests there. On connections that
 it accepted, it sends only answers, and heartbeats that overtake data on a slow link. If the replica raises an
 exception, its disk has failed or it has found a bug: the daemon logs one line and stops, without sending anything more.

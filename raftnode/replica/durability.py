@@ -7,6 +7,8 @@ does not wait.
 
     stage -> send AppendEntries -> write and fsync -> send votes and acknowledgements -> apply and answer
 
+If the committed entries are on its disk already, a leader applies and answers them before the fsync of later ones.
+
 What could lose an acknowledged write, and what prevents it:
 
 - A follower acknowledges an entry and loses power. Responses wait until after the fsync, and `is_durable()` checks each

@@ -79,7 +79,7 @@ QUICK_REDIRECTS: Final = 2
 T = TypeVar("T")
 
 
-class Applied(msgspec.Struct, frozen=True, gc=False):
+class WriteOutcome(msgspec.Struct, frozen=True, gc=False):
     """The outcome of `Dispatcher.write`: the command's log index, and the state machine's result."""
 
     index: int
@@ -160,7 +160,7 @@ class Dispatcher:
 
         Each retry after a try that may have had an effect takes a delay from `backoff`.
 
-        Raises NoNodeAnswers, NoLeader, OutcomeUnknown, Refused, WrongCluster.
+        Raises NoNodeAnswers, NoLeader, OutcomeUnknown, Refused, WrongCluster, SessionLost, ClientClosed.
         """
         backoff = backoff or Backoff()
         is_repeatable, is_write = request.is_repeatable(), isinstance(request, Write)
@@ -469,7 +469,7 @@ class Dispatcher:
 
     async def write(
         self, command: bytes, deadline: Deadline, *, if_interrupted: Callable[[bytes], None] | None = None
-    ) -> Applied:
+    ) -> WriteOutcome:
         """Apply `command` to the state machine exactly once. Raises as `call_leader` does.
 
         If a cancellation or a signal handler's exception interrupts the write, it may still be applied. To undo it, a
@@ -481,7 +481,7 @@ class Dispatcher:
         except SessionLost:
             # Every try of this write was answered with a refusal, so it may be sent again in a new session.
             written = await self._write_once(command, deadline, backoff, if_interrupted)
-        return Applied(written.index, written.result, backoff.retries > 0)
+        return WriteOutcome(written.index, written.result, backoff.retries > 0)
 
     async def _write_once(
         self, command: bytes, deadline: Deadline, backoff: Backoff, if_interrupted: Callable[[bytes], None] | None

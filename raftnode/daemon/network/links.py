@@ -1,7 +1,7 @@
 """The connections that a node keeps to its peers, redialed with exponential backoff.
 
 The delay doubles after each failure, up to RECONNECT_MAX. It has jitter, so that nodes do not redial in step. A peer
-that connects to this node is alive, so `redial_now()` skips the delay.
+that connects to this node is alive, so `redial_now()` skips the delay. A node that was removed waits longer.
 """
 
 import asyncio

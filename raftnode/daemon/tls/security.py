@@ -1,6 +1,6 @@
 """Identifies the other side of a connection, and decides whether this node admits it.
 
-It has the contents of the node's TLS files, but never reads them itself: see `tls_watch`.
+It gets the contents of the node's TLS files: `files.py` reads them, and `watch.py` reloads them.
 """
 
 import math

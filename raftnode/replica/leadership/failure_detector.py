@@ -6,7 +6,8 @@ round of messages for the probe, and counts only the answers to that round:
     probe = detector.ask()                    a round begins in this turn
     detector.member_health(probe, awaited)    None: some `awaited` members may still answer
 
-Membership changes, their evaluation, transfers of leadership and the status all use this one judgment.
+Membership changes, their evaluation, requested leadership transfers and the status use this judgment. Automatic
+transfers use `recent_health()`, which sends no probe.
 """
 
 import math
@@ -160,7 +161,7 @@ class FailureDetector(Component):
 
     @property
     def refuses_writes(self) -> bool:
-        """Whether this node takes no writes, because a write found its disk full. Until then, others' disks may do."""
+        """Whether this node takes no writes, because a write to its log failed on a full disk."""
         return self._durability.full
 
     def storing(self, member_health: HealthByMember) -> dict[NodeId, bool]:
@@ -248,12 +249,12 @@ class FailureDetector(Component):
         A voter without this entry cannot acknowledge a new entry in time.
         """
         now, at_election = self._clock(), self._node.term_start_index - 1
-        if self._paused_seconds(now):
+        if self._was_paused(now):
             return at_election
         known = (end for at, end in self._ends if at <= now - self._settings.election_timeout_max)
         return max(known, default=at_election)
 
-    def _paused_seconds(self, now: float) -> bool:
+    def _was_paused(self, now: float) -> bool:
         """Return whether this process did not run, so that it does not yet know what the members did."""
         return now - self._measured_at > 2 * self._watch_interval
 
@@ -327,7 +328,7 @@ class FailureDetector(Component):
     def _measure(self, status: RaftStatus, answering: Set[NodeId], now: float) -> None:
         """Note which members have more of the log, or of a snapshot, than at the last check."""
         before, self._advances = self._advances, {}
-        if self._paused_seconds(now):
+        if self._was_paused(now):
             before = {}
             self._ends.clear()
         self._measured_at = now

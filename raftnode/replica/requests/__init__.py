@@ -1,11 +1,13 @@
 """Answers the requests of clients. Begin with router.py, then writes.py and reads.py.
 
 writes.py        proposals, and their flow control with inflight.py
+retries.py       the retry of a write that is not yet committed
 reads.py         linearizable reads with the read index
 polls.py         watches and other long polls
 lock_queues.py   the waiters of locks
 expiry.py        keys with a TTL, by the time of cluster_clock.py
 members.py       membership changes; leadership.py has leadership transfer
+statuses.py      the node's status; digests.py and snapshots.py serve the operator's other requests
 pending.py       the base class of requests that wait; queued.py has those that cannot begin yet
 replies.py       sends the answers
 """

@@ -217,7 +217,7 @@ class Router(Component):
                 self._dispatch(queued.client, queued.request, queued.since)
 
     def _dispatch_in_time(self, inbox: list[tuple[Hashable, AnyRequest]]) -> None:
-        """Handle requests and remove them from `inbox`, as long as the slice lasts."""
+        """Handle requests and remove them from `inbox`, until the time budget of this turn is used up."""
         now, caller_of, allows = self._clock(), self._caller, self._access.allows
         write, read = self.writes.write, self.reads.add
         leads = self._node.role is NodeRole.LEADER and not self._closed
