@@ -192,8 +192,9 @@ class Step(NamedTuple):
 
 def start_node(data_dir: str, *, is_embedded: bool) -> str:
     """Return the command that starts the daemon on a data directory, or the instruction for an embedded node."""
-    path = quote_path(data_dir)
-    return f"run the program that embeds the node, on {path}" if is_embedded else f"raftnode run --data-dir {path}"
+    if is_embedded:
+        return f"run the program that embeds the node, on {quote_path(data_dir)}"
+    return f"raftnode run --data-dir {quote_path(data_dir)}"
 
 
 def start_step(data_dir: str, on: str = "", *, is_embedded: bool) -> Step:

@@ -25,11 +25,11 @@ async def turn_twice() -> None:
 
 
 async def guard_two_late_locks() -> None:
-    keeper = AsyncRenewer(Mock())
+    renewer = AsyncRenewer(Mock())
     stops = [asyncio.Event(), asyncio.Event()]
     for stop in stops:
-        held = Mock(time=Mock(stop_at=now() - 1, is_deleted=False))
-        keeper.guard(held, stop.set)
+        held = Mock(lease=Mock(stop_at=now() - 1, is_deleted=False))
+        renewer.guard(held, stop.set)
     await until(lambda: all(stop.is_set() for stop in stops))
 
 
