@@ -6,6 +6,7 @@ the mistake (typer_app.py).
 
 import os
 from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
 from raftctl.cli.command import COMMON_PARAMS, Arg, Command, Opt, Param, RawValue
 from raftctl.output.output import note
@@ -13,29 +14,20 @@ from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.text import quote
 
 
-class Words:
+class Words(NamedTuple):
     """The words of a command line, sorted."""
 
-    def __init__(
-        self,
-        raw: dict[str, RawValue],
-        positional: list[str],
-        unfinished: Param | None = None,
-        options_end: bool = False,
-        is_clear: bool = True,
-        replaced: Sequence[str] = (),
-    ) -> None:
-        self.raw = raw
-        """The options' values, by parameter name."""
-        self.positional = positional
-        self.unfinished = unfinished
-        """The option at the end whose value is missing."""
-        self.options_end = options_end
-        """Whether there is a `--`."""
-        self.is_clear = is_clear
-        """Whether all options are known, and have valid values."""
-        self.replaced = replaced
-        """Options that take one value and were given several, each with a value that is ignored."""
+    raw: dict[str, RawValue]
+    """The options' values, by parameter name."""
+    positional: list[str]
+    unfinished: Param | None = None
+    """The option at the end whose value is missing."""
+    options_end: bool = False
+    """Whether there is a `--`."""
+    is_clear: bool = True
+    """Whether all options are known, and have valid values."""
+    replaced: Sequence[str] = ()
+    """Options that take one value and were given several, each with a value that is ignored."""
 
 
 def parse(command: Command, arguments: Sequence[str]) -> dict[str, RawValue] | None:

@@ -47,37 +47,26 @@ class EndpointSource(NamedTuple):
 _NO_CONTEXT: Final = ("", EndpointSource(()))
 
 
-class Proof:
+class Proof(NamedTuple):
     """The credentials of a command, and the places that name them; "" for none."""
 
-    def __init__(
-        self,
-        credentials: str = "",
-        credentials_place: str = "",
-        token_file: str = "",
-        token_place: str = "",
-        cluster_id: str = "",
-    ) -> None:
-        self.credentials = credentials
-        self.credentials_place = credentials_place
-        self.token_file = token_file
-        self.token_place = token_place
-        self.cluster_id = cluster_id
-        """If they come from a context that does not name the endpoints: the only cluster that may get them."""
+    credentials: str = ""
+    credentials_place: str = ""
+    token_file: str = ""
+    token_place: str = ""
+    cluster_id: str = ""
+    """If they come from a context that does not name the endpoints: the only cluster that may get them."""
 
 
-class EndpointOrigin:
+class EndpointOrigin(NamedTuple):
     """A place that can name endpoints. `read` returns them, or raises CommandError if the place is broken."""
 
-    def __init__(
-        self, name: str, read: Callable[[], EndpointSource], implicit: bool = False, context: str = ""
-    ) -> None:
-        self.name = name
-        self.read = read
-        self.implicit = implicit
-        """Whether it is a default: the current context or the built-in endpoint."""
-        self.context = context
-        """The name of the saved context; "" for other places."""
+    name: str
+    read: Callable[[], EndpointSource]
+    implicit: bool = False
+    """Whether it is a default: the current context or the built-in endpoint."""
+    context: str = ""
+    """The name of the saved context; "" for other places."""
 
 
 class Contexts:
