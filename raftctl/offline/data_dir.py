@@ -17,10 +17,11 @@ from raftnode.cli_common.errors import CommandError, ConditionFalse, NotFound, R
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.provisioning.ownership import denials_explained
+from raftnode.storage.data_dir import NodeIdentity
 from raftnode.storage.filesystem import MissingFileError, NoSpaceError, RealFilesystem
 from raftnode.storage.inspect import DataDirError, DataDirReader, SnapshotDamaged, StorageError, WalDamaged
 from raftnode.storage.replay import find_extent, replay
-from raftnode.storage.snapshot_file import read_chunks
+from raftnode.storage.snapshot_file import StoredSnapshot, read_chunks
 from raftnode.wire.calls import describe_call, read_call
 from raftnode.wire.client import LogEntryView
 from raftnode.wire.describe import describe_entries
@@ -108,7 +109,7 @@ def open_log(data_dir: str) -> Iterator[OfflineLog]:
             )
 
 
-def _committed_to(look: Any) -> int:
+def _committed_to(look: DataDirReader) -> int:
     """Return the last entry in the log that is known to be committed.
 
     A snapshot proves this only for a log that has the snapshot's last entry. If a node ended right after it received a
@@ -118,8 +119,8 @@ def _committed_to(look: Any) -> int:
     for snapshot in look.snapshots:
         at_snapshot = look.entries(snapshot.index, snapshot.index)
         if snapshot.index > wal.commit_index and any(entry.term == snapshot.term for entry in at_snapshot):
-            return int(snapshot.index)
-    return int(min(wal.commit_index, wal.last_index))
+            return snapshot.index
+    return min(wal.commit_index, wal.last_index)
 
 
 @contextmanager
@@ -147,8 +148,8 @@ def storage_errors() -> Iterator[None]:
             ) from error
 
 
-def chunks_of(stored: Any) -> Iterator[bytes]:
-    """Give the checked chunks of a StoredSnapshot. Raises StorageError."""
+def chunks_of(stored: StoredSnapshot) -> Iterator[bytes]:
+    """Give the checked chunks of a snapshot. Raises StorageError."""
     return read_chunks(stored, RealFilesystem())
 
 
@@ -291,7 +292,7 @@ def _rebuild(data_dir: str, uncommitted: bool, damaged: bool, progress: Callable
         )
 
 
-def _check_has_keys(reader: Any, identity: Any, base: Any, to: int) -> None:
+def _check_has_keys(reader: DataDirReader, identity: NodeIdentity | None, base: StoredSnapshot | None, to: int) -> None:
     """Refuse the directory of an embedded machine, because the key-value store would ignore its commands."""
     if identity is not None:
         is_embedded = identity.machine is not None

@@ -3,7 +3,7 @@
 import os
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftctl.local.cluster_files import explain_missing_data
 from raftctl.local.processes import lock_held, locked_by
@@ -21,9 +21,7 @@ from raftnode.storage.event_files import EventFiles
 from raftnode.storage.filesystem import RealFilesystem
 from raftnode.storage.inspect import DataDirError, DataDirReader, StorageError
 from raftnode.wire.files import open_regular
-
-if TYPE_CHECKING:
-    from raftnode.wire.tls import Certificate
+from raftnode.wire.tls import Certificate, Credentials, CredentialsError
 
 
 @dataclass(frozen=True)
@@ -106,7 +104,7 @@ class NodeDirectory:
     """Why the node would refuse its node.toml or access.toml."""
     certificate_problem: str = ""
     """Why its certificate cannot be used."""
-    certificate: "Certificate | None" = None
+    certificate: Certificate | None = None
     """None: it has none, or a broken one."""
     failure: str = ""
     """Why the last run of the node failed, with the time; empty: it did not fail."""
@@ -219,13 +217,11 @@ REVOKED: Final = "it was revoked"
 """The problem of a certificate that the node's own access.toml lists."""
 
 
-def _read_certificate(directory: Path, access: AccessList) -> "tuple[Certificate | None, str]":
+def _read_certificate(directory: Path, access: AccessList) -> tuple[Certificate | None, str]:
     """Return a node's certificate, and why it cannot be used."""
     if not os.path.exists(directory / "node.crt"):
         # If the directory may not be entered, the check of the node's start says so.
         return None, ""
-    from raftnode.wire.tls import Credentials, CredentialsError
-
     try:
         certificate = Credentials(directory).certificate
     except CredentialsError as error:

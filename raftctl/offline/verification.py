@@ -5,7 +5,7 @@ difference only if lag cannot explain it.
 """
 
 from collections.abc import Iterator
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from raftctl.cluster import Cluster
 from raftctl.output.progress import ProgressReporter
@@ -156,7 +156,7 @@ def _mismatches(view: View, member: Member) -> list[_Mismatch]:
     return found
 
 
-def _membership(status: NodeStatus) -> tuple[Any, ...]:
+def _membership(status: NodeStatus) -> tuple[bool, list[tuple[int, str, str, str]]]:
     return (status.joint, sorted((m.id, m.name, m.address, m.kind) for m in status.members))
 
 

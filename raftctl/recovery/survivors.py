@@ -14,7 +14,7 @@ from raftctl.offline.snapshot_contents import read_ttls
 from raftnode.cli_common.errors import UsageError, permission_denied
 from raftnode.storage.data_dir import origin_of, read_instances
 from raftnode.storage.inspect import DataDirError, DataDirReader, StorageError
-from raftnode.storage.replay import find_extent, replay
+from raftnode.storage.replay import Extent, find_extent, replay
 from raftnode.wire import kv
 from raftnode.wire.entries import WriteEntry, decode_entry
 from raftnode.wire.frame import FrameError
@@ -117,8 +117,8 @@ def _read(data_dir: str) -> Survivor:
         )
 
 
-def _ttls(reader: Any, extent: Any) -> set[int]:
-    """Return the times to live in the snapshot and the log of a DataDirReader's Extent."""
+def _ttls(reader: DataDirReader, extent: Extent) -> set[int]:
+    """Return the times to live in the snapshot and the log of an extent."""
     found: set[int] = set()
     # The data of another state machine has none.
     if extent.base is not None:

@@ -262,7 +262,7 @@ def _find_line(text: str, key: str) -> int:
     return found
 
 
-def _node(path: Path, number: int, table: Any, flawed: _Flawed, data_dirs: bool) -> ClusterNode:
+def _node(path: Path, number: int, table: object, flawed: _Flawed, data_dirs: bool) -> ClusterNode:
     where = f"node[{number}]."
     if not isinstance(table, dict):
         raise SettingsError(path, f"node[{number}]", table, "must be a [[node]] table")
