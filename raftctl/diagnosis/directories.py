@@ -50,16 +50,15 @@ LISTEN_ERRORS: Final = ("E_ADDRESS_IN_USE", "E_LISTEN")
 
 def diagnose_directories(
     directories: Sequence[NodeDirectory],
-    now: float | None = None,
     running: Mapping[str, RunningNode] = MappingProxyType({}),
     occupants: Mapping[str, RunningNode] = MappingProxyType({}),
 ) -> list[Finding]:
-    """Return the problems of the directories, the most urgent first. `now`: None means the current time.
+    """Return the problems of the directories, the most urgent first.
 
     `running` has the nodes that run on them, by the paths of the directories. `occupants` has the other nodes
     that run at their addresses.
     """
-    now = time.time() if now is None else now
+    now = time.time()
     found = [*_copies(directories)]
     for directory in directories:
         node = running.get(directory.content.data_dir)

@@ -7,7 +7,7 @@ import os
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from types import TracebackType
 from typing import Final, Protocol, Self
@@ -27,17 +27,17 @@ class ProgressReporter(Protocol):
     def __call__(self, text: str, share: float | None = None) -> None: ...
 
 
-def progress_reporter(clock: Callable[[], float] = time.monotonic) -> ProgressReporter:
+def progress_reporter() -> ProgressReporter:
     """Return the function with which a command reports its progress."""
     terminal = sys.stderr.isatty() and os.environ.get("TERM") != "dumb"
     every_s = IN_PLACE_EVERY_S if terminal else LINE_EVERY_S
-    last = clock()
+    last = time.monotonic()
 
     def report(text: str, share: float | None = None) -> None:
         nonlocal last
-        if clock() - last < every_s:
+        if time.monotonic() - last < every_s:
             return
-        last = clock()
+        last = time.monotonic()
         if terminal:
             width = os.get_terminal_size(sys.stderr.fileno()).columns or 80
             draw_progress(_cut(progress_line(printable(text), share, width - 1), width - 1))

@@ -17,7 +17,7 @@ from rich.table import Table
 from rich.text import Text
 
 from raftctl.output.report import Report
-from raftctl.output.table import GAP, cells, column_widths, fit, most_important, rich_table, rich_title
+from raftctl.output.table import GAP, TableWriter, column_widths, fit, most_important, rich_table, rich_title
 from raftctl.output.terminal import hanging
 from raftnode.cli_common.interrupts import Terminated
 from raftnode.cli_common.text import printable
@@ -99,7 +99,8 @@ class Screen:
 
     def _table(self, page: Page, room: int, count: int) -> Table:
         """Return the first `count` rows of the report, with the columns that fit."""
-        header, rows = cells(page.report, wide=True)
+        writer = TableWriter(page.report.columns, wide=True)
+        header, rows = writer.header, [writer.cells(row) for row in page.report.rows]
         widths = [max(w, self._widths.get(n, 0)) for n, w in zip(header, column_widths(header, rows), strict=True)]
         self._widths = dict(zip(header, widths, strict=True))
         counted = [

@@ -126,13 +126,6 @@ def state_styles(cells: Sequence[str]) -> list[str]:
     return [_STYLES.get(cell, "") for cell in cells]
 
 
-def cells(report: Report, *, wide: bool) -> tuple[list[str], list[list[str]]]:
-    """Return a report's header and rows, without the columns that only `-o wide` shows unless `wide`."""
-    shown = [i for i, c in enumerate(report.columns) if wide or not c.wide]
-    header = [report.columns[i].name for i in shown]
-    return header, [[_text(row[i]) for i in shown] for row in report.rows]
-
-
 def _text(cell: str | None) -> str:
     return "-" if cell is None else printable(cell)
 

@@ -29,7 +29,8 @@ def escape_parts(text: str, escape: Callable[[str], str]) -> str:
     """Return `text` with each part escaped, and the joiners between the parts as they are."""
     if text.isascii():
         return escape(text)
-    return "".join(part if at % 2 else escape(part) for at, part in enumerate(split_at_joiners(text)))
+    # The joiners are the second part, the fourth, and so on.
+    return "".join(part if at % 2 else escape(part) for at, part in enumerate(re.split(_VISIBLE, text)))
 
 
 def escape_character(character: str) -> str:
@@ -94,9 +95,7 @@ _VISIBLE: Final = (
     "|(?<=\U0001f3f4)[\U000e0020-\U000e007e]+\U000e007f"
     ")"
 )
-"""Compiled when it is first needed, which takes 5 ms: few texts have such characters, and every command loads this."""
+"""The joiners that change how a text looks.
 
-
-def split_at_joiners(text: str) -> list[str]:
-    """Split a text at the joiners that change how it looks. They are the second part, the fourth, and so on."""
-    return re.split(_VISIBLE, text)
+Compiled when it is first needed, which takes 5 ms: few texts have such characters, and every command loads this.
+"""
