@@ -215,13 +215,12 @@ def report(error: CommandError, *, as_json: bool) -> int:
         from raftctl.output.formats import json_text
 
         lines = [json_text(error.record())]
+    elif sys.stderr.isatty():
+        from raftctl.output.shell_commands import terminal_width, wrap_error
+
+        lines = list(wrap_error(error, terminal_width(sys.stderr)))
     else:
         lines = error.lines()
-        if sys.stderr.isatty():
-            from raftctl.output.shell_commands import terminal_width, wrap_indented
-
-            width = terminal_width(sys.stderr)
-            lines = [part for line in lines for part in wrap_indented(line, width)]
     at_level("error", sys.stderr).write("\n".join(lines) + "\n")
     return error.exit_code
 

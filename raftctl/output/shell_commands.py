@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import Final, TextIO
 
 from raftctl.output.table import cell_width, terminal_columns
+from raftnode.cli_common.errors import CommandError
 
 _COMMAND: Final = re.compile(r"(?:^|: )(?=(?:raftctl|raftnode) )")
 """Where a command begins in a text."""
@@ -30,17 +31,20 @@ def terminal_width(stream: TextIO) -> int:
         return terminal_columns()
 
 
-def wrap(first: str, text: str, width: int, rest: str = "", *, command: str = "") -> Iterator[str]:
+def wrap(first: str, text: str, width: int, rest: str = "", *, command: str | None = None) -> Iterator[str]:
     """Give `text`, followed by `command`, as lines of at most `width` columns; 0: as one line.
 
     The first line begins with `first`, the others with `rest`. Each line of a command but the last ends with a
     backslash. A word that is longer than a line stays whole, and the terminal breaks it.
+
+    Without `command`, the text is searched for one. Pass "" for a text that has none, because a key may look like one.
     """
+    if command is None:
+        begin = found.end() if (found := _COMMAND.search(text)) else len(text)
+        text, command = text[:begin], text[begin:]
     if not width or cell_width(f"{first}{text}{command}") <= width:
         yield f"{first}{text}{command}"
         return
-    if not command and (found := _COMMAND.search(text)) is not None:
-        text, command = text[: found.end()], text[found.end() :]
     line, gap = first, ""
     for word in text.rstrip(" ").split(" "):
         if gap and cell_width(line) + 1 + cell_width(word) > width:
@@ -58,8 +62,11 @@ def wrap(first: str, text: str, width: int, rest: str = "", *, command: str = ""
     yield line
 
 
-def wrap_indented(line: str, width: int) -> Iterator[str]:
-    """Wrap a line as `wrap()` does, with the continuation lines indented further."""
-    text = line.lstrip(" ")
-    indent = line[: len(line) - len(text)]
-    return wrap(indent, text, width, f"{indent}  ")
+def wrap_error(error: CommandError, width: int) -> Iterator[str]:
+    """Give the lines of an error, with the continuation lines indented further. Its first line has no command."""
+    head, *rest = error.lines()
+    yield from wrap("", head, width, "  ", command="")
+    for line in rest:
+        text = line.lstrip(" ")
+        indent = line.removesuffix(text)
+        yield from wrap(indent, text, width, f"{indent}  ")

@@ -7,8 +7,10 @@ import pytest
 from raftctl.cli import registry
 from raftctl.cli.context import CommandContext
 from raftctl.commands.kv.revisions import in_the_log
+from raftctl.main import report
 from raftctl.output.shell_commands import wrap
 from raftnode.cli_common.advice import advise, render
+from raftnode.cli_common.errors import NotFound
 from tests.raftctl.conftest import Cli
 from tests.support.fake_node import FakeCluster
 
@@ -64,7 +66,7 @@ def test_a_printed_command_keeps_its_key(cluster: FakeCluster, cli: Cli, key: st
 def test_a_wrapped_command_is_the_same_command(width: int, inside: bool) -> None:
     """Also if it stands in a sentence. Words stay whole at every width."""
     text, command = "the whole way, on the machine of n3: ", COMMAND
-    lines = list(wrap("- ", text + command if inside else text, width, "  ", command="" if inside else command))
+    lines = list(wrap("- ", text + command if inside else text, width, "  ", command=None if inside else command))
     shown = "\n".join(lines)
     # A shell drops a backslash at the end of a line with that end.
     assert shlex.split(shown[shown.index("raftctl") :].replace("\\\n", "")) == shlex.split(COMMAND)
@@ -74,6 +76,19 @@ def test_a_wrapped_command_is_the_same_command(width: int, inside: bool) -> None
 
 def test_wrapping_keeps_the_blanks_in_a_key() -> None:
     assert list(wrap("", "there is no key 'a  b' at revision 7", 25)) == ["there is no key 'a  b' at", "revision 7"]
+
+
+def test_a_missing_key_is_not_wrapped_like_a_command(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("sys.stderr.isatty", lambda: True)
+    monkeypatch.setattr("raftctl.output.shell_commands.terminal_width", lambda _: 60)
+    report(NotFound("there is no key 'howto: raftctl status  twice'", "at revision 7", ""), as_json=False)
+    assert [line.rstrip() for line in capsys.readouterr().err.splitlines()] == [
+        "error: there is no key 'howto: raftctl status  twice'",
+        "  [E_NOT_FOUND, exit 3]",
+        "  at revision 7",
+    ]
 
 
 def test_a_key_that_looks_like_a_time_stays_on_a_terminal(
