@@ -5,7 +5,8 @@ from typing import Annotated
 
 from raftctl.cli.command import Arg, command
 from raftctl.cli.context import CommandContext
-from raftctl.completion.shells import SCRIPTS
+from raftctl.completion.offer import Offer, offer
+from raftctl.completion.shells import SCRIPTS, read_line
 
 
 @command("completion", prints=False)
@@ -45,8 +46,6 @@ def completion(
 
 def _emit_words(ctx: CommandContext, words: tuple[str, ...]) -> None:
     """Print only words that come from no node: with the script of 0.1.0, bash would run commands in them."""
-    from raftctl.completion.offer import offer
-
     *before, last = words or ("",)
     if before[-1:] == ["="]:
         # bash makes three words of --output=json.
@@ -57,9 +56,6 @@ def _emit_words(ctx: CommandContext, words: tuple[str, ...]) -> None:
 
 def _emit_offer(ctx: CommandContext, words: tuple[str, ...]) -> None:
     """Print what shells.py describes, for a shell and what it gives."""
-    from raftctl.completion.offer import Offer, offer
-    from raftctl.completion.shells import read_line
-
     shell, *line = words or ("",)
     typed = None
     if shell == "bash":

@@ -66,7 +66,7 @@ def get(
 
 def _present(
     ctx: CommandContext, key: str, consistency: str, *, hex_: bool, with_time: bool
-) -> tuple[kv.KeyValue, "KeyTtl | None"]:
+) -> tuple[kv.KeyValue, KeyTtl | None]:
     """Return the key as it is now, and its TTL if that is wanted and known. Raises CommandError."""
     wanted = decode_key(key, hex_=hex_)
     with ctx.cluster() as cluster:

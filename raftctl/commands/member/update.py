@@ -64,7 +64,7 @@ def _write_address(
     return {**known, **record, "address": address, "previous_address": now[member["id"]]}, line
 
 
-def _members(opened: Any) -> list[dict[str, Any]]:
+def _members(opened: DataDir) -> list[dict[str, Any]]:
     """Return the members that a node will know when it starts, as JSON."""
     with DataDirReader(opened.path) as reader:
         known = reader.members_before(reader.wal.last_index + 1) or opened.identity.configuration

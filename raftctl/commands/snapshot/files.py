@@ -38,6 +38,7 @@ from raftnode.storage.snapshot_file import (
     BlockReader,
     Malformed,
     SnapshotDamaged,
+    StoredSnapshot,
     read_head,
 )
 from raftnode.storage.snapshots import SnapshotStore
@@ -53,16 +54,16 @@ READ_BYTES: Final = 1024 * 1024
 
 
 class SnapshotRead(NamedTuple):
-    """A snapshot that was read completely and is not damaged. `stored` is its head, a StoredSnapshot."""
+    """A snapshot that was read completely and is not damaged. `stored` is its head."""
 
-    stored: Any
+    stored: StoredSnapshot
     sha256: str
     contents: Contents
 
 
 @contextmanager
-def opened(file: str | None, data_dir: str | None = None) -> Iterator[tuple[Any, Iterator[bytes]]]:
-    """Give a snapshot's head (a StoredSnapshot) and its checked chunks. Raises CommandError."""
+def opened(file: str | None, data_dir: str | None = None) -> Iterator[tuple[StoredSnapshot, Iterator[bytes]]]:
+    """Give a snapshot's head and its checked chunks. Raises CommandError."""
     if (file is None) == (data_dir is None):
         raise UsageError(
             "give SNAPSHOT or --data-dir",
@@ -164,8 +165,8 @@ def _contents(
         raise damaged(name, 0, reason, advice, is_whole=isinstance(error, UnknownPartFormat)) from error
 
 
-def head_record(stored: Any) -> dict[str, Any]:
-    """Return the head of a StoredSnapshot as JSON."""
+def head_record(stored: StoredSnapshot) -> dict[str, Any]:
+    """Return the head of a snapshot as JSON."""
     return {
         "file": stored.path,
         "format_version": stored.format_version,
@@ -275,8 +276,8 @@ class Backups:
         return planned._replace(old=removed), None
 
 
-def level_of(stored: Any) -> int:
-    """Return the feature level of a StoredSnapshot. Raises CommandError if this version does not know it."""
+def level_of(stored: StoredSnapshot) -> int:
+    """Return the feature level of a snapshot. Raises CommandError if this version does not know it."""
     with storage_errors():
         level = read_level(chunks_of(stored))
     if level > FEATURE_LEVEL:
@@ -284,16 +285,21 @@ def level_of(stored: Any) -> int:
     return level
 
 
-def machine_of(stored: Any) -> MachineHeader | None:
-    """Return the embedded machine of a StoredSnapshot; None: it has keys. Raises CommandError."""
+def machine_of(stored: StoredSnapshot) -> MachineHeader | None:
+    """Return the embedded machine of a snapshot; None: it has keys. Raises CommandError."""
     with storage_errors():
         return read_machine(chunks_of(stored))
 
 
 def restore_node(
-    ctx: CommandContext, stored: Any, cluster: ClusterFile, node: ClusterNode, path: str, skip_indexes: int = 0
+    ctx: CommandContext,
+    stored: StoredSnapshot,
+    cluster: ClusterFile,
+    node: ClusterNode,
+    path: str,
+    skip_indexes: int = 0,
 ) -> None:
-    """Make the data directory `path` of a node from a StoredSnapshot. Raises CommandError, and then leaves nothing."""
+    """Make the data directory `path` of a node from a snapshot. Raises CommandError, and then leaves nothing."""
     machine = machine_of(stored)
     with (
         interruptible(),

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 from uuid import uuid4
 
 from raftctl.cli.command import Arg, Opt, command
@@ -46,17 +46,16 @@ from raftnode.cli_common.errors import (
     UsageError,
 )
 from raftnode.cli_common.interrupts import tell_if_interrupted, uninterrupted
+from raftnode.client.connections.tls import TlsConfig
 from raftnode.client.deadline import Deadline
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.settings import template
+from raftnode.storage.snapshot_file import StoredSnapshot
 from raftnode.wire.client import Consistency, Read
 from raftnode.wire.counted import counted
 from raftnode.wire.frame import FrameError
 from raftnode.wire.kv import CHANGED_KEYS_MAX
-
-if TYPE_CHECKING:
-    from raftnode.client.connections.tls import TlsConfig
 
 
 @dataclass
@@ -307,8 +306,8 @@ def _live_cluster(
 
 
 @contextmanager
-def _restored(ctx: CommandContext, stored: Any) -> Iterator[Cluster]:
-    """Give a cluster of one node that was restored from a StoredSnapshot and leads. Raises CommandError."""
+def _restored(ctx: CommandContext, stored: StoredSnapshot) -> Iterator[Cluster]:
+    """Give a cluster of one node that was restored from a snapshot and leads. Raises CommandError."""
     with _scratch() as (directory, children), socket.socket() as holder:
         # While this socket is bound but does not listen, the node can use the port, but no other program can.
         holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -349,7 +348,7 @@ def _explain(error: CommandError, children: list[Child]) -> None:
         error.next_step = "free some space, or name a directory on another disk in TMPDIR"
 
 
-def _secure(ctx: CommandContext, plan: ClusterFile) -> "TlsConfig | None":
+def _secure(ctx: CommandContext, plan: ClusterFile) -> TlsConfig | None:
     """Give the node certificates, so that no other user of this machine can read the backup's keys from it."""
     try:
         pki = new_pki(plan)
