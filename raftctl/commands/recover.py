@@ -94,7 +94,7 @@ def recover(
     for record in records:
         for remark in record["remarks"]:
             ctx.note(escape_text(f"{record['data_dir']}: {remark}"), local_times=True)
-    if not ranked:
+    if voters is None:
         raise NotFound(
             "no directory has anything to save",
             "; ".join(f"{s.data_dir}: {', '.join(s.reasons)}" for s in survivors),
@@ -102,14 +102,14 @@ def recover(
             + raftctl("snapshot restore BACKUP -f cluster.toml --name NODE"),
             code="E_EMPTY",
         )
-    if voters is not None and not voters.quorum:
+    if not voters.quorum:
         ctx.note(advise("the new cluster gets a new id; then, for each context", "context set NAME --cluster-id", ""))
         warnings = list(_moves(ranked))
         steps[:0] = (RescueStep(warning, ()) for warning in warnings)
         for warning in warnings:
             ctx.note(warning)
     if for_people:
-        ctx.output.emit_text("\n".join(_script(steps, runs=voters is None or not voters.quorum)))
+        ctx.output.emit_text("\n".join(_script(steps, runs=not voters.quorum)))
 
 
 def _read_survivors(directories: Sequence[str]) -> list[Survivor]:
@@ -191,6 +191,7 @@ def _steps(ordered: list[Survivor], voters: Voters, records: list[dict[str, Any]
     name = f"{best.cluster_name or 'cluster'}-recovered"
     folder = next(f for f in chain([name], (f"{name}-{n}" for n in count(2))) if not os.path.lexists(f))
     places = _places(best, records, stop=not voters.quorum)
+    steps = rescue_steps(best, folder, time.time(), places, ordered)
     if voters.quorum:
         # This may be a healthy cluster, so the script must not stop any node.
         here = ", ".join(voters.here)
@@ -199,8 +200,8 @@ def _steps(ordered: list[Survivor], voters: Voters, records: list[dict[str, Any]
             "If they find no leader because their addresses have changed, stop them, tell each directory every new "
             "address, and start them again: " + raftctl("member update NAME --address HOST:PORT --data-dir DIR")
         )
-        return [RescueStep(start, ()), RescueStep(moved, ()), *rescue_steps(best, folder, time.time(), places, ordered)]
-    return rescue_steps(best, folder, time.time(), places, ordered)
+        return [RescueStep(start, ()), RescueStep(moved, ()), *steps]
+    return steps
 
 
 def _places(best: Survivor, records: list[dict[str, Any]], *, stop: bool) -> OldNodes:

@@ -98,8 +98,6 @@ def wait(
             "wait",
             {"waited_ms": round(waited * 1000), "leader": name},
             f"true after {human_duration(waited)}",
-            [],
-            [],
             names=[name if leader and name is not None else "true"],
         )
     )

@@ -50,7 +50,9 @@ class Item(NamedTuple):
     revision: int = 0
 
 
-class _FirstLine(msgspec.Struct):
+class FirstLine(msgspec.Struct):
+    """The first line of an export."""
+
     schema: str
     prefix: str = ""
     prefix_b64: bytes = b""
@@ -75,7 +77,7 @@ class _Line(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True, gc=F
 
 
 _encode: Final = msgspec.json.Encoder().encode
-_heads: Final = msgspec.json.Decoder(_FirstLine)
+_heads: Final = msgspec.json.Decoder(FirstLine)
 _ends: Final = msgspec.json.Decoder(_End)
 _lines: Final = msgspec.json.Decoder(_Line)
 
@@ -197,13 +199,13 @@ class ExportReader:
             elif self.number - last > EMPTY_LINES_MAX:
                 raise self._damaged(f"it has more than {EMPTY_LINES_MAX} empty lines in a row")
 
-    def _head(self, line: bytes) -> _FirstLine:
+    def _head(self, line: bytes) -> FirstLine:
         if not line:
             raise self._cut("it is empty")
         try:
             head = _heads.decode(line)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
-            head = _FirstLine("")
+            head = FirstLine("")
         if head.schema.partition("/")[0] != SCHEMA.partition("/")[0]:
             raise NotAsWritten(
                 f"{self.name} is not an export, or its beginning is missing",

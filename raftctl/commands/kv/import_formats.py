@@ -8,7 +8,7 @@ from typing import Annotated, Any, Final, Literal, TypeVar
 
 import msgspec
 
-from raftctl.commands.kv.export_file import END_SCHEMA, SCHEMA, Item
+from raftctl.commands.kv.export_file import END_SCHEMA, SCHEMA, FirstLine, Item
 from raftctl.commands.kv.input_file import InputFile
 from raftctl.commands.kv.json_stream import JsonStream
 from raftctl.output.text import escape_key
@@ -40,11 +40,6 @@ class _Record(msgspec.Struct, forbid_unknown_fields=True, gc=False):
     create_revision: int | None = None
     version: int | None = None
     crc: str = ""
-
-
-class _ExportHead(msgspec.Struct):
-    prefix: str = ""
-    prefix_b64: bytes = b""
 
 
 class _ConsulEntry(msgspec.Struct, gc=False):
@@ -158,7 +153,7 @@ class JsonLinesReader(FormatReader):
     def __init__(self, source: InputFile) -> None:
         super().__init__(source)
         if self._stream.peek() and (fields := self._stream.record()).get("schema") == SCHEMA:
-            head = self._converted(fields, _ExportHead)
+            head = self._converted(fields, FirstLine)
             self.prefix = head.prefix_b64 or self._encoded(head.prefix)
 
     def _items(self) -> Iterator[Item]:

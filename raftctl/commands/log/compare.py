@@ -89,8 +89,6 @@ def search_difference(one: Read, other: Read, first: int, last: int) -> Pair | N
         middle = last if found is None else (first + last) // 2
         pair = next(one(middle, middle)), next(other(middle, middle))
         if same_entry(*pair):
-            if found is None:
-                return None
             first = middle + 1
         else:
             found, last = pair, middle - 1

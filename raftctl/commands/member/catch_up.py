@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
-from raftctl.commands.member.apply import MemberChange
+from raftctl.commands.member.apply import FOLLOW, MemberChange
 from raftctl.output.text import format_bytes
 from raftctl.view.cluster_view import Member, View
 from raftctl.view.fetch import POLL_S, as_leader_sees
@@ -179,7 +179,7 @@ def change_when_caught_up(
         if lost is not None:
             change.fail_unknown(lost)
         why = f"last known: {known}"
-        first: str = advise("follow it", "status --watch")
+        first: str = FOLLOW
         if (obstacle := _find_obstacle(ctx, cluster, member)) is not None:
             why, first = f"{obstacle.what}: {obstacle.why}; {why}", obstacle.next_step
     raise UnknownOutcomeError(

@@ -8,6 +8,7 @@ from raftctl.cli.context import CommandContext
 from raftctl.cli.options import YES, require_yes
 from raftctl.commands.member.apply import (
     DRY_RUN,
+    FOLLOW,
     MemberChange,
     say_how_to_revoke,
     say_if_access_differs,
@@ -214,7 +215,7 @@ def _emit_begun(
         ctx.note(*start_hint(ctx, view, member.name, member.address, added=added))
     text = f"{progress_text(view, member)}{stays}"
     change.emit(added, text, id=member.id, address=member.address, replaced=None, done=False, next=ctx.render(again))
-    ctx.note(advise("follow it", "status --watch") + "; continue when its lag is small: " + again)
+    ctx.note(FOLLOW + "; continue when its lag is small: " + again)
 
 
 def _leaver(view: View, old: str, present: Member | None) -> Member | None:

@@ -360,12 +360,13 @@ def _save_from(
         with destination(
             ctx.output, target.file, replace=target.replace, mode=target.mode, shared=target.shared
         ) as write:
-            return _copy(ctx, chain([first], pieces), member, write)
+            _copy(ctx, first.snapshot, chain([first], pieces), member, write)
     except CannotGive as cause:
         if target.is_file:
             raise
         cause.error.details = ["only a part was written"]
         raise cause.error from cause
+    return first.snapshot, write.sha256
 
 
 def _confirm(ctx: CommandContext, cluster: Cluster, member: Member, snapshot: SnapshotInfo) -> None:
@@ -416,18 +417,13 @@ def _refuse(wrong: bool, what: str, why: str) -> None:
 
 
 def _copy(
-    ctx: CommandContext, pieces: Iterator[SnapshotPiece], member: Member, write: Writer
-) -> tuple[SnapshotInfo, str]:
-    """Write a snapshot's bytes, with the checks of a restore. Return its description and its SHA-256.
-
-    Raises MemberLost, CannotGive, CommandError.
-    """
+    ctx: CommandContext, snapshot: SnapshotInfo, pieces: Iterator[SnapshotPiece], member: Member, write: Writer
+) -> None:
+    """Write a snapshot's bytes, with the checks of a restore. Raises MemberLost, CannotGive, CommandError."""
     reader = BlockReader()
-    first = next(pieces)
-    snapshot = first.snapshot
     with ProgressDisplay("saving", snapshot.size_bytes, quiet=ctx.output.structured) as progress:
         try:
-            for piece in chain([first], pieces):
+            for piece in pieces:
                 reader.feed(piece.data)
                 write(piece.data)
                 progress.at(piece.offset + len(piece.data))
@@ -444,7 +440,6 @@ def _copy(
             "repeat the command, or save from another member with --from",
         )
         raise CannotGive(f"{member.name} sent another snapshot than the one announced", wrong)
-    return snapshot, write.sha256
 
 
 def _pieces(
