@@ -27,7 +27,7 @@ from raftctl.local.contexts import (
     missing_config,
 )
 from raftctl.output.output import Output, note, wipe_progress
-from raftnode.cli_common.advice import Advice, Arguments, advise, raftctl, render
+from raftnode.cli_common.advice import Advice, Arguments, advise, completed, raftctl, render
 from raftnode.cli_common.errors import CommandError, UsageError, access_error
 from raftnode.cli_common.text import quote
 from raftnode.config.values import format_duration
@@ -321,9 +321,9 @@ class CommandContext:
 
     def render(self, text: str) -> str:
         """Return a message to print: its commands ask the same cluster as this one, and name the known authority."""
-        return render(text, self._complete)
+        return render(text, self.complete)
 
-    def _complete(self, arguments: Arguments) -> Arguments:
+    def complete(self, arguments: Arguments) -> Arguments:
         """Return the arguments of an advised command with the options that it needs here."""
         found = registry.find(arguments)
         assert found is not None, "advice names a command"
@@ -384,7 +384,7 @@ def run_command(command: Command, values: dict[str, Any]) -> None:
     except CommandError as error:
         if advice := ctx.context_advice(error):
             error.next_step = advice + "; or " + error.next_step
-        error.why, error.next_step = ctx.render(error.why), ctx.render(error.next_step)
+        error.why, error.next_step = (completed(text, ctx.complete) for text in (error.why, error.next_step))
         raise
     except PermissionError as error:
         if error.filename is None:

@@ -6,7 +6,9 @@ from collections.abc import Iterator
 from typing import Final, TextIO
 
 from raftctl.output.table import cell_width, terminal_columns
+from raftnode.cli_common.advice import split_at_command
 from raftnode.cli_common.errors import CommandError
+from raftnode.cli_common.text import printable
 
 _COMMAND: Final = re.compile(r"(?:^|: )(?=(?:raftctl|raftnode) )")
 """Where a command begins in a text."""
@@ -63,10 +65,12 @@ def wrap(first: str, text: str, width: int, rest: str = "", *, command: str | No
 
 
 def wrap_error(error: CommandError, width: int) -> Iterator[str]:
-    """Give the lines of an error, with the continuation lines indented further. Its first line has no command."""
-    head, *rest = error.lines()
-    yield from wrap("", head, width, "  ", command="")
-    for line in rest:
-        text = line.lstrip(" ")
-        indent = line.removesuffix(text)
-        yield from wrap(indent, text, width, f"{indent}  ")
+    """Give the lines of an error, with the continuation lines indented further."""
+    yield from wrap("", error.lines()[0], width, "  ", command="")
+    for line in filter(None, (error.why, *error.details, error.next_step)):
+        before, command = map(printable, split_at_command(line))
+        text = before.lstrip(" ")
+        indent = "  " + before.removesuffix(text)
+        # Commands of raftnode are plain text. The reason has none, but it may name a key.
+        is_known = command or line is error.why
+        yield from wrap(indent, text, width, f"{indent}  ", command=command if is_known else None)

@@ -9,7 +9,7 @@ because a key or a path in it may look like one.
 Combine advice with + or `join()`. An f-string gives plain text, whose commands get no options.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 
 from raftnode.cli_common.text import quote
 
@@ -24,7 +24,7 @@ class Advice(str):
 
     def __new__(cls, *parts: str | Arguments) -> "Advice":
         flat = tuple(inner for part in parts for inner in (part.parts if isinstance(part, Advice) else [part]))
-        advice = super().__new__(cls, _text(flat, tuple))
+        advice = super().__new__(cls, "".join(map(_text, flat)))
         advice.parts = flat
         return advice
 
@@ -50,10 +50,24 @@ def join(separator: str, texts: Iterable[str]) -> Advice:
     return Advice(*[part for text in texts for part in (separator, text)][1:])
 
 
-def render(text: str, complete: Callable[[Arguments], Sequence[str]] = tuple) -> str:
-    """Return a message as plain text. `complete` returns the arguments of each command with their added options."""
-    return _text(text.parts, complete) if isinstance(text, Advice) else text
+def completed(text: str, complete: Callable[[Arguments], Arguments]) -> str:
+    """Return a message whose commands have their options. `complete` adds them to the arguments of a command."""
+    if not isinstance(text, Advice):
+        return text
+    return Advice(*(part if isinstance(part, str) else complete(part) for part in text.parts))
 
 
-def _text(parts: Iterable[str | Arguments], complete: Callable[[Arguments], Sequence[str]]) -> str:
-    return "".join(p if isinstance(p, str) else " ".join(["raftctl", *map(quote, complete(p))]) for p in parts)
+def render(text: str, complete: Callable[[Arguments], Arguments] = tuple) -> str:
+    """Return `completed()` as plain text, whose commands get no further options."""
+    return str(completed(text, complete))
+
+
+def split_at_command(text: str) -> tuple[str, str]:
+    """Return a message before its first command, and from there on. Plain text has no command."""
+    parts = text.parts if isinstance(text, Advice) else ()
+    first = next((at for at, part in enumerate(parts) if not isinstance(part, str)), None)
+    return (text, "") if first is None else (Advice(*parts[:first]), Advice(*parts[first:]))
+
+
+def _text(part: str | Arguments) -> str:
+    return part if isinstance(part, str) else " ".join(["raftctl", *map(quote, part)])

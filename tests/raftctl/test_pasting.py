@@ -103,3 +103,16 @@ def test_a_key_that_looks_like_a_time_stays_on_a_terminal(
 def test_lines_stay_whole_where_there_is_no_terminal() -> None:
     """And where they fit."""
     assert list(wrap("", "two  words", 0)) == list(wrap("", "two  words", 10)) == ["two  words"]
+
+
+def test_a_suggested_key_is_not_wrapped_like_a_command(
+    cluster: FakeCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("sys.stderr.isatty", lambda: True)
+    monkeypatch.setattr("raftctl.output.shell_commands.terminal_width", lambda _: 60)
+    key = "howto: raftctl status  twice"
+    assert cli("kv put", key, "v").code == 0
+    missed = cli("kv get -e", cluster.endpoints, key[:-1], has_lookalike=True)
+    assert f"did you mean '{key}'?" in missed.err
+    *_, command = missed.err.replace("\\\n", "").partition("there are:")
+    assert command.split() == ["raftctl", "-e", cluster.endpoints, "kv", "list", "--keys-only"]
