@@ -162,4 +162,5 @@ class History:
         for at, later in pairwise(self.acknowledged):
             if later - at < 2.5 * STEP_S:
                 periods.append((periods.pop()[0] if periods and periods[-1][1] == at else at, later))
-        return periods
+        # Writes that have waited may be acknowledged in one instant, although the leader refuses new ones.
+        return [(begun, ended) for begun, ended in periods if ended - begun > STEP_S / 2]

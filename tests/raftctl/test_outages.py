@@ -397,6 +397,11 @@ def verdicts(history: History) -> Iterator[str]:
             yield "wrong"
 
 
+def test_a_stall_of_a_second_is_reported_soon_after_a_shorter_one() -> None:
+    """The leader measures 0.9 s for both, and records only some of the short stalls."""
+    assert list(verdicts(History(98))) == ["timed", "timed"]
+
+
 @pytest.mark.timeout(60 * HISTORIES)
 def test_the_outages_of_random_histories_are_those_of_their_writers() -> None:
     """No outage is false or missed. 95% are timed to a second or a fifth, and the rest say "unknown" or "at least"."""

@@ -135,9 +135,11 @@ STILL_SECONDS: Final = 2.0
 GAP_SECONDS: Final = 0.4
 """A shorter interruption of writes is not recorded, nor one shorter than a few heartbeats."""
 
-LONG_SECONDS: Final = 1.0
+LONG_GAP_SECONDS: Final = 1.0 - 2 * COMMIT_CHECK_SECONDS
+"""Every gap of a second is recorded. It may seem this short, because the leader notices each end late."""
+
 SHORT_GAPS_APART_SECONDS: Final = 5.0
-"""Of the gaps that are shorter than LONG_SECONDS, only one is recorded in this time."""
+"""Of the gaps that are shorter than LONG_GAP_SECONDS, only one is recorded in this time."""
 
 
 class WriteWatch(Component):
@@ -219,7 +221,7 @@ class WriteWatch(Component):
 
     def _record(self, seconds: float) -> None:
         """Record that entries can be committed again. Skip some short gaps, to leave room for other events."""
-        held = 0 if seconds >= LONG_SECONDS else self._short_gaps.allow("")
+        held = 0 if seconds >= LONG_GAP_SECONDS else self._short_gaps.allow("")
         if held is not None:
             left_out = {"left_out": held} if held else {}
             term, after = self._node.current_term, round(seconds, 3)
