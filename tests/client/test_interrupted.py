@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 import sys
+import threading
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from types import FrameType
@@ -11,6 +12,7 @@ from typing import Any
 import pytest
 
 from raftnode.client import Client
+from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.async_network import LoopEvent
 from raftnode.client.dispatch.blocking import ThreadEvent, run
@@ -98,6 +100,23 @@ def test_an_exception_at_any_line_loses_no_key_of_a_listing() -> None:
             if not interrupted.came:
                 break
         assert number > 50
+
+
+def test_an_exception_at_any_line_of_a_decision_for_a_cluster_blocks_no_other_thread() -> None:
+    def stop() -> None:
+        raise TimeIsUp
+
+    for number in itertools.count(1):
+        guard = ClusterGuard()
+        with suppress(TimeIsUp), (interrupted := Interrupted(number, stop)):
+            guard.decide("one")
+        other = threading.Thread(target=guard.decide, args=("other",), daemon=True)
+        other.start()
+        other.join(10.0)
+        assert (number, guard.cluster_id) == (number, "other")
+        if not interrupted.came:
+            break
+    assert number > 2
 
 
 def test_an_exception_at_any_line_of_a_release_leaves_the_permit_to_a_waiter() -> None:

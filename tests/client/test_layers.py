@@ -7,7 +7,9 @@ from tests.support.paths import ROOT
 
 
 def test_no_layer_imports_a_layer_above_it() -> None:
-    layers = re.findall(r"^    (\w+)(?:\.py|/)  ", raftnode.client.__doc__.partition("All of them")[0], re.MULTILINE)
+    layers = re.findall(
+        r"^    (\w+)(?:\.py|/)  ", raftnode.client.__doc__.partition("The layers share")[0], re.MULTILINE
+    )
     assert (layers[0], layers[-1]) == ("client", "connections")
     folder = ROOT / "raftnode/client"
     upward = []

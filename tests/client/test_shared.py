@@ -392,30 +392,3 @@ def test_threads_that_close_a_client_do_not_disturb_a_reader(nodes: FakeCluster)
         found = in_threads(*works)
         stopped.set()
         assert [type(value) for value in found] == [int, int, type(None)]
-
-
-def test_a_child_connects_even_if_another_thread_was_setting_the_cluster_id_at_the_fork(nodes: FakeCluster) -> None:
-    """That thread does not exist in the child, so it never releases its lock."""
-    program = """
-        import os, signal, threading, warnings
-        from raftnode.client import Client
-
-        class SlowId(str):
-            def __ne__(self, other):
-                inside.set()
-                forked.wait()
-                return False
-
-        warnings.simplefilter("ignore", DeprecationWarning)
-        inside, forked = threading.Event(), threading.Event()
-        with Client(os.environ["ENDPOINTS"]) as client:
-            threading.Thread(target=client._network.guard.decide, args=(SlowId(),)).start()
-            inside.wait()
-            if os.fork() == 0:
-                signal.alarm(10)
-                print(client.incr("n"), flush=True)
-                os._exit(0)
-            forked.set()
-            os.wait()
-        """
-    assert run_program(nodes, program) == ["1"]

@@ -6,7 +6,6 @@ import math
 import os
 import time
 from collections.abc import Callable
-from threading import RLock
 from typing import TYPE_CHECKING, Final
 
 from raftnode import __version__
@@ -31,18 +30,6 @@ if TYPE_CHECKING:
 MEMBERS_REFRESH_S: Final = 1.0
 """How often a busy client asks for the members. It must know the new members before the old ones are gone."""
 
-_lock = RLock()
-"""Held while a guard's `cluster_id` changes. It is reentrant, because a signal handler may make a call."""
-
-
-def _replace_lock() -> None:
-    """Give a forked child a free lock: the thread that held the parent's does not exist in the child."""
-    global _lock
-    _lock = RLock()
-
-
-os.register_at_fork(after_in_child=_replace_lock)
-
 
 class ClusterGuard:
     """Admits the nodes of one cluster: the cluster with the given id, or that of the first node that sends a Welcome.
@@ -56,8 +43,9 @@ class ClusterGuard:
     """
 
     def __init__(self, cluster_id: str = "", *, any_cluster: bool = False, trust: TlsConfig | None = None) -> None:
-        self.cluster_id = cluster_id
-        """The id of the cluster; "" while no node has been admitted."""
+        self._decided_id = cluster_id
+        self._welcomed_ids: list[str] = []
+        """The first one counts. Threads append without a lock, which a fork or a signal could leave locked."""
         self.trust = trust
         self.stats = ClientStats()
         self.membership = Membership()
@@ -71,12 +59,17 @@ class ClusterGuard:
         """Called with a warning that names the endpoints of other clusters, once for each set of them."""
         self._any_cluster = any_cluster
 
+    @property
+    def cluster_id(self) -> str:
+        """The id of the cluster; "" while no node has been admitted."""
+        return self._decided_id or next(iter(self._welcomed_ids), "")
+
     def decide(self, cluster_id: str) -> None:
         """Admit only nodes of this cluster from now on. Open connections to other clusters refuse further requests."""
-        with _lock:
-            if self.cluster_id != cluster_id:
-                self.mistaken_id, self.cluster_id = self.cluster_id, cluster_id
-            self.is_decided = True
+        if self.cluster_id != cluster_id:
+            self.mistaken_id = self.cluster_id
+        self._decided_id = cluster_id
+        self.is_decided = True
 
     def learn(self, status: NodeStatus) -> None:
         """Remember the members in a node's status, for all dispatchers and connections that share this guard."""
@@ -127,8 +120,8 @@ class ClusterGuard:
             raise ConnectionFailed(address, f"refused the connection: {answer.reason}")
         if self._any_cluster:
             return answer
-        with _lock:
-            self.cluster_id = self.cluster_id or answer.cluster_id
+        if not self.cluster_id:
+            self._welcomed_ids.append(answer.cluster_id)
         self.check(address, answer)
         self.stats.connected(address, answer.node_id)
         return answer
