@@ -14,7 +14,7 @@ import typer
 from raftctl.cli import registry
 from raftctl.cli.parser import fill_bare, leading_options, parse
 from raftnode import commands as raftnode_commands
-from tests.support.documents import OPERATIONS, README, blocks, page_text
+from tests.support.documents import OPERATIONS, README, blocks
 from tests.support.paths import ROOT
 
 DOCUMENTS = sorted(
@@ -41,12 +41,6 @@ def document_commands(text: str) -> Iterator[tuple[str, list[str]]]:
     for code in re.findall(r"`([^`\n]+)`", prose):
         if code.startswith(("raftctl ", "raftnode ")):
             yield from commands_in(code)
-
-
-def page_lines(page: Path) -> list[str]:
-    """Return the lines of a manual page that are to be typed: those between .nf and .fi."""
-    found = re.findall(r"^\.nf\n\.RS 4\n(.*?)^\.RE\n\.fi$", page_text(page), re.MULTILINE | re.DOTALL)
-    return [line for block in found for line in block.splitlines()]
 
 
 def script_commands(script: Path) -> Iterator[tuple[str, list[str]]]:
@@ -126,22 +120,29 @@ def test_every_command_in_a_page_is_one_that_the_programs_take(document: Path) -
 
 
 def test_every_command_in_the_operators_manual_is_one_that_the_programs_take() -> None:
-    """The same for raft-operations(7)."""
-    commands = [found for line in page_lines(OPERATIONS) for found in commands_in(line)]
+    """The same for all its blocks: also those in numbered steps, crontabs and sample output."""
+    fenced = re.findall(r"^ *```\w+\n(.*?)^ *```$", "".join(OPERATIONS.values()), re.MULTILINE | re.DOTALL)
+    commands = [found for line in "".join(fenced).splitlines() for found in commands_in(line)]
     assert len(commands) > 30
     for program, arguments in commands:
         check_command(program, arguments)
 
 
 def test_the_findings_in_the_operators_manual_have_the_words_of_the_doctor() -> None:
-    """An operator searches the table for what the doctor printed. Names and numbers vary, so they are left out."""
-    table = page_text(OPERATIONS).partition("Symptom\tFinding\tCure")[2].partition(".TE")[0]
-    findings = re.findall(r"^T\}\tT\{\n(.*)\nT\}\tT\{$", table, re.MULTILINE)
+    """An operator searches the page for what the doctor printed. Names and numbers vary, so they are left out."""
+    findings = re.findall(r"^Finding: (.*)$", OPERATIONS["troubleshooting"].replace("`", ""), re.MULTILINE)
     source = "".join(path.read_text() for path in ROOT.glob("raft*/**/*.py"))
     printed = "".join(source.split('"""')[::2])
     phrases = [part.strip() for text in findings for part in re.split(r"[,:]|\bor\b|\S*[\d/]\S*", text)]
     assert len(findings) > 10
     assert [phrase for phrase in phrases if phrase.count(" ") > 1 and phrase not in printed] == []
+
+
+def test_the_operators_manual_lists_every_alert_with_its_severity() -> None:
+    """An operator looks up the alert that fired."""
+    rules = (ROOT / "examples" / "clusters" / "monitoring" / "alerts.yml").read_text()
+    listed = re.findall(r"^\| `(Raft\w+)` \| (\w+) \|", OPERATIONS["monitoring"], re.MULTILINE)
+    assert sorted(listed) == sorted(re.findall(r"alert: (\w+).*?severity: (\w+)", rules, re.DOTALL))
 
 
 @pytest.mark.parametrize("script", SCRIPTS, ids=lambda script: str(script.relative_to(ROOT)))

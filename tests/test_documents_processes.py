@@ -14,7 +14,7 @@ import pytest
 import tomli_w
 
 from raftctl import main as raftctl_main
-from tests.support.documents import OPERATIONS, README, blocks, page_text
+from tests.support.documents import OPERATIONS, README, blocks
 from tests.support.paths import ROOT
 from tests.support.processes import ProcessCluster, free_ports, neighboring_ports, python_module, running_cluster
 from tests.support.scale import DEEP
@@ -118,8 +118,8 @@ def shape(table: list[str]) -> tuple[list[str], list[list[str]]]:
 
 
 def test_a_backup_restores_into_a_new_cluster_as_the_manual_says(tmp_path: Path) -> None:
-    """Backup and restore: the section's own lines, run one after the other, end in a cluster with the old keys."""
-    lines = re.findall(r"^raftctl (snapshot .+)$", section("BACK UP AND RESTORE"), re.MULTILINE)
+    """Backup and restore: the page's own lines, run one after the other, end in a cluster with the old keys."""
+    lines = re.findall(r"^ *raftctl (snapshot .+)$", OPERATIONS["backup"], re.MULTILINE)
     assert [line.split()[1] for line in lines] == ["save", "verify", "inspect", "rehearse", "restore"]
     with running_cluster(tmp_path) as cluster:
         cluster.raftctl("kv", "put", "greeting", "hello")
@@ -148,11 +148,12 @@ def test_a_node_that_lost_its_disk_comes_back_as_the_manual_says(tmp_path: Path)
     """With TLS: the section's own lines, then the line for people whose own certificates do not work any more."""
     base = neighboring_ports(4)  # the last one plays the default, where no node listens
     cluster_file, data = tmp_path / "prod" / "cluster.toml", tmp_path / "prod" / "data" / "n3"
-    commands = re.compile(r"^raft(?:ctl|node) .+$", re.MULTILINE)
-    typed = commands.findall(section("RECOVER FROM A DEAD DISK"))
+    commands = re.compile(r"^ *(raft(?:ctl|node) .+)$", re.MULTILINE)
+    section = OPERATIONS["membership"].partition("\n## Recover from a dead disk\n")[2].partition("\n## ")[0]
+    typed = commands.findall(section)
     assert [line.split()[1] for line in typed] == ["member", "join", "run", "member"]
     typed[2] += " >node.log 2>&1 &"
-    (own,) = (line for line in commands.findall(section("PROTECT A CLUSTER WITH TLS")) if "/var/lib/raftnode" in line)
+    (own,) = (line for line in commands.findall(OPERATIONS["tls"]) if "/var/lib/raftnode" in line)
     lines = [
         f"raftctl cluster init prod --tls --base-port {base}",
         "raftctl cluster up -f prod/cluster.toml",
@@ -177,11 +178,6 @@ def test_a_node_that_lost_its_disk_comes_back_as_the_manual_says(tmp_path: Path)
             assert raftctl_main.run(["cluster", "down", "-f", str(cluster_file), "--kill"]) == 0
     assert done.returncode == 0, done.stderr
     assert "cluster prod  HEALTHY  3/3 voters up" in done.stdout.partition("n3 at ")[2]
-
-
-def section(title: str) -> str:
-    """Return a section of the operator's manual."""
-    return page_text(OPERATIONS).split(f"\n.SH {title}\n", 1)[1].split("\n.SH ", 1)[0]
 
 
 def run_in(folder: Path, cluster: ProcessCluster, line: str) -> None:

@@ -8,7 +8,9 @@ from tests.support.paths import ROOT
 README = (ROOT / "README.md").read_text()
 
 
-OPERATIONS = ROOT / "man" / "raft-operations.7"
+TASKS = ("install", "tls", "membership", "maintenance", "backup", "disaster-recovery", "troubleshooting", "monitoring")
+OPERATIONS = {task: (ROOT / "docs" / "how-to" / f"{task}.md").read_text() for task in TASKS}
+"""The pages of the operator's manual."""
 
 
 def blocks(text: str, languages: str = r"\w+") -> list[str]:
