@@ -58,7 +58,7 @@ ConfigOption = Annotated[
     Path | None, _path("--config", "FILE", f"The settings file. Default: {data_files.SETTINGS} in the data directory.")
 ]
 TimeoutOption = Annotated[
-    str, typer.Option("--timeout", metavar="DURATION", help="Give up after this time: 500ms, 1.5s, 4m2s.")
+    str, typer.Option("--timeout", metavar="DURATION", help="How long to wait, such as 500ms, 1.5s or 4m2s.")
 ]
 
 
@@ -79,17 +79,17 @@ def root(
 
 @app.command("format")
 def format_command(
-    cluster_file: Annotated[Path, _path("--cluster-file", "FILE", "The cluster.toml.")],
+    cluster_file: Annotated[Path, _path("--cluster-file", "FILE", "The cluster file (cluster.toml).")],
     name: Annotated[str, typer.Option("--name", metavar="NODE", help="The name of the node to format.")],
     data_dir: Annotated[
         Path | None,
-        _path("--data-dir", "DIR", "The directory to write. Default: the node's data_dir in the cluster file."),
+        _path("--data-dir", "DIR", "The directory to create. Default: the node's data_dir in the cluster file."),
     ] = None,
 ) -> None:
-    """Write the data directory of one of a new cluster's nodes.
+    """Create the data directory for a voter of a new cluster.
 
-    If the directory already has this identity, the command changes nothing and succeeds. It refuses a node that has
-    lost its data, and says how the node can come back as a new member.
+    The command never overwrites data. If the directory already has this identity, it succeeds and changes nothing. It
+    refuses a node that has lost its data, and explains how to bring that node back as a new member.
 
     Example: raftnode format --cluster-file cluster.toml --name n1 --data-dir /var/lib/raftnode
     """
@@ -103,7 +103,7 @@ def format_command(
 
 @app.command()
 def run(data_dir: DataDirOption, config: ConfigOption = None) -> None:
-    """Run the node of a data directory until SIGTERM or SIGINT.
+    """Run a node in the foreground until SIGTERM or SIGINT.
 
     Example: raftnode run --data-dir /var/lib/raftnode
     """
@@ -117,11 +117,11 @@ def join(
     cluster: Annotated[str, typer.Option("--cluster", metavar="HOST:PORT[,...]", help="Nodes of the running cluster.")],
     name: Annotated[str, typer.Option("--name", metavar="NAME", help="The new node's name.")],
     address: Annotated[
-        str, typer.Option("--address", metavar="HOST:PORT", help="The new node's address for members and clients.")
+        str, typer.Option("--address", metavar="HOST:PORT", help="Where members and clients reach the new node.")
     ],
     data_dir: DataDirOption,
     observer: Annotated[
-        bool, typer.Option("--observer", help="Join as a permanent read-only copy, not as a learner.")
+        bool, typer.Option("--observer", help="Join as a permanent read-only replica that never votes.")
     ] = False,
     credentials: Annotated[
         Path | None,
@@ -133,11 +133,13 @@ def join(
     ] = None,
     timeout: TimeoutOption = "10s",
 ) -> None:
-    """Add this node to a running cluster as a learner, and format its data directory.
+    """Add this node to a running cluster.
 
-    It is safe to repeat the command: it continues where it stopped, and says if nothing is left to do. Then run the
-    node. When it has caught up, make it a voter: raftctl member promote NAME. If the nodes use TLS, first put the new
-    node's certificate into tls in its data directory.
+    The node joins as a learner, and the command formats its data directory. Next, start the node, and make it a voter
+    with the 'raftctl member add' command that this one prints.
+
+    If the cluster uses TLS, first put the node's certificate into tls/ in its data directory. The command is safe to
+    repeat: it continues where it stopped.
 
     Example: raftnode join --cluster 10.0.0.1:7001,10.0.0.2:7001 --name n4 --address 10.0.0.4:7001
     --data-dir /var/lib/raftnode
@@ -177,14 +179,16 @@ def join(
 
 @config_app.command("check")
 def config_check(
-    config: Annotated[Path | None, _path("--config", "FILE", "The file to check.")] = None,
+    config: Annotated[Path | None, _path("--config", "FILE", "Check this file.")] = None,
     data_dir: Annotated[
-        Path | None, _path("--data-dir", "DIR", f"Check the {data_files.SETTINGS} in this directory.")
+        Path | None,
+        _path("--data-dir", "DIR", f"Check {data_files.SETTINGS} and the TLS setup of this data directory."),
     ] = None,
 ) -> None:
-    """Check a node.toml, and print every setting and the origin of its value.
+    """Validate a node.toml and print its settings.
 
-    With --data-dir, also check whether the node may listen at its address, and whether its certificates can be used.
+    Each setting is shown with the source of its value. With --data-dir, the command also checks whether the node's
+    address requires TLS, and whether its certificates are usable.
 
     Example: raftnode config check --data-dir /var/lib/raftnode
     """
@@ -213,9 +217,10 @@ def config_check(
 
 @config_app.command("reload")
 def config_reload(data_dir: DataDirOption, timeout: TimeoutOption = "30s") -> None:
-    """Make the running node read its settings and TLS files again, and fail if it refuses any of them.
+    """Reload a running node's settings and TLS files.
 
-    It does what SIGHUP does, and also waits for the result. Run it as root or as the node's user.
+    Unlike SIGHUP, the command waits for the result, and fails if the node rejects any of them. Run it as root or as the
+    node's user.
 
     Example: raftnode config reload --data-dir /var/lib/raftnode
     """

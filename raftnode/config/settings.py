@@ -192,100 +192,104 @@ class NodeSettings:
         "node.listen",
         _listen,
         None,
-        'Where to listen, as "host:port". Empty: at the address by which the members know this node.',
+        'The "host:port" to listen on. If empty, the node listens on its member address.',
     )
     election_timeout_min: float = setting(
         "raft.election_timeout_min",
         parse_positive_duration,
         1.0,
-        "A follower campaigns after a random time without a leader. This is the shortest such time.",
+        "The lower bound of the random time after which a follower without a leader campaigns.",
     )
     election_timeout_max: float = setting(
         "raft.election_timeout_max",
         parse_positive_duration,
         2.0,
-        "The longest such time; must be above election_timeout_min.",
+        "The upper bound of that time. It must be greater than election_timeout_min.",
     )
     heartbeat_interval: float = setting(
         "raft.heartbeat_interval",
         parse_positive_duration,
         0.1,
-        "How often a leader sends heartbeats; at most half of election_timeout_min.",
+        "The time between a leader's heartbeats. It must be at most half of election_timeout_min.",
     )
     pre_vote: bool = setting(
-        "raft.pre_vote", _bool, True, "Before it raises its term, a candidate asks the voters whether it could win."
+        "raft.pre_vote", _bool, True, "If true, a candidate asks whether it could win before it increments its term."
     )
     check_quorum: bool = setting(
-        "raft.check_quorum", _bool, True, "A leader that loses contact with a majority steps down."
+        "raft.check_quorum", _bool, True, "If true, a leader steps down when it loses contact with a majority."
     )
     priority: float = setting(
         "raft.priority",
         _priority,
         1.0,
-        "From 0.25 to 1. A node with a lower priority waits longer before it campaigns, so that others are elected.",
+        "From 0.25 to 1. A lower priority delays this node's campaigns, so other nodes are elected first.",
     )
     snapshot_entries: int = setting(
         "snapshot.entries",
         whole_number(0),
         100_000,
-        "Take a snapshot after each entry whose index is a multiple of this; rarer if the state is large; 0: never.",
+        "The number of entries between snapshots. A large state raises it. 0 disables this trigger.",
         live=True,
     )
     snapshot_bytes: int = setting(
         "snapshot.bytes",
         _Size(),
         256 << 20,
-        "Take a snapshot after this many bytes of commands, or twice the last snapshot's size if larger; 0: never.",
+        "The bytes of commands between snapshots, or twice the last snapshot's size if larger. 0 disables this trigger.",
         live=True,
     )
     snapshot_trailing: int = setting(
         "snapshot.trailing_entries",
         whole_number(0),
         10_000,
-        "How many entries stay in the log after a snapshot, for members that are slightly behind.",
+        "The number of entries to keep in the log after a snapshot, for members that are slightly behind.",
         live=True,
     )
-    snapshot_keep: int = setting("snapshot.keep", whole_number(1), 2, "How many snapshots to keep.", live=True)
+    snapshot_keep: int = setting("snapshot.keep", whole_number(1), 2, "The number of snapshots to keep.", live=True)
     snapshot_send_rate: int = setting(
         "snapshot.send_rate",
         _Size(),
         64 << 20,
-        "The most bytes per second of a snapshot that are sent to one member; 0: no limit.",
+        "The maximum rate at which a snapshot is sent to one member, in bytes per second. 0 means no limit.",
         live=True,
     )
     log_cache_bytes: int = setting(
         "storage.log_cache_bytes",
         _Size(LOG_CACHE_BYTES_MIN),
         16 << 20,
-        "The most bytes of entries that stay in memory for members that are behind; older ones are read from the disk.",
+        "The size of the in-memory cache of entries for lagging members. Older entries are read from disk.",
     )
     segment_bytes: int = setting(
         "storage.segment_bytes",
         _Size(SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX),
         64 << 20,
-        "The size at which a log file ends and the next one begins.",
+        "The size at which the node starts a new log segment.",
     )
     scrub_interval: float = setting(
         "storage.scrub_interval",
         parse_duration,
         86400.0,
-        "How often the node reads its log and its snapshots in the background, to find and heal damage; 0: never.",
+        "The time between scrubs, which read the log and snapshots to find and heal damage. 0 disables them.",
         live=True,
     )
     scrub_rate: int = setting(
-        "storage.scrub_rate", _Size(1 << 20), 4 << 20, "The most bytes per second that a scrub checks.", live=True
+        "storage.scrub_rate",
+        _Size(1 << 20),
+        4 << 20,
+        "The maximum read rate of a scrub, in bytes per second.",
+        live=True,
     )
     event_file_bytes: int = setting(
         "events.file_bytes",
         _Size(EVENT_FILE_BYTES_MIN, EVENT_FILE_BYTES_MAX),
         1 << 20,
-        "The size at which a file of events ends and the next one begins.",
+        "The size at which the node starts a new event file.",
     )
     event_files: int = setting(
         "events.files",
         whole_number(1, 100),
         8,
-        "How many files of events to keep. The node also keeps their events in memory.",
+        "The number of event files to keep. The node also keeps their events in memory.",
     )
     log_level: str = setting(
         "log.level",
@@ -295,10 +299,10 @@ class NodeSettings:
         live=True,
     )
     log_format: str = setting(
-        "log.format", one_of("logfmt", "json"), "logfmt", "The format of the lines: logfmt or json.", live=True
+        "log.format", one_of("logfmt", "json"), "logfmt", "The format of log lines: logfmt or json.", live=True
     )
     connections_max: int = setting(
-        "limits.connections", whole_number(1), 10_000, "The most client connections at a time.", live=True
+        "limits.connections", whole_number(1), 10_000, "The maximum number of client connections.", live=True
     )
     requests_in_flight_max: int = setting(
         "limits.requests_in_flight",
@@ -311,7 +315,7 @@ class NodeSettings:
         "limits.request_timeout",
         parse_positive_duration,
         10.0,
-        "How long a request may wait before it fails; a write's outcome is then unknown.",
+        "How long a request may wait before it fails. The outcome of a write that times out is unknown.",
     )
     no_leader_timeout: float = setting(
         "limits.no_leader_timeout",
@@ -323,21 +327,21 @@ class NodeSettings:
         "http.listen",
         _listen,
         None,
-        'Where to answer probes and /metrics over HTTP, as "host:port". Empty: nowhere. See raftnode(8).',
+        'The "host:port" for HTTP health probes and /metrics; see raftnode(8). If empty, HTTP is disabled.',
         live=True,
     )
     tls_mode: str = setting(
         "tls.mode",
         _tls_mode,
         "",
-        "Who may connect: required (only with TLS), optional (also without) or off. Empty: see node.toml(5).",
+        "Whether connections must use TLS: required, optional or off. If empty, the node decides; see node.toml(5).",
         live=True,
     )
     tls_peer_grace: float = setting(
         "tls.peer_grace",
         parse_duration,
         14 * 86400.0,
-        "How long the certificates of other nodes are accepted after they expire.",
+        "How long the node accepts other nodes' certificates after they expire.",
         live=True,
     )
     version: str = raftnode.__version__
@@ -456,8 +460,8 @@ def template(chosen: Mapping[str, object] | None = None) -> str:
     chosen = chosen or {}
     used = {key.partition(".")[0] for key in chosen}
     lines = [
-        "# Settings of this node. Every line shows the default; see node.toml(5).",
-        "# To change a setting, remove the # before it and before the [heading] above it.",
+        "# Settings of this node. Commented-out settings show their defaults; see node.toml(5).",
+        "# To change a setting, uncomment both its line and its [section] header.",
         "",
     ]
     section = ""
