@@ -1,20 +1,16 @@
 """The metrics that nodes export."""
 
-from pathlib import Path
-
 from prometheus_client.parser import text_string_to_metric_families
 
 from raftnode.metrics import NodeFigures, NodeMetrics, describe, metrics_text
 from raftnode.wire.details import Durations, NodeDetails
 from tests.support.fake_node import make_status
+from tests.support.reference import reference, rows
 
-PAGE = Path(__file__).parents[1] / "man" / "raftnode.8"
 
-
-def test_every_metric_is_in_the_manual_with_its_meaning() -> None:
-    page = PAGE.read_text().replace("\\-", "-")
-    listed = page.partition(".SH METRICS\n")[2].partition(".SH ")[0].split(".TP\n")[1:]
-    assert [item.strip() for item in listed] == [f".B {name}\n{text}" for name, text in describe()]
+def test_every_metric_is_in_the_reference_with_its_meaning() -> None:
+    listed = [row for kind in ("Gauges", "Counters", "Histograms") for row in rows(reference("metrics", kind))]
+    assert [tuple(row) for row in listed] == describe()
 
 
 def test_durations_become_a_histogram_in_seconds() -> None:

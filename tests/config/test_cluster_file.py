@@ -10,6 +10,8 @@ from raftnode.config.settings import SettingsError
 from raftnode.provisioning.format import format_node
 from raftnode.wire.peer import decode_member_context
 from tests.config.samples import CLUSTER
+from tests.support.documents import blocks
+from tests.support.reference import reference
 
 
 def test_a_cluster_file_gives_nodes_and_their_first_configuration(tmp_path: Path) -> None:
@@ -22,6 +24,12 @@ def test_a_cluster_file_gives_nodes_and_their_first_configuration(tmp_path: Path
     assert configuration.voters == (1, 2)
     assert configuration.highest_id == 2
     assert decode_member_context(configuration.contexts[2]).address == "h2:7001"
+
+
+def test_the_example_in_the_reference_is_valid(tmp_path: Path) -> None:
+    file = tmp_path / "cluster.toml"
+    file.write_text(*blocks(reference("cluster.toml"), "toml"))
+    assert [node.kind for node in ClusterFile.load(file).nodes] == ["voter", "observer"]
 
 
 def test_a_cluster_without_an_id_gets_the_same_one_on_every_machine(tmp_path: Path) -> None:

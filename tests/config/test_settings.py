@@ -14,7 +14,8 @@ from raftnode.config.settings import (
     read_values,
     template,
 )
-from tests.support.paths import ROOT
+from tests.support.documents import blocks
+from tests.support.reference import reference
 
 
 def load(tmp_path: Path, text: str) -> NodeSettings:
@@ -142,17 +143,17 @@ def test_a_file_that_is_no_toml_is_refused(tmp_path: Path, content: bytes, said:
         NodeSettings.load(file)
 
 
-def test_every_setting_is_in_its_manual_page() -> None:
-    """node.toml(5) names each section, each key and each default."""
-    page = (ROOT / "man" / "node.toml.5").read_text().replace("\\-", "-")
+def test_every_setting_is_in_the_reference() -> None:
+    """Each has a heading, its default, and a mark if a reload applies it."""
+    assert re.findall(r"^### `(.*)`$", reference("node.toml"), re.MULTILINE) == [setting.key for setting in SETTINGS]
     for setting in SETTINGS:
-        section, _, name = setting.key.partition(".")
-        assert f'.SS "[{section}]"' in page
-        assert f".B {name}\n" in page, setting.key
-        default = f"Default: {setting.show(setting.default)}."
-        assert default in page, setting.key
-        here = page[page.index(f".B {name}\n", page.index(f'.SS "[{section}]"')) :].partition("\n.")[0]
-        assert ("Read again on SIGHUP." in here) == setting.live, setting.key
+        expected = f"Default: `{setting.show(setting.default)}`.{' Reloadable.' if setting.live else ''}"
+        assert reference("node.toml", f"`{setting.key}`").strip().splitlines()[-1] == expected, setting.key
+
+
+def test_the_example_in_the_reference_is_valid(tmp_path: Path) -> None:
+    (example,) = blocks(reference("node.toml"), "toml")
+    assert load(tmp_path, example).heartbeat_interval == 0.2
 
 
 @pytest.mark.parametrize("value", ["[" * 5000, "1" * 5000], ids=["nesting", "digits"])

@@ -15,7 +15,14 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from raftnode.cli_common.errors import EXIT_FALSE, EXIT_INTERNAL, EXIT_NOT_ALLOWED, EXIT_USAGE, CommandError
+from raftnode.cli_common.errors import (
+    EXIT_FALSE,
+    EXIT_INTERNAL,
+    EXIT_NOT_ALLOWED,
+    EXIT_STATUS,
+    EXIT_USAGE,
+    CommandError,
+)
 from raftnode.core.membership import Configuration
 from raftnode.core.types import EntryKind, LogEntry
 from raftnode.daemon.start_check import lost_while_running
@@ -45,6 +52,7 @@ from tests.support import fake_node
 from tests.support.certificates import authority
 from tests.support.paths import ROOT
 from tests.support.permissions import deny
+from tests.support.reference import reference, rows
 
 
 @pytest.fixture
@@ -162,21 +170,22 @@ def test_version_and_help(raftnode: Command) -> None:
         assert not command or "Example: raftnode " in raftnode.out
 
 
-def test_every_command_and_option_is_in_the_manual() -> None:
-    """raftnode(8) and the command line name the same things."""
+def test_every_command_and_option_is_in_the_reference() -> None:
+    """The table of each command has exactly the options of its command line."""
     import typer
 
     from raftnode.commands import app
 
-    page = (ROOT / "man" / "raftnode.8").read_text().replace("\\-", "-")
     root = typer.main.get_command(app)
     commands = dict(root.commands)
     commands |= {f"config {name}": command for name, command in commands.pop("config").commands.items()}
     for name, command in commands.items():
-        assert f".SS raftnode {name}\n" in page
-        for parameter in command.params:
-            for option in parameter.opts:
-                assert option == "--help" or option in page, f"{name} {option}"
+        listed = [row[0].split()[0] for row in rows(reference("raftnode", f"raftnode {name}"))]
+        assert listed == [option for parameter in command.params for option in parameter.opts], name
+
+
+def test_every_exit_code_is_in_the_reference() -> None:
+    assert [int(code) for code, _ in rows(reference("raftnode", "Exit status"))] == list(EXIT_STATUS)
 
 
 @pytest.mark.parametrize("line", ["--data-dir={0} --config {0}/node.toml", "--data-dir {0}"])

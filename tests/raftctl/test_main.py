@@ -295,8 +295,7 @@ def test_every_error_class_has_a_documented_exit_code() -> None:
     of_programs = {code for code in codes if code >= errors.EXIT_LOCK_LOST}
     assert codes - of_programs | {0, 9, 130} == set(errors.EXIT_STATUS)
     assert all(f"- {code}: " in registry.load("lock").function.__doc__ for code in of_programs)
-    for page in ("raftctl.1", "raftnode.8"):
-        assert exit_status() in (ROOT / "man" / page).read_text(encoding="utf-8")
+    assert exit_status() in (ROOT / "man" / "raftctl.1").read_text(encoding="utf-8")
 
 
 def test_permission_denied_is_neither_damage_nor_usage(

@@ -12,8 +12,10 @@ from raftnode.replica.reporting.audit import RateLimiter
 from raftnode.replica.reporting.events import EVENTS_PER_BOOT, EventLog
 from raftnode.storage.event_files import EventFiles
 from raftnode.wire.client import EventRecord
+from raftnode.wire.codes import RoleCause
 from tests.support.filesystem import SimulatedFilesystem
 from tests.support.paths import ROOT
+from tests.support.reference import reference, rows
 
 
 def log_of(count: int, *, boot: int = 1, files: EventFiles | None = None) -> EventLog:
@@ -232,12 +234,9 @@ def test_an_event_has_the_level_of_its_type() -> None:
 
 
 def on_the_page(heading: str) -> set[str]:
-    """Return the names that raftnode(8) explains under a heading of its log lines."""
-    page = (ROOT / "man" / "raftnode.8").read_text().partition(".SH LOG LINES\n")[2].partition(".SH ")[0]
-    entries = re.findall(
-        r"^\.TP\n\.BR? (.*)$", page.partition(f".SS {heading}\n")[2].partition(".SS ")[0], re.MULTILINE
-    )
-    return {name for entry in entries for name in re.findall(r"[a-z]+\.[a-z_]+", entry)}
+    """Return the names in the subheadings of a section of events.md."""
+    titles = re.findall(r"^### (.*)$", reference("events", heading), re.MULTILINE)
+    return {name.strip("`") for title in titles for name in title.split(", ")}
 
 
 def names_in(*parts: str) -> set[str]:
@@ -246,8 +245,19 @@ def names_in(*parts: str) -> set[str]:
     return {name for path in paths for name in re.findall(r'"([a-z]+\.(?!(?:crt|key)")[a-z_]+)"', path.read_text())}
 
 
-def test_every_event_and_log_line_is_on_the_manual_page() -> None:
-    """An operator looks them up by name in raftnode(8); the program has no others, and the table has all events."""
+def test_every_event_and_log_line_is_in_the_reference() -> None:
+    """An operator looks them up by name; the program has no others, and the table has all events."""
     assert on_the_page("Events") == set(EVENT_LEVELS)
-    assert on_the_page("Further lines") == names_in("replica", "daemon") - set(EVENT_LEVELS)
+    assert on_the_page("Other log lines") == names_in("replica", "daemon") - set(EVENT_LEVELS)
     assert names_in("replica", "daemon") >= set(EVENT_LEVELS)
+
+
+def test_the_reference_has_every_cause_of_a_role_change() -> None:
+    assert {code for code, _ in rows(reference("events", "`role.changed`"))} == set(RoleCause)
+
+
+def test_the_reference_has_the_level_of_every_event() -> None:
+    """It lists the events that are not logged at the level info."""
+    lists = re.findall(r"^- `(error|warn)`: (.*?)\.$", reference("events", "Events"), re.MULTILINE | re.DOTALL)
+    listed = {name: level for level, names in lists for name in re.findall(r"`(.*?)`", names)}
+    assert listed == {name: level for name, level in EVENT_LEVELS.items() if level != "info"}

@@ -1,4 +1,4 @@
-"""raftnode-files(5) is enough to read a data directory: a small reader, written from the page alone, reads real ones.
+"""docs/reference/files.md is enough to read a data directory: a reader written from the page alone reads real ones.
 
 The reader takes its offsets and sizes from the tables on the page, so that a wrong number there fails here.
 """
@@ -7,9 +7,7 @@ import base64
 import hashlib
 import json
 import re
-import shutil
 import struct
-import subprocess
 import zlib
 from pathlib import Path
 from typing import Any
@@ -17,7 +15,6 @@ from typing import Any
 import msgspec
 import pytest
 
-import raftnode
 from raftnode.core import membership, types
 from raftnode.core.membership import Configuration, make_configuration
 from raftnode.core.types import EntryKind, HardState, LogEntry
@@ -30,24 +27,20 @@ from raftnode.storage.wal import Wal
 from raftnode.wire import entries, kv
 from raftnode.wire import snapshot as contents
 from raftnode.wire.kv import Put, encode
+from tests.support.documents import blocks
+from tests.support.reference import reference, rows
 from tests.wire.strategies import structs_of
 
-PAGE = Path(raftnode.__file__).parent.parent / "man" / "raftnode-files.5"
 CONFIGURATION = make_configuration([1, 2, 3], contexts={1: b"one", 2: b"two", 3: b"three"})
 CODES = {"u8": "B", "u16": "H", "u32": "I", "u64": "Q"}
 
 
-def page() -> str:
-    """Return the page without its fonts and escapes."""
-    return re.sub(r"\\f[BIR]", "", PAGE.read_text()).replace("\\-", "-")
-
-
 def table(heading: str) -> struct.Struct:
     """Return the layout in the first table under a heading, whose offsets must fit to its sizes."""
-    text = page().split(f"\n{heading}\n", 1)[1]
-    rows = re.findall(r"^ +(\d+) +(u8|u16|u32|u64|\d+)  ", text.split(".RE", 1)[0], re.MULTILINE)
+    text = blocks(reference("files", heading), "text")[0]
+    fields = re.findall(r"^ +(\d+) +(u8|u16|u32|u64|\d+)  ", text, re.MULTILINE)
     layout = "<"
-    for offset, size in rows:
+    for offset, size in fields:
         assert struct.calcsize(layout) == int(offset), f"{heading}: offset {offset}"
         layout += CODES.get(size) or f"{size}s"
     return struct.Struct(layout)
@@ -84,7 +77,7 @@ class PageReader:
         return log, hard_state, discarded
 
     def read_segment(self, data: bytes) -> tuple[list[Any], list[Any]]:
-        layout = table(".SS The head of a segment")
+        layout = table("Segment head")
         magic, version, length, crc = layout.unpack_from(data)
         body = data[layout.size : layout.size + length]
         assert (magic, version) == (b"raftwal\n", 1)
@@ -92,7 +85,7 @@ class PageReader:
         assert not any(data[layout.size + length : 512])
         head = msgspec.msgpack.decode(body)
         salt, write = head[1], head[2]
-        layout = table(".SS A batch")
+        layout = table("Batches")
         batches, offset, expected = [], 512, 0
         while offset < len(data):
             magic, mask, remaining, length, number, payload_crc, header_crc = layout.unpack_from(data, offset)
@@ -113,7 +106,7 @@ class PageReader:
         return head, batches
 
     def read_watermark(self, data: bytes) -> list[Any]:
-        layout = table(".SS The watermark")
+        layout = table("The watermark")
         crc, length = layout.unpack_from(data)
         assert (len(data), crc) == (64, zlib.crc32(data[4:]))
         assert not any(data[layout.size + length :])
@@ -121,7 +114,7 @@ class PageReader:
 
     def read_end(self, data: bytes) -> tuple[int, bytes]:
         """Return a snapshot's checksum and time from its last bytes."""
-        layout = table("So every file ends with these 40 bytes:")
+        layout = table("The end of a snapshot")
         assert layout.size == 40
         zero, checksum, length, crc, time = layout.unpack(data[-layout.size :])
         assert (zero, length, crc) == (0, 24, zlib.crc32(data[-32:-28] + time, checksum))
@@ -130,7 +123,7 @@ class PageReader:
     def read_snapshot(self, data: bytes) -> tuple[list[Any], list[Any], list[Any]]:
         """Return the head, the sessions' records and the keys' records."""
         assert data[:8] == b"raftsnap"
-        layout = table("A block:")
+        layout = table("Blocks")
         offset, crc, payloads = 8, zlib.crc32(b"raftsnap"), []
         while offset < len(data):
             length, found = layout.unpack_from(data, offset)
@@ -257,10 +250,9 @@ FILE_STRUCTS: list[tuple[str, type[msgspec.Struct]]] = [
 def test_every_struct_of_the_files_is_on_the_page(name: str, found: type[msgspec.Struct]) -> None:
     """With its tag, its fields in order, and how many of them have defaults."""
     tag = found.__struct_config__.tag
-    heading = name if tag is None else f"{tag} {name}"
-    entry = re.search(rf"^\.B {re.escape(heading)}\n\[(.*?)\]\n\.br$", page(), re.MULTILINE | re.DOTALL)
-    assert entry is not None, f"no entry for {heading}"
-    fields = [field.strip() for field in entry.group(1).split(",\n")]
+    (definition,) = blocks(reference("files", name), "text")
+    # A comma inside inner brackets does not separate fields.
+    fields = [field.strip() for field in re.sub(r"\[.*?\]", "[]", definition.strip()[1:-1]).split(",")]
     first = [] if tag is None else [str(tag)]
     assert [field.split()[0] for field in fields] == [*first, *found.__struct_fields__]
     required = [field for field in fields[len(first) :] if " = " not in field]
@@ -269,7 +261,7 @@ def test_every_struct_of_the_files_is_on_the_page(name: str, found: type[msgspec
 
 def test_the_page_describes_no_struct_that_is_not_in_the_files() -> None:
     """What was removed from the files leaves the page."""
-    described = re.findall(r"^\.B (?:\d+ )?([A-Z]\w+)\n\[", page(), re.MULTILINE)
+    described = re.findall(r"^### (\w+)\n\n```text\n\[", reference("files"), re.MULTILINE)
     assert sorted(described) == sorted(name for name, _ in FILE_STRUCTS)
 
 
@@ -284,34 +276,31 @@ def test_the_numbers_on_the_page_are_those_of_the_code() -> None:
     )
     assert set(versions) == {1}
     assert data_dir.FORMAT_LATER == contents.KV_FORMAT_LATER == 2
-    text = re.sub(r"\s+", " ", page())
+    assert dict(rows(reference("files", "Format versions"))) == {
+        "identity.json": "1; 2 from feature level 2 on; 3 for an embedded node",
+        "Segment head": "1",
+        "SnapshotHead": "1; 2 from feature level 3 on",
+        "SessionHeader": "1",
+        "KvHeader": "1; 2 from feature level 2 on",
+    }
+    text = re.sub(r"\s+", " ", reference("files").replace("`", ""))
     for sentence in (
         "There are five format versions",
-        f"from feature level 2 on those of identity.json and the KvHeader are {contents.KV_FORMAT_LATER}",
         f"The first {segment.HEAD_BYTES} bytes",
         f"from offset {segment.HEAD_BYTES} without a gap",
         f"{segment.SECTOR_BYTES}-byte sectors",
         f"with {len(segment.ZERO_RUN)} zero bytes in a row",
-        f"salt {segment.SALT_BYTES} random bytes",
+        f"salt is {segment.SALT_BYTES} random bytes",
         f"after {wal.SEGMENT_BYTES // 2**20} MiB",
         f"up to {segment_end.PREALLOCATE_BYTES // 2**10} KiB of zeros",
         f"at most {snapshot_file.CHUNK_BYTES_MAX}",
-        f"The file wal/{watermark.FILE_NAME} proves",
+        f"The file wal/{watermark.FILE_NAME} reveals",
         f"zeros, to offset {watermark.FILE_BYTES}",
     ):
         assert sentence in text, sentence
     for field in NodeIdentity.__struct_fields__:
-        assert re.search(rf"^\.BR? .*\b{field}\b", page(), re.MULTILINE), field
+        assert re.search(rf"^- [^:]*`{field}`[^:]*:", reference("files", "identity.json"), re.MULTILINE), field
     for capacity in data_dir.CAPACITIES:
         assert f'"{capacity}"' in text
     assert [int(kind) for kind in (EntryKind.COMMAND, EntryKind.NOOP, EntryKind.CONFIGURATION)] == [0, 1, 2]
     assert membership.Configuration.__struct_fields__[5] == "contexts"
-
-
-@pytest.mark.skipif(shutil.which("groff") is None, reason="groff is not installed")
-def test_the_page_formats_without_a_warning() -> None:
-    """Plain man(7)."""
-    done = subprocess.run(
-        ["groff", "-man", "-Tutf8", "-ww", "-z", str(PAGE)], capture_output=True, text=True, check=True, timeout=60
-    )
-    assert done.stderr == ""

@@ -70,10 +70,9 @@ def test_every_code_is_on_the_page() -> None:
 
 
 def test_every_code_beside_a_text_is_described() -> None:
-    """Refusals on this page, and why a role changed where the events are."""
-    events = (PAGE.parent / "raftnode.8").read_text().replace("\\-", "-")
-    for text, listed in ((_text(), codes.Refusal), (events, codes.RoleCause)):
-        assert [code for code in listed if not re.search(rf"^\.IP {code}( \d+)?$", text, re.MULTILINE)] == []
+    """The refusals. tests/replica/test_events.py checks the causes of a role change."""
+    text = _text()
+    assert [code for code in codes.Refusal if not re.search(rf"^\.IP {code}( \d+)?$", text, re.MULTILINE)] == []
 
 
 def test_the_page_says_which_right_each_request_needs() -> None:
