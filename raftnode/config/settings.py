@@ -235,7 +235,7 @@ class NodeSettings:
         "snapshot.bytes",
         _Size(),
         256 << 20,
-        "The bytes of commands between snapshots, or twice the last snapshot's size if larger. 0 disables this trigger.",
+        "The bytes of commands between snapshots, or twice the last snapshot's size if larger. 0 disables this.",
         live=True,
     )
     snapshot_trailing: int = setting(
