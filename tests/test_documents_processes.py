@@ -1,11 +1,14 @@
-"""What README.md and the operator's manual tell people to do works with real nodes."""
+"""What README.md, the tutorial and the operator's manual tell people to do works with real nodes."""
 
+import contextlib
 import os
 import re
 import shlex
 import shutil
+import signal
 import subprocess
 import sys
+import textwrap
 import tomllib
 from collections.abc import Sequence
 from pathlib import Path
@@ -18,6 +21,7 @@ from tests.support.documents import OPERATIONS, README, blocks
 from tests.support.paths import ROOT
 from tests.support.processes import ProcessCluster, free_ports, neighboring_ports, python_module, running_cluster
 from tests.support.scale import DEEP
+from tests.support.screenshot import picture_lines
 
 INSTALL = """\
 python3 -m venv .venv && . .venv/bin/activate
@@ -41,7 +45,7 @@ cd "$machines/own"
 unset RAFTCTL_ENDPOINTS
 {context}
 raftctl wait --health healthy
-raftctl status
+{status}
 python - <<'END'
 {program}
 END
@@ -49,8 +53,8 @@ END
 
 
 @pytest.mark.timeout(400)
-def test_the_readme_can_be_typed_from_top_to_bottom(tmp_path: Path) -> None:
-    """All its snippets work in one shell. Three directories play the machines, and loopback ports their addresses.
+def test_the_readme_and_the_steps_that_form_a_cluster_can_be_typed(tmp_path: Path) -> None:
+    """Their snippets work in one shell. Three directories play the machines, and loopback ports their addresses.
 
     The installation is typed in the deep run. Else, the programs are those of this environment.
     """
@@ -62,9 +66,7 @@ def test_the_readme_can_be_typed_from_top_to_bottom(tmp_path: Path) -> None:
     cluster_file.write_text(with_ports(cluster_file.read_text(), base, ports))
     for home in homes:
         home.mkdir()
-    environment = {name: value for name, value in os.environ.items() if not name.startswith("RAFTCTL_")} | {
-        "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
-        "RAFTCTL_CONFIG": str(tmp_path / "contexts.toml"),
+    environment = shell_environment(tmp_path) | {
         "RAFTCTL_ENDPOINTS": f"127.0.0.1:{base}",  # plays the default, 127.0.0.1:7001
         "checkout": str(checkout),
         "machines": str(tmp_path),
@@ -79,29 +81,78 @@ def test_the_readme_can_be_typed_from_top_to_bottom(tmp_path: Path) -> None:
     assert done.returncode == 0, done.stderr
     first, second = done.stdout.split("\n\n", 1)
     assert "\nhello, raft\n" in first
-    picture = re.findall(r"^    (.+)$", README.partition("## Three machines")[0], re.MULTILINE)
-    assert shape(first.splitlines()[-len(picture) :]) == shape(picture)
+    picture = picture_lines()
+    table = picture[picture.index("$ raftctl status") + 1 :][:5]
+    assert shape(first.splitlines()[-len(table) :]) == shape(table)
     assert "\ncluster prod  HEALTHY  3/3 voters up" in second
     assert re.search(r"^b'hello'\nTrue 1\nb'greeting' \d+\n\Z", second, re.MULTILINE)
 
 
 def readme_session() -> str:
-    """Return the README's snippets as one script, with the lines for the first machine repeated for the others."""
-    start, certificates, bootstrap, context, program = blocks(README)
+    """Return the snippets as one script, with the lines for the first machine repeated for the others."""
+    _tour_and_tests, start, program = blocks(README)
     assert start.startswith(INSTALL)
-    *certificates, copy = certificates.splitlines()
+    steps = OPERATIONS["install"].partition("\n## Form a cluster\n")[2].partition("\n##")[0]
+    snippets = re.findall(r"^ +```sh\n(.*?)^ +```$", steps, re.MULTILINE | re.DOTALL)
+    certificates, copy, bootstrap, check = map(textwrap.dedent, snippets)
+    context, status = check.splitlines()
 
     def on_each(line: str) -> list[str]:
         return [line.replace("n1", f"n{number}").replace("10.0.0.11", f"10.0.0.1{number}") for number in (1, 2, 3)]
 
     return SESSION.format(
         start=start if DEEP else start.removeprefix(INSTALL),
-        certificates="\n".join(certificates),
+        certificates=certificates,
         copies="\n".join(on_each(copy)),
         bootstraps="\n".join(on_each(f'(HOME="$machines/10.0.0.11"; {bootstrap.strip()}) >&2 &')),
         context=context,
+        status=status,
         program=program,
     )
+
+
+@pytest.mark.timeout(400)
+def test_the_tutorial_can_be_typed_and_prints_what_it_shows(tmp_path: Path) -> None:
+    """Its commands run in one shell, and print the lines below them. The installation is that of the README."""
+    tutorial = (ROOT / "docs" / "tutorial.md").read_text()
+    (install, _), *steps = re.findall(
+        r"^```sh\n(.*?)^```\n(?:\n```text\n(.*?)^```$)?", tutorial, re.MULTILINE | re.DOTALL
+    )
+    assert install == INSTALL
+    base = neighboring_ports(4)
+    session = with_ports("echo NEXT STEP\n".join(typed for typed, _ in steps), base, range(base, base + 4))
+    environment = shell_environment(tmp_path) | {"TMPDIR": str(tmp_path)}
+    log = tmp_path / "output"
+    with log.open("w") as output:
+        shell = subprocess.Popen(
+            ["bash", "-euc", session], env=environment, stdout=output, stderr=output, start_new_session=True
+        )
+    try:
+        assert shell.wait() == 0, log.read_text()
+    finally:
+        with contextlib.suppress(ProcessLookupError):  # no background job is left
+            os.killpg(shell.pid, signal.SIGKILL)
+        shell.wait()
+        for file in tmp_path.glob("*/demo/cluster.toml"):
+            assert raftctl_main.run(["cluster", "down", "-f", str(file), "--kill"]) == 0
+    for (typed, shown), printed in zip(steps, log.read_text().split("NEXT STEP\n"), strict=True):
+        expected = stable_lines(shown)
+        assert [line for line in stable_lines(printed) if line in expected] == expected, f"{typed}{printed}"
+
+
+def stable_lines(output: str) -> list[str]:
+    """Return the lines without what differs between runs: numbers, column widths, and which member has which role."""
+    lines = [re.sub(r"\d+", "0", line).split() for line in output.splitlines()]
+    members = sorted(words[:4] for words in lines if words[:2] == ["n0", "0"])
+    return [" ".join(words) for words in (*(words for words in lines if words[:2] != ["n0", "0"]), *members)]
+
+
+def shell_environment(tmp_path: Path) -> dict[str, str]:
+    """Return the environment of a shell that finds the programs, and none of the user's clusters."""
+    return {name: value for name, value in os.environ.items() if not name.startswith("RAFTCTL_")} | {
+        "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
+        "RAFTCTL_CONFIG": str(tmp_path / "contexts.toml"),
+    }
 
 
 def with_ports(text: str, base: int, ports: Sequence[int]) -> str:
@@ -167,10 +218,7 @@ def test_a_node_that_lost_its_disk_comes_back_as_the_manual_says(tmp_path: Path)
     session = with_ports("\n".join(lines), base, range(base, base + 3)).replace(
         "/var/lib/raftnode", shlex.quote(str(data))
     )
-    environment = {name: value for name, value in os.environ.items() if not name.startswith("RAFTCTL_")} | {
-        "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
-        "RAFTCTL_CONFIG": str(tmp_path / "contexts.toml"),
-    }
+    environment = shell_environment(tmp_path)
     try:
         done = subprocess.run(["bash", "-euc", session], cwd=tmp_path, env=environment, capture_output=True, text=True)
     finally:
