@@ -215,14 +215,14 @@ def _read_params(function: Callable[..., None]) -> list[Param]:
 
 CREDENTIALS: Final = Opt(
     "--credentials",
-    "Use the TLS files in this directory. They are ca.crt, and client.crt with client.key or node.crt with node.key.",
+    "The directory with your TLS files. It has ca.crt, and either client.crt and client.key or node.crt and node.key.",
     "DIR",
 )
 
 CONNECT_PARAMS: Final = (
     Param(
         "endpoint",
-        Opt("-e/--endpoint", "A node to ask. This may be repeated, or be a comma-separated list.", "HOST:PORT"),
+        Opt("-e/--endpoint", "A node to ask. May be repeated or comma-separated.", "HOST:PORT"),
         str,
         many=True,
         default=(),
@@ -232,7 +232,8 @@ CONNECT_PARAMS: Final = (
         "cluster_id",
         Opt(
             "--cluster-id",
-            "Talk to this cluster only. Without it: the context's cluster, else that of the first node to answer.",
+            "Talk to this cluster only. By default, this is the context's cluster, or else that of the first node to "
+            "answer.",
             "ID",
         ),
         str,
@@ -243,11 +244,11 @@ CONNECT_PARAMS: Final = (
 BUNDLE_PARAM: Final = Param("bundle", Opt("--bundle", "Read this bundle instead of asking nodes.", "FILE"), str)
 
 TIMEOUT_PARAM: Final = Param(
-    "timeout", Opt("--timeout", "How long the command may take.", "DURATION", convert=duration), float
+    "timeout", Opt("--timeout", "The command's time limit.", "DURATION", convert=duration), float
 )
 
 PRINT_PARAMS: Final = (
-    Param("output", Opt("-o/--output", "Format.", "FORMAT", FORMATS), str),
+    Param("output", Opt("-o/--output", "Output format.", "FORMAT", FORMATS), str),
     Param(
         "color",
         Opt(

@@ -8,13 +8,13 @@ from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.interrupts import Interrupted
 from raftnode.cli_common.text import printable
 
-FOLLOW: Final = Opt("-f/--follow", "Keep showing new ones as they arrive.")
+FOLLOW: Final = Opt("-f/--follow", "Keep running, and show new ones as they arrive.")
 
 
 CHECK: Final = Opt("--check", "Print one line, and use the exit codes of Nagios and Icinga plugins.")
 
 
-YES: Final = Opt("-y/--yes", "Do not ask.")
+YES: Final = Opt("-y/--yes", "Do not ask for confirmation.")
 
 
 def require_yes(yes: bool, what: str, what_next: str) -> None:

@@ -34,21 +34,21 @@ def create(
     ] = 1000,
     values: Annotated[bool, Opt("--values", "Include keys and values.")] = False,
     force: Annotated[bool, FORCE] = False,
-    dry_run: Annotated[bool, Opt("--dry-run", "Say which nodes answer, and save nothing.")] = False,
+    dry_run: Annotated[bool, Opt("--dry-run", "Show which nodes answer, and save nothing.")] = False,
 ) -> None:
-    """Save the state of all nodes in one file, to report a fault or to examine it later.
+    """Save diagnostics of all nodes in one file, for a bug report or for later analysis.
 
     FILE is a zip file of text and JSON. It has each node's status, counters, settings, version, events, list of
     snapshots, and the newest entries and lines of its logs. These commands read it with --bundle FILE, and show the
-    cluster as it was: `status`, `doctor`, `cluster health`, `cluster plan`, `member list`, `events`, `log` without
-    `log verify`, `snapshot list`, `tls status`, `metrics` and `config effective`.
+    cluster as it was: `status`, `doctor`, `cluster health`, `cluster plan`, `member list`, `events`, `log` (except `log
+    verify`), `snapshot list`, `tls status`, `metrics` and `config effective`.
 
-    Keys and values are included only with --values. Without it, a log entry has its operation, its client, its length,
-    and a checksum to compare the entries of two nodes. Private keys, tokens and snapshots are never included. Paths,
-    and the names and addresses of nodes and clients, always are.
+    Keys and values are included only with --values. Otherwise, a log entry has only its operation, client, length, and
+    a checksum for comparing nodes. Private keys, tokens and snapshots are never included. Paths, and the names and
+    addresses of nodes and clients, always are.
 
     If something is missing, the file and standard error say what and why. The exit code is 0 if any node answers. FILE
-    appears only when it is complete and on the disk, and only its owner may read it.
+    appears only when it is complete and on disk, and only its owner can read it.
 
     Example: raftctl bundle create fault.zip
     """

@@ -20,19 +20,19 @@ def completion(
             (*SCRIPTS, "offer", "words"),
         ),
     ],
-    words: Annotated[tuple[str, ...], Arg("WORDS", "The command line so far, as the scripts give it.")] = (),
+    words: Annotated[tuple[str, ...], Arg("WORDS", "The command line so far, as the scripts pass it.")] = (),
 ) -> None:
     """Print the script that completes command lines in your shell.
 
     It offers commands, options, and existing names: members and keys of the cluster on the command line, saved
-    contexts, nodes of the cluster file, snapshot files and event types. If no node answers within a fifth of a second,
-    it offers no members and keys; RAFTCTL_COMPLETION_TIMEOUT allows more.
+    contexts, nodes of the cluster file, snapshot files and event types. If no node answers within 200ms, it offers no
+    members or keys; RAFTCTL_COMPLETION_TIMEOUT raises that limit.
 
     To load the script when the shell starts:
 
-    - bash: Write the line of the example into ~/.bashrc.
-    - zsh: Write source <(raftctl completion zsh) into ~/.zshrc, after compinit.
-    - fish: Write raftctl completion fish | source into ~/.config/fish/config.fish.
+    - bash: Add the example's line to ~/.bashrc.
+    - zsh: Add `source <(raftctl completion zsh)` to ~/.zshrc, after compinit.
+    - fish: Add `raftctl completion fish | source` to ~/.config/fish/config.fish.
 
     Example: source <(raftctl completion bash)
     """

@@ -26,7 +26,7 @@ from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import CommandError, NotFound, UsageError
 
 NAME: Final = Arg("CONTEXT", "The context's name.")
-DRY_RUN: Final = Opt("--dry-run", "Say whether anything would change, and save nothing.")
+DRY_RUN: Final = Opt("--dry-run", "Show whether anything would change, and save nothing.")
 
 
 COLUMNS: Final = (
@@ -71,13 +71,13 @@ def set_(
     token_file: Annotated[
         str | None, Opt("--token-file", "A file with a token, for credentials without a certificate.", "FILE")
     ] = None,
-    use_: Annotated[bool, Opt("--use", "Make it the current one as well.")] = False,
+    use_: Annotated[bool, Opt("--use", "Also make it the current context.")] = False,
     dry_run: Annotated[bool, DRY_RUN] = False,
 ) -> None:
-    """Save a context: a name for a cluster's endpoints. The first one that is saved becomes the current one.
+    """Save a context: a name for a cluster's endpoints. The first saved context becomes the current one.
 
-    Only the paths of credentials and tokens are saved. If the context exists already, an option that is not given keeps
-    its value. An empty value removes it: for example, --credentials "" when the nodes no longer use TLS. A command that
+    Only the paths of credentials and tokens are saved. If the context exists already, an omitted option keeps its
+    value. An empty value removes it: for example, --credentials "" when the nodes no longer use TLS. A command that
     changes the members also saves the cluster's id if the context has none.
 
     Example: raftctl context set prod --endpoint 10.0.0.1:7001 --endpoint 10.0.0.2:7001
@@ -133,7 +133,7 @@ def delete(
     if_exists: Annotated[bool, Opt("--if-exists", "Do not fail if there is no such context.")] = False,
     dry_run: Annotated[bool, DRY_RUN] = False,
 ) -> None:
-    """Forget a saved context.
+    """Delete a saved context.
 
     Example: raftctl context delete prod --if-exists
     """
@@ -212,13 +212,11 @@ def explain(
     context: Annotated[str | None, Opt("--context", "Show what a command would use with it.", "CONTEXT")] = None,
     credentials: Annotated[str | None, CREDENTIALS] = None,
 ) -> None:
-    """Show every place that can name endpoints, in order of precedence, and which one is used.
+    """Show every source of endpoints, in order of precedence, and which one is used.
 
-    The order is: the flags --endpoint and --context, the variables RAFTCTL_ENDPOINTS and RAFTCTL_CONTEXT, the
-    current context of the contexts file, the default. The credentials have the same order: --credentials, --context,
-    RAFTCTL_CREDENTIALS and RAFTCTL_TOKEN_FILE, the context that the endpoints come from.
+    The same precedence applies to credentials: see CHOOSING A CLUSTER in raftctl(1).
 
-    If a place cannot be used, the reason is shown. Other commands fail with that reason if the place comes first.
+    If a source is unusable, the reason is shown. Other commands fail with that reason if that source takes precedence.
 
     Example: RAFTCTL_ENDPOINTS=10.0.0.1:7001 raftctl config explain
     """
@@ -288,9 +286,10 @@ SETTING_COLUMNS: Final = (
 
 @command("config effective", connects=True, from_bundle=True)
 def effective(
-    ctx: CommandContext, node: Annotated[str | None, Arg("MEMBER", "This member.", default_text="the leader")] = None
+    ctx: CommandContext,
+    node: Annotated[str | None, Arg("MEMBER", "The member to ask.", default_text="the leader")] = None,
 ) -> None:
-    """Show the settings that a running node uses, the source of each, and the nodes that have another value.
+    """Show the settings that a running node uses, the source of each, and the nodes that have a different value.
 
     It also shows values that were changed in the file but need a restart.
 

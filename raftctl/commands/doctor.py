@@ -43,8 +43,8 @@ def doctor(
 ) -> None:
     """Find what is wrong with a cluster, and say what to do next.
 
-    The most urgent finding comes first, and causes come before their effects. Do what the first one says, then run the
-    command again. If nothing is wrong, it prints nothing to standard output. The kinds of findings are:
+    The most urgent finding comes first, and causes come before their effects. Follow the first finding's advice, then
+    run the command again. If nothing is wrong, it prints nothing to standard output. The kinds of findings are:
 
     - critical: Something does not work, or the next failure may stop the cluster.
     - warning: It works, but needs attention soon.
@@ -54,8 +54,8 @@ def doctor(
     connections, certificates, versions, settings and backups.
 
     With --data-dir it checks one node, without asking other machines; run it on that node's machine. It checks the
-    data, the settings, the certificate and the disk. If the node has ended, it says why, and whether anything prevents
-    a new start, such as a port that another process uses. If the node runs, it says whether there is a leader, and
+    data, the settings, the certificate and the disk. If the node has exited, it says why, and whether anything prevents
+    a restart, such as a port that another process uses. If the node runs, it says whether there is a leader, and
     whether the node and the other members can reach each other.
 
     The exit codes are those of `cluster health`:
@@ -63,7 +63,7 @@ def doctor(
     - 0: There are at most notes.
     - 3: There are warnings or critical findings.
     - 4: No node answers.
-    - 5: There is no quorum, or no leader that can be reached.
+    - 5: There is no quorum, or no reachable leader.
 
     With --check, the output is one line with performance data, and the exit codes are those of monitoring plugins:
 

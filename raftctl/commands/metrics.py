@@ -11,10 +11,10 @@ from raftnode.metrics import NodeFigures, NodeMetrics, metrics_text
 
 
 @command("metrics", connects=True, from_bundle=True)
-def metrics(ctx: CommandContext, node: Annotated[str | None, Arg("MEMBER", "Only this member.")] = None) -> None:
-    """Print the metrics of all nodes, in the text format of Prometheus.
+def metrics(ctx: CommandContext, node: Annotated[str | None, Arg("MEMBER", "Show only this member.")] = None) -> None:
+    """Print the metrics of all nodes, in the Prometheus text format.
 
-    A node also serves its own at /metrics if [http] in its node.toml enables that. raftnode(8) explains them.
+    A node also serves its metrics at /metrics if [http] in its node.toml enables that. raftnode(8) explains them.
 
     Example: raftctl metrics n1
     """

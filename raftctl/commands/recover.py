@@ -45,7 +45,7 @@ COLUMNS: Final = (
 @command("recover")
 def recover(
     ctx: CommandContext,
-    directories: Annotated[tuple[str, ...], Arg("DIR", "A data directory that is left; its node may be running.")],
+    directories: Annotated[tuple[str, ...], Arg("DIR", "A surviving data directory; its node may be running.")],
 ) -> None:
     """Print the commands that save the data if a majority is lost.
 
@@ -61,24 +61,24 @@ def recover(
     this command. If nodes are on other machines, the commands use ssh(1) and scp(1): they stop the remaining nodes
     there, copy the files for the new nodes, and start them.
 
-    If the cluster had locks, the commands wait for the longest time to live before the new cluster starts, because a
-    holder whose lock was not saved may be at work until then. Lost nodes that still run must be stopped before that.
+    If the cluster had locks, the commands wait for the longest TTL before the new cluster starts, because a holder
+    whose lock was not saved may be running until then. Lost nodes that still run must be stopped before that.
 
-    Standard output has only the commands, so that a shell can run them from a pipe or a file. If the directories are
-    those of a quorum, the commands are printed as comments. The states of a directory are:
+    Standard output has only the commands, so that a shell can run them from a pipe or a file. If the directories make
+    up a quorum, the commands are printed as comments. The states of a directory are:
 
-    - whole: Everything that was written is there.
+    - whole: The directory is intact.
     - damaged: Everything before the damage can be saved.
     - empty: The log has no entry: the node was never used, or it was wiped.
     - reformatted: Its node lost its data and was formatted again, so it has nothing of the old cluster.
-    - unusable: It is missing, cannot be read, or is no data directory.
+    - unusable: It is missing, cannot be read, or is not a data directory.
 
     The exit codes are:
 
     - 2: The directories belong to different clusters.
     - 3: No directory has anything to save, or a later version wrote one of them.
     - 6: A directory is that of an embedded node: see A LOST DIRECTORY in raftnode-embedded(7).
-    - 9: You may not read one of them, and it may be the best one.
+    - 9: You lack permission to read one of them, and it may be the best one.
 
     Example: raftctl recover demo/data/n1 demo/data/n2
     """

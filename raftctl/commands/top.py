@@ -14,15 +14,22 @@ from raftctl.view.top import Sampler, top_report
 def top(
     ctx: CommandContext,
     *,
-    every: Annotated[float, Opt("--every", "How often to ask the nodes.", "DURATION", convert=positive_duration)] = 2.0,
-    count: Annotated[int, Opt("-n/--count", "Print N tables or lines and exit, even on a terminal.", "N")] = 0,
+    every: Annotated[float, Opt("--every", "The refresh interval.", "DURATION", convert=positive_duration)] = 2.0,
+    count: Annotated[
+        int,
+        Opt(
+            "-n/--count",
+            "Print N tables or lines and exit, even on a terminal. With 0, it runs until interrupted.",
+            "N",
+        ),
+    ] = 0,
 ) -> None:
-    """Watch the members, how fast they work, and the last events.
+    """Show members, throughput and recent events live.
 
     The keys on a terminal are:
 
     - q: Quit.
-    - p: Pause, or go on.
+    - p: Pause or resume.
     - s: Sort the members by another column: id, state (unhealthy members first), lag, fsync, reads or round trip.
 
     The last events are below the table, newest first, as in `events tail`. Only -o wide shows the routine ones.
@@ -33,13 +40,13 @@ def top(
     - COMMITS/S: Log entries that the member commits per second.
     - READS/S: Reads that it answers per second.
     - FSYNC: The average time to write to the log and wait for the disk.
-    - FSYNC P99: 99 % of these writes took no longer than this, rounded up.
-    - RTT: The time of a packet from the leader to the member and back.
+    - FSYNC P99: The 99th percentile of that time, rounded up.
+    - RTT: The round-trip time between the leader and the member.
     - CLIENTS: How many clients are connected, including this command.
     - WAITING: How many requests are waiting.
     - CPU: How much of one processor the node uses.
     - MEMORY: How much memory the node uses.
-    - AGE: How long ago the member gave these figures.
+    - AGE: How long ago the member reported these figures.
 
     While no node answers, the last figures stay on the screen, and the command keeps trying. In a pipe, each line is a
     JSON object: that of `raftctl status` with these figures and the time `ts`. The first line comes after one interval

@@ -16,7 +16,8 @@ from raftnode.wire.hello import PROTOCOL_VERSION
 def version(ctx: CommandContext) -> None:
     """Show the versions of this program, its protocol, and the nodes.
 
-    The nodes are asked only if an option, a variable or the current context names them. It is no error if none answers.
+    The nodes are asked only if an option, a variable or the current context names them. It is not an error if none
+    answers.
 
     Example: raftctl version -o json
     """

@@ -38,7 +38,7 @@ _COMPARE: Final = {
 def wait(
     ctx: CommandContext,
     *,
-    leader: Annotated[bool, Opt("--leader", "Until a node leads, with a quorum of voters up.")] = False,
+    leader: Annotated[bool, Opt("--leader", "Until there is a leader, with a quorum of voters up.")] = False,
     members: Annotated[int | None, Opt("--members", "Until the cluster has N members and all are up.", "N")] = None,
     voters: Annotated[int | None, Opt("--voters", "Until the cluster has N voters and all are up.", "N")] = None,
     up: Annotated[tuple[str, ...], Opt("--up", "Until this member is up; may be repeated.", "MEMBER")] = (),
@@ -56,11 +56,11 @@ def wait(
         ),
     ] = None,
 ) -> None:
-    """Wait until all given conditions hold, and show how long it took.
+    """Wait until all given conditions are true, and show how long it took.
 
     With --leader, `-o name` prints the leader's name. After the timeout, the exit code is:
 
-    - 3: A condition does not hold.
+    - 3: A condition is false.
     - 4: No node answers.
     - 5: There is no leader.
 

@@ -14,7 +14,7 @@ from raftnode.wire.identity import Identity, Right, parse_identity
 
 @command("whoami", connects=True)
 def whoami(ctx: CommandContext) -> None:
-    """Show your name as the nodes see it, and what you may do.
+    """Show your identity and permissions in the cluster.
 
     Example: raftctl whoami
     """

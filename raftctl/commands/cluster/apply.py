@@ -159,13 +159,13 @@ def step_commands(ctx: CommandContext, file: ClusterFile, view: View, step: Step
 
 @command("cluster plan", connects=True, from_bundle=True, from_file=True, timeout=10.0)
 def plan(ctx: CommandContext, *, cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml") -> None:
-    """Show the steps that change the cluster's members to those in the cluster file.
+    """Show the steps that make the cluster's members match the cluster file.
 
-    Each step is shown with its command and its effect on voters, quorum and tolerance. New voters are added before
-    others are removed. This command changes nothing; raftctl cluster apply takes the steps.
+    Each step is shown with its command and its effect on voters, quorum and fault tolerance. New voters are added
+    before others are removed. This command changes nothing; `raftctl cluster apply` runs the steps.
 
-    A node in the file stands for the member of the same name. The command asks the nodes in the file, unless an option,
-    a variable or the current context names others. The exit code is 0 even if there are steps; in a script, -o name
+    Nodes in the file are matched to members by name. The command asks the nodes in the file, unless an option, a
+    variable or the current context names others. The exit code is 0 even if there are steps; in a script, -o name
     prints one line for each step.
 
     Example: raftctl cluster plan -f demo/cluster.toml
@@ -186,18 +186,18 @@ def apply(
     cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml",
     yes: Annotated[bool, YES] = False,
     dry_run: Annotated[
-        bool, Opt("--dry-run", "Show the steps and let the leader evaluate them, and change nothing.")
+        bool, Opt("--dry-run", "Show the steps and let the leader evaluate them, but change nothing.")
     ] = False,
 ) -> None:
-    """Change the cluster's members to those in the cluster file, with the steps of raftctl cluster plan.
+    """Change the cluster's members to match the cluster file, with the steps of `raftctl cluster plan`.
 
-    A step begins when every member that is up has seen the one before. Repeating the command continues where it
-    stopped. Before it removes a member, it asks on the terminal; without a terminal, that needs --yes.
+    A step begins when every member that is up has seen the previous one. Repeating the command continues where it
+    stopped. Removing a member needs confirmation on a terminal, or --yes.
 
     If it stops early, the steps already taken are not undone. The exit codes are then:
 
     - 6: After the next step, the cluster would tolerate fewer failures than it does now and than it will at the end.
-    - 7: You must start a new or moved node on its machine; the output says how. Or the time ran out.
+    - 7: The command timed out, or you must start a new or moved node on its machine; the output says how.
 
     Example: raftctl cluster apply -f demo/cluster.toml --dry-run
     """

@@ -49,9 +49,11 @@ def bench(
     *,
     op: Annotated[str, Opt("--op", "Whether to write or to read.", "WHICH", ("put", "get"))] = "put",
     consistency: Annotated[str, CONSISTENCY] = "linearizable",
-    connections: Annotated[int, Opt("--connections", "How many connections.", "N", bounds=(1, CONNECTIONS_MAX))] = 100,
+    connections: Annotated[
+        int, Opt("--connections", "The number of connections.", "N", bounds=(1, CONNECTIONS_MAX))
+    ] = 100,
     depth: Annotated[
-        int, Opt("--depth", "How many requests are in flight on each.", "N", bounds=(1, CONNECTIONS_MAX))
+        int, Opt("--depth", "The requests in flight per connection.", "N", bounds=(1, CONNECTIONS_MAX))
     ] = 1,
     seconds: Annotated[
         float, Opt("--seconds", "How long to run, such as 5 or 1m.", "DURATION", convert=positive_duration)
@@ -64,19 +66,19 @@ def bench(
         int, Opt("--processes", "How many processes share the connections.", "N", bounds=(1, PROCESSES_MAX))
     ] = 1,
     compare: Annotated[
-        str | None, Opt("--compare", "Also show the ratio to an earlier run, whose -o json is in this file.", "FILE")
+        str | None, Opt("--compare", "Compare with an earlier run, whose -o json is in this file.", "FILE")
     ] = None,
-    dry_run: Annotated[bool, Opt("--dry-run", "Say which leader would be measured, and send it nothing.")] = False,
+    dry_run: Annotated[bool, Opt("--dry-run", "Show which leader would be measured, and send it nothing.")] = False,
 ) -> None:
-    """Measure requests per second and their latencies.
+    """Measure throughput and latency.
 
     It overwrites keys under raftctl-bench/ and removes them at the end, so keep no data and no locks there.
 
-    Each connection has a session and sends its next request when an answer comes. Puts and linearizable gets go to the
-    leader; with --consistency local, gets go to all nodes. --timeout limits only the search for the leader.
+    Each connection has a session and sends its next request when a response arrives. Puts and linearizable gets go to
+    the leader; with --consistency local, gets go to all nodes. --timeout limits only the search for the leader.
 
-    One Python process may be too slow to load a fast cluster: try whether --processes 2 gives more. If the load runs on
-    a node's machine, it slows that node down.
+    One Python process may be too slow to saturate a fast cluster: try --processes 2. If the load runs on a node's
+    machine, it slows that node down.
 
     If a node fails, its connections move to another node. Lost requests count as errors, by kind, and longest_pause_ms
     is the longest time without any answer. The exit code is 0 if at least one request was answered.

@@ -16,15 +16,15 @@ from raftnode.cli_common.errors import ConditionFalse, NoLeaderError
 
 @command("cluster health", connects=True, from_bundle=True, timeout=2.0)
 def health(ctx: CommandContext, *, check: Annotated[bool, CHECK] = False) -> None:
-    """Say whether the cluster is healthy. The exit code is the verdict.
+    """Check whether the cluster is healthy. The exit code is the verdict.
 
     - 0: It is healthy.
-    - 3: It is degraded: it works, but something is wrong with a member, or its certificate ends within 14 days.
+    - 3: It is degraded: it works, but a member has a problem, or a member's certificate expires within 14 days.
     - 4: No node answers.
-    - 5: There is no quorum, or no leader that can be reached.
+    - 5: There is no quorum, or no reachable leader.
 
     With --check, the output is one line with performance data, and the exit codes are those of monitoring plugins.
-    `doctor --check` looks at more.
+    `doctor --check` runs more checks.
 
     - 0: OK.
     - 1: There are warnings.

@@ -28,11 +28,11 @@ if TYPE_CHECKING:
 @command("cluster init")
 def init(
     ctx: CommandContext,
-    directory: Annotated[str, Arg("DIR", "The directory to make; cluster.toml and the data go there.")],
+    directory: Annotated[str, Arg("DIR", "The directory to create; it gets cluster.toml and the data.")],
     *,
-    name: Annotated[str | None, Opt("--name", "The cluster's name.", "NAME", default_text="the directory's")] = None,
-    nodes: Annotated[int, Opt("--nodes", "How many nodes.", "N", bounds=(1, 99))] = 3,
-    host: Annotated[str, Opt("--host", "The address that the nodes listen at.", "HOST", once=True)] = "127.0.0.1",
+    name: Annotated[str | None, Opt("--name", "The cluster's name.", "NAME", default_text="the name of DIR")] = None,
+    nodes: Annotated[int, Opt("--nodes", "The number of nodes.", "N", bounds=(1, 99))] = 3,
+    host: Annotated[str, Opt("--host", "The address that the nodes listen on.", "HOST", once=True)] = "127.0.0.1",
     base_port: Annotated[
         int, Opt("--base-port", "The first node's port; the others follow.", "PORT", bounds=(1, 65535))
     ] = 7001,
@@ -40,21 +40,21 @@ def init(
         bool | None,
         Opt(
             "--tls",
-            "Make certificates for the nodes and an admin. The default if --host is not loopback.",
+            "Create certificates for the nodes and an admin. This is the default if --host is not loopback.",
             negative="--no-tls",
         ),
     ] = None,
     if_not_exists: Annotated[bool, Opt("--if-not-exists", "Do not fail if the cluster file already exists.")] = False,
-    dry_run: Annotated[bool, Opt("--dry-run", "Show what would be made, and make nothing.")] = False,
+    dry_run: Annotated[bool, Opt("--dry-run", "Show what would be created, and create nothing.")] = False,
 ) -> None:
-    """Make a cluster on this machine: write DIR/cluster.toml and format a data directory for each node.
+    """Create a cluster on this machine: write DIR/cluster.toml and format a data directory for each node.
 
     If DIR/cluster.toml already exists, the exit code is 6, or 0 with --if-not-exists.
 
-    With --tls, nodes and clients authenticate each other and encrypt their connections. DIR/pki then holds the
-    authority that signs their certificates (see raftctl tls), and the credentials of a client named admin, which may do
-    everything. A context with the cluster's name is saved, so that raftctl uses these credentials. With --no-tls, each
-    node.toml says that there is no TLS.
+    With --tls, nodes and clients authenticate each other and encrypt their connections. DIR/pki then holds the CA that
+    signs their certificates (see raftctl tls), and the credentials of a client named admin, which has full access. A
+    context with the cluster's name is saved, so that raftctl uses these credentials. With --no-tls, each node.toml
+    turns TLS off.
 
     Example: raftctl cluster init demo --nodes 3 --base-port 7001
     """

@@ -74,17 +74,18 @@ def up(
         bool, Opt("--wait", "Wait until the nodes answer and one leads (the default).", negative="--no-wait")
     ] = True,
     credentials: Annotated[str | None, CREDENTIALS] = None,
-    dry_run: Annotated[bool, Opt("--dry-run", "Say what would be started, and start nothing.")] = False,
+    dry_run: Annotated[bool, Opt("--dry-run", "Show what would be started, and start nothing.")] = False,
 ) -> None:
     """Start the nodes of a cluster file that are not running, wait for a leader, and show the status.
 
-    Learners and observers that have not joined yet are not started; the command that makes them join is printed.
+    Learners and observers that have not joined yet are not started; the output has the command to join them.
 
     The nodes run in the background, each in a new session, and keep running after this command. Their output goes to
-    raftnode.log in the data directory. A node that ends at once is reported with the last lines of its log. The last
-    line, on standard error, sets up the shell so that its next commands talk to this cluster. If no node leads in time,
-    the exit code is 7, and the nodes keep running. If the nodes use TLS, the credentials come from --credentials, else
-    RAFTCTL_CREDENTIALS, else pki/admin beside the cluster file, else a node's data directory.
+    raftnode.log in the data directory. A node that exits immediately is reported with the last lines of its log.
+
+    The last line on standard error is a shell command that points later commands at this cluster. If no node leads in
+    time, the exit code is 7, and the nodes keep running. If the nodes use TLS, the credentials come from the first of:
+    --credentials, RAFTCTL_CREDENTIALS, pki/admin next to the cluster file, a node's data directory.
 
     With --no-wait, it returns as soon as the nodes answer, or after three seconds if they are still reading their logs.
     If the nodes are on several machines, only those that were formatted on this one are started. If the
@@ -288,13 +289,15 @@ def down(
     *,
     cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml",
     node: Annotated[tuple[str, ...], NODE] = (),
-    wait: Annotated[bool, Opt("--wait", "Wait until the nodes have ended (the default).", negative="--no-wait")] = True,
+    wait: Annotated[
+        bool, Opt("--wait", "Wait until the nodes have exited (the default).", negative="--no-wait")
+    ] = True,
     kill: Annotated[bool, Opt("--kill", "Kill the nodes that still run at the timeout.")] = False,
-    dry_run: Annotated[bool, Opt("--dry-run", "Say what would be stopped, and stop nothing.")] = False,
+    dry_run: Annotated[bool, Opt("--dry-run", "Show what would be stopped, and stop nothing.")] = False,
 ) -> None:
-    """Stop the nodes of a cluster file that run on this machine, and wait until they have ended.
+    """Stop the nodes of a cluster file that run on this machine, and wait until they have exited.
 
-    A node is found by the lock on its data directory and stopped with SIGTERM; a leader first hands leadership over. If
+    A node is found by the lock on its data directory and stopped with SIGTERM; a leader first transfers leadership. If
     the process of a running node is not visible from here, for example in another container, no node is stopped.
 
     Example: raftctl cluster down -f demo/cluster.toml

@@ -16,20 +16,20 @@ from raftnode.cli_common.errors import ConditionFalse, NoLeaderError, Unreachabl
 
 @command("cluster verify", connects=True, timeout=30.0)
 def verify(ctx: CommandContext) -> None:
-    """Check that all members hold the same configuration, log and keys.
+    """Check that all members have the same configuration, log and keys.
 
     It first compares the members' cluster, configuration, term and instance. Then it compares every log entry that all
     members still have and that was committed at the start. Last, it compares every key with its value and revisions,
     which also covers entries that are no longer in the logs. Sessions are not compared, because nodes do not show them.
-    Embedded nodes have no keys: it compares digests of their machines.
+    Embedded nodes have no keys: it compares digests of their state machines.
 
-    Equal members may show different indexes of the configuration, because a node that was started from a snapshot
-    shows that snapshot's index. A member that has not caught up with an election or a membership change is unchecked,
-    not different.
+    Equal members may show different configuration indexes, because a node that was started from a snapshot shows that
+    snapshot's index. A member that has not caught up with an election or a membership change is unchecked, not
+    different.
 
     The command only reads, and clients may continue to write: committed entries never change, and the members' keys are
     compared as of the same entry. If constant writes prevent that, each member's keys are compared with the leader's
-    keys, read before and after them, and without their times to live.
+    keys, read before and after them, ignoring TTLs.
 
     --timeout limits how long the members may take to reach the same state, and then how long a member may take for each
     page. The exit codes are:
@@ -39,12 +39,12 @@ def verify(ctx: CommandContext) -> None:
     - 4: A member is behind, or could not be read completely. It counts as unchecked, never as equal.
     - 5: There is no leader.
 
-    The fields of the JSON are:
+    The JSON has these fields:
 
     - verdict: One of equal, different and unchecked.
     - differences: A list of objects with what (cluster_id, configuration, term, instance_id, log or keys), members,
-      undecided, index, key and text. If undecided is true, the members differ from each other and it is not known which
-      of them is right.
+      undecided, index, key and text. If undecided is true, the members differ from each other and it is unknown which
+      one is correct.
     - log: The SHA-256 of the entries that were compared, if all are equal.
     - keys: The SHA-256 of the keys if all are equal, and the index at which they were read. Both are null if writes
       prevented reading all members at the same index.

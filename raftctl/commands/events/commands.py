@@ -31,14 +31,14 @@ def list_events(
     until: Annotated[str | None, UNTIL] = None,
     type_: Annotated[str, TYPE] = "",
     node: Annotated[str | None, NODE] = None,
-    limit: Annotated[int | None, Opt("-n/--limit", "At most the last N.", "N")] = None,
+    limit: Annotated[int | None, Opt("-n/--limit", "Show only the last N events.", "N")] = None,
     data_dir: Annotated[str | None, DATA_DIR] = None,
 ) -> None:
     """List what happened on the nodes, oldest first.
 
-    The events of all nodes are in one order, even if the nodes' clocks differ: elections show by how much. Each node
-    keeps its own events, also after a restart. With --data-dir, they are read from the files of a node, which need not
-    run. The cursor of an event is a position in the events of all nodes: --since CURSOR lists the events after it.
+    The events of all nodes are merged in order. Clock skew is estimated from elections and corrected. Each node keeps
+    its own events, even across restarts. With --data-dir, they are read from the files of a node, which need not run.
+    An event's cursor is its position in the merged stream: --since CURSOR lists the events after it.
 
     A time without a zone is local. If a node no longer has all events since then, the command says so.
 
@@ -84,13 +84,13 @@ def tail(
 ) -> None:
     """Show the last events of the nodes, and with -f new ones as they arrive.
 
-    Members that join or come back later are included. To continue a stream where it ended, give --since the cursor of
-    its last event. A time without a zone is local.
+    Members that join or come back later are included. To resume a stream, pass the cursor of its last event to --since.
+    A time without a zone is local.
 
     A terminal shows each event as a sentence with its level: info, warn or error. Routine events are folded into a line
     that counts them, and -n does not count them. They are connections between members, the steps of an election,
     snapshots, background checks, and news that another node has already reported. Warnings and errors are never folded,
-    and with --type nothing is. -o wide shows every event with its type and all its fields.
+    and --type turns folding off. -o wide shows every event with its type and all its fields.
 
     In a pipe, each line is a JSON object. If a node no longer has some of the events, a record with the schema
     raftctl.gap/1 says so.

@@ -12,10 +12,10 @@ from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.text import did_you_mean, nearest
 from raftnode.config.event_types import EVENT_LEVELS, EVENT_PATTERNS
 
-TYPE: Final = Opt("--type", "Only types that match, such as 'member.*'.", "GLOB")
+TYPE: Final = Opt("--type", "Show only types that match, such as 'member.*'.", "GLOB")
 
 
-NODE: Final = Opt("--node", "Only what this member saw.", "MEMBER", default_text="every member")
+NODE: Final = Opt("--node", "Show only this member's events.", "MEMBER", default_text="every member")
 
 
 def check_type(types: str) -> None:

@@ -15,11 +15,10 @@ from raftnode.config.values import parse_duration
 WHEN: Final = "10m, 03:10, yesterday, 2026-11-23T03:10:00Z"
 SINCE: Final = Opt(
     "--since",
-    "What happened in the last 10m, since a time (03:10, today, yesterday 22:00, 2026-11-23T03:10:00Z), "
-    "or after a cursor.",
+    "Show events since a time, age or cursor. Examples: 10m, 03:10, today, yesterday 22:00, 2026-11-23T03:10:00Z.",
     "WHEN",
 )
-UNTIL: Final = Opt("--until", "What happened until 10m ago, or until a time.", "WHEN")
+UNTIL: Final = Opt("--until", "Show events before a time, or an age such as 10m.", "WHEN")
 
 AHEAD: Final = timedelta(hours=1)
 """For --until, a time of day that is at most this far ahead means today's, which is the same as now."""

@@ -31,25 +31,26 @@ SNAPSHOT = Opt("--snapshot", "Read this snapshot instead of asking nodes; - is s
 @command("kv export", connects=True, timeout=30.0)
 def export(
     ctx: CommandContext,
-    prefix: Annotated[str, Arg("PREFIX", "What the keys begin with; without it, all keys.")] = "",
+    prefix: Annotated[str, Arg("PREFIX", "The key prefix; omit it for all keys.")] = "",
     *,
     snapshot: Annotated[str | None, SNAPSHOT] = None,
     hex_: Annotated[bool, Opt("--hex", "The prefix is given in hexadecimal.")] = False,
 ) -> None:
-    """Write keys and values of one revision to standard output. `kv import` reads them.
+    """Export the keys and values of one revision to standard output. `kv import` reads them.
 
     Each line is a JSON object. The first has the cluster's id and the prefix. The last has the revision, and the
     SHA-256 of the lines before it. The lines between them have these fields:
 
     - key, value: Text. For other bytes, the fields are key_b64 and value_b64.
-    - ttl_ms: The key's whole time to live in milliseconds, if it has one.
+    - ttl_ms: The key's full TTL in milliseconds, if it has one.
     - op, revision: Only if the key was changed during the export: put or delete. A key's last line counts.
-    - crc: The CRC-32 of what precedes it in the line.
+    - crc: The CRC-32 of the line up to this field.
 
-    Others may write during the export, and the leader may change. If the nodes forget changes before they were read,
-    the exit code is 3 and the last line is missing, so that the file cannot be imported. --timeout is for each request.
+    Clients may write during the export, and the leader may change. If the nodes discard changes before the export has
+    read them, the exit code is 3 and the last line is missing, so that the file cannot be imported. --timeout is for
+    each request.
 
-    To follow the keys from there, give the last line's revision to `kv watch --after`.
+    To follow the keys from there, pass the last line's revision to `kv watch --after`.
 
     Example: raftctl kv export users/ >users.jsonl
     """

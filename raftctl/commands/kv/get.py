@@ -20,8 +20,8 @@ def get(
     ctx: CommandContext,
     key: Annotated[str, Arg("KEY", "The key.")],
     *,
-    revision: Annotated[int | None, Opt("--revision", "The value that the key had at this revision.", "N")] = None,
-    raw: Annotated[bool, Opt("--raw", "Write the value's bytes as they are, without a line end.")] = False,
+    revision: Annotated[int | None, Opt("--revision", "Read the value that the key had at this revision.", "N")] = None,
+    raw: Annotated[bool, Opt("--raw", "Print the value's exact bytes, without a newline.")] = False,
     hex_: Annotated[bool, HEX] = False,
     consistency: Annotated[str, CONSISTENCY] = "linearizable",
 ) -> None:
@@ -32,12 +32,12 @@ def get(
 
     With -o wide or json, the output also has the key's time to live (TTL), and how much of it remains:
 
-    - ttl_ms: The whole TTL in milliseconds; 0 if the key has none.
+    - ttl_ms: The full TTL in milliseconds; 0 if the key has none.
     - ttl_remaining_ms: The time until the key expires; null if it has no TTL.
 
     Both are null with --consistency local, for a value that was replaced, and if the leader is older than 0.3.0.
 
-    With --revision, the exit code is also 3 if that value is no longer known: see `raftctl kv history`.
+    With --revision, the exit code is also 3 if that value is no longer available: see `raftctl kv history`.
 
     Example: raftctl kv get greeting --raw >file
     """

@@ -19,7 +19,7 @@ def history(
     """Show the recent changes of a key, oldest first. If none is known, the exit code is 3.
 
     A node keeps the newest 32,768 changes of all keys, or 32 MiB; after a restart, those since its last snapshot. The
-    write that made the present value is always known. In JSON, `lost_before` is the revision up to which changes may be
+    write of the current value is always available. In JSON, `lost_before` is the revision up to which changes may be
     missing, or 0. The log may still have them: see `raftctl log tail --key KEY`.
 
     Example: raftctl kv history greeting

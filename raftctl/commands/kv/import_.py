@@ -20,13 +20,13 @@ from raftctl.output.text import escape_key
 from raftnode.cli_common.errors import UsageError
 from raftnode.wire.counted import counted
 
-FORMAT = Opt("--format", "The file's format. For an edited export, give jsonl.", "WORD", ("export", *READERS))
-FROM = Opt("--from", "Only the keys that begin with this.", "PREFIX", default_text="the export's prefix")
-TO = Opt("--to", "Replace that beginning with this.", "PREFIX")
+FORMAT = Opt("--format", "The file's format. For an edited export, use jsonl.", "WORD", ("export", *READERS))
+FROM = Opt("--from", "Import only keys with this prefix.", "PREFIX", default_text="the export's prefix")
+TO = Opt("--to", "Replace that prefix with this one.", "PREFIX")
 EXPIRING = Opt(
     "--expiring",
-    "For keys that have a time to live in the file. keep starts that time again. skip leaves these keys out, and "
-    "permanent imports them without that time.",
+    "What to do with keys that have a TTL. For such keys in the file, keep restarts the TTL, skip leaves them "
+    "out, and permanent imports them without a TTL.",
     "WORD",
     ("keep", "skip", "permanent"),
 )
@@ -50,36 +50,37 @@ def import_(
     hex_: Annotated[bool, Opt("--hex", "The prefixes are given in hexadecimal.")] = False,
     dry_run: Annotated[bool, DRY_RUN] = False,
 ) -> None:
-    """Write the keys of an export, or of a file from Consul, etcd or another program. Other keys stay.
+    """Import keys from an export, or from a file of Consul, etcd or another program. Other keys are not changed.
 
-    The whole file is checked first. If it is invalid, or if an export was cut, changed, or made by a later version, the
-    exit code is 3, and nothing is written. For that, a pipe is copied to TMPDIR as it is read. Nothing is written
-    either if your certificate or token does not allow one of the keys. Files are in UTF-8. Line ends of Windows do no
-    harm.
+    The whole file is validated first; a pipe is buffered in TMPDIR for that. If the file is invalid, or is an export
+    that was truncated, modified or written by a later version, the exit code is 3, and nothing is written. Nothing is
+    written either if your certificate or token does not allow one of the keys. Files must be UTF-8, and may have CRLF
+    line endings.
 
-    Only an export has checksums. In the other formats, a key that is there twice is an error:
+    Only an export has checksums. In the other formats, a duplicate key is an error:
 
     - consul: The output of `consul kv export`. A folder is a key with an empty value. Flags are dropped, with a
-      warning. If the file has locks, give --expiring skip or permanent.
-    - etcd: The output of `etcdctl get --prefix PREFIX -w json`. Output of --keys-only, or output that --limit has cut,
-      is refused. If a key has a lease, give --expiring skip or permanent.
+      warning. If the file has locks, pass --expiring skip or permanent.
+    - etcd: The output of `etcdctl get --prefix PREFIX -w json`. Output of --keys-only, or output that --limit has
+      truncated, is refused. If a key has a lease, pass --expiring skip or permanent.
     - json: One object, such as {"a/1": "x", "a/2": 5}. Numbers, true and false are stored as they are written. Null,
       arrays and objects are refused. The output of `kv list -o json` is also read.
-    - jsonl: An object for each key, with the fields of an export: key or key_b64, value or value_b64, and perhaps
-      ttl_ms. This reads an export that you have edited, and `kv list -o jsonl`. A list has no times to live, so its
-      keys become permanent, even locks.
+    - jsonl: An object for each key, with the fields of an export: key or key_b64, value or value_b64, and optionally
+      ttl_ms. This reads an export that you have edited, and `kv list -o jsonl`. A list has no TTLs, so its keys become
+      permanent, even locks.
 
-    The keys are written in many steps, which other clients can see. Keys that already have their value are not written,
-    unless the export has a time to live for them. So if an import stops, run it again. --timeout is for each step.
+    The keys are written in many batches, so other clients can see a partial import. Keys that already have their value
+    are not written, unless the export has a TTL for them. So if an import stops, run it again. --timeout is for each
+    batch.
 
-    A key that has a time to live in the cluster is left alone, because it may be a lock. This also holds for a lock
-    that is acquired during the import. Such keys count as unchanged, and in JSON also as unchanged_expiring.
+    A key that has a TTL in the cluster is skipped, because it may be a lock. So is a lock that is acquired during the
+    import. Such keys count as unchanged, and in JSON also as unchanged_expiring.
 
-    --overwrite-expiring writes these keys too. A key then gets the file's time to live, or keeps its own if the file
-    has none. If that shortens the time of a held lock, the lock can get a second holder.
+    --overwrite-expiring writes these keys too. A key then gets the file's TTL, or keeps its own if the file has none.
+    If that shortens the TTL of a held lock, the lock can get a second holder.
 
-    Only keys with a time to live raise the cluster's feature level. Older versions refuse them: to move data to such a
-    cluster, give --expiring skip, or --expiring permanent if none of these keys is a lock.
+    Only keys with a TTL raise the cluster's feature level. Older versions refuse them: to move data to such a cluster,
+    pass --expiring skip, or --expiring permanent if none of these keys is a lock.
 
     Example: raftctl kv import users.jsonl --from users/ --to old/users/
     """

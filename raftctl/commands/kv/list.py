@@ -16,10 +16,10 @@ from raftnode.wire import kv
 @command("kv list", connects=True)
 def list_keys(
     ctx: CommandContext,
-    prefix: Annotated[str, Arg("PREFIX", "What the keys begin with; without it, all keys.")] = "",
+    prefix: Annotated[str, Arg("PREFIX", "The key prefix; omit it for all keys.")] = "",
     *,
     start: Annotated[str, Opt("--start", "Begin at this key, or at the next one if it does not exist.", "KEY")] = "",
-    limit: Annotated[int | None, Opt("--limit", "At most N keys.", "N")] = None,
+    limit: Annotated[int | None, Opt("--limit", "List at most N keys.", "N")] = None,
     keys_only: Annotated[bool, Opt("--keys-only", "List only the keys.")] = False,
     count: Annotated[bool, Opt("--count", "Print only the number of keys.")] = False,
     hex_: Annotated[bool, HEX] = False,
@@ -29,9 +29,8 @@ def list_keys(
 
     A table shows at most the first 256 bytes of a value, then its length; JSON has all of it.
 
-    More than a thousand keys are read in parts, and --timeout limits how long each part may take. All parts show the
-    state of one revision. If the nodes no longer know that state, because of too many changes or a new leader, the
-    command says so.
+    More than a thousand keys are read in pages, and --timeout applies to each page. All pages show the state of one
+    revision. If the nodes no longer have that state, because of too many changes or a new leader, the command says so.
 
     Example: raftctl kv list users/ --limit 20
     """

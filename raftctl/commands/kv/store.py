@@ -35,12 +35,12 @@ SEARCH_S: Final = 0.5
 
 CONSISTENCY = Opt(
     "--consistency",
-    "linearizable (never stale) or local (any node's own state).",
+    "How current the read must be. A linearizable read is never stale; a local read returns any node's own state.",
     "WORD",
     ("linearizable", "local"),
 )
 
-DRY_RUN = Opt("--dry-run", "Show what it would do, by a linearizable read, and write nothing.")
+DRY_RUN = Opt("--dry-run", "Show what would happen, and write nothing. It uses a linearizable read.")
 
 
 def read(cluster: Cluster, query: kv.KvQuery, expected: type[R], consistency: str) -> tuple[R, int]:

@@ -35,29 +35,29 @@ def txn(
     hex_: Annotated[bool, HEX] = False,
     dry_run: Annotated[bool, DRY_RUN] = False,
 ) -> None:
-    """Change several keys at once, if conditions hold. Conditions: KEY = VALUE, KEY absent, KEY revision N, KEY
+    """Change several keys atomically, if conditions are true. Conditions: KEY = VALUE, KEY absent, KEY revision N, KEY
     created N. Operations: put KEY VALUE, put-ttl KEY VALUE DURATION, delete KEY, incr KEY, add KEY N, get KEY.
 
-    If all conditions hold, the operations after `then` are done, and the exit code is 0. If not, those after `else` are
-    done, and the exit code is 8. All changes have one revision. If one operation cannot be done, nothing changes.
+    If all conditions are true, the operations after `then` run, and the exit code is 0. Otherwise, those after `else`
+    run, and the exit code is 8. All changes have one revision. If one operation fails, nothing changes.
 
     - KEY = VALUE: The key has this value.
     - KEY absent: The key does not exist.
     - KEY revision N: The key's last write has this revision.
     - KEY created N: The key was created at this revision. For a lock, that is the holder's token.
     - put KEY VALUE: Set the key.
-    - put-ttl KEY VALUE DURATION: Set the key and its time to live, as `kv put --ttl` does.
+    - put-ttl KEY VALUE DURATION: Set the key and its TTL, as `kv put --ttl` does.
     - delete KEY: Remove the key, if it exists.
     - incr KEY: Add 1 to the number at the key.
     - add KEY N: Add N, which may be negative.
     - get KEY: Show the key as it was before the transaction.
 
-    Each side has at most 128 operations, writes a key at most once, and reads at most 64 KiB.
+    Each branch has at most 128 operations, writes a key at most once, and reads at most 64 KiB.
 
-    On standard input, write one condition or operation in each line, with `if` or `and` before a condition. A line with
-    a second one is refused. Lines that begin with # are ignored.
+    On standard input, write one condition or operation per line, with `if` or `and` before a condition. A line with a
+    second one is refused. Lines that begin with # are ignored.
 
-    Quotes work as in bash, including $'...', but they end in their line, and nothing is expanded. In a script, quote
+    Quotes work as in bash, including $'...', but they cannot span lines, and nothing is expanded. In a script, quote
     keys and values with printf %q. Put JSON in single quotes: a word that begins with an unquoted { or [ and has quotes
     is refused.
 

@@ -37,39 +37,39 @@ STATE = Opt("--state", "Save the revision in FILE, and resume there. If FILE exi
 @command("kv watch", connects=True)
 def watch(
     ctx: CommandContext,
-    prefix: Annotated[str, Arg("PREFIX", "What the keys begin with; without it, all keys.")] = "",
+    prefix: Annotated[str, Arg("PREFIX", "The key prefix; omit it for all keys.")] = "",
     words: Annotated[tuple[str, ...], PROGRAM] = (),
     *,
     after: Annotated[int | None, Opt("--after", "Begin after this revision.", "REVISION", default_text="now")] = None,
     state: Annotated[str | None, STATE] = None,
-    once: Annotated[bool, Opt("--once", "End after the changes that there are now.")] = False,
+    once: Annotated[bool, Opt("--once", "Exit after the changes so far.")] = False,
     latest: Annotated[bool, Opt("--latest", "Run COMMAND once for all changes since its last run.")] = False,
-    keep_going: Annotated[bool, Opt("--keep-going", "If COMMAND fails, go on with the next change.")] = False,
+    keep_going: Annotated[bool, Opt("--keep-going", "If COMMAND fails, continue with the next change.")] = False,
     hex_: Annotated[bool, HEX] = False,
 ) -> None:
     """Show changes of keys as they happen, or run COMMAND for each, until interrupted.
 
-    In a pipe, each line is a JSON object. If changes are missing because the nodes no longer know them, a record with
+    In a pipe, each line is a JSON object. If changes are missing because the nodes no longer have them, a record with
     the schema raftctl.gap/1 says so; then read the keys again. If its node falls behind, the watch moves to another.
     The first answer must come within --timeout. Later, while no current node answers, the command says so and keeps
-    trying. It ends when its pipe is closed.
+    trying. It exits when its pipe is closed.
 
-    COMMAND runs for one change at a time, in their order; for all keys, give '' as PREFIX. Processes that it leaves
-    behind are ended. It has the new value on standard input, which it need not read, and these variables:
+    COMMAND runs for one change at a time, in order; to watch all keys, pass '' as PREFIX. Processes that it leaves
+    behind are terminated. It gets the new value on standard input, which it need not read, and these variables:
 
     - RAFT_OP: put, delete, or gap. After a gap, COMMAND should read all keys again. The later changes follow.
     - RAFT_KEY: The key; for a gap, PREFIX. With --hex, it is in hexadecimal. If it has a NUL byte, it has the escapes
       of `kv list`, which `kv get` accepts.
-    - RAFT_REVISION: The revision of the change. The changes of one transaction have the same.
+    - RAFT_REVISION: The revision of the change. The changes of one transaction share a revision.
 
     With --latest, these describe the last change, or a gap if there was one. In COMMAND, raftctl asks the same cluster.
 
     --state saves a revision when all its changes were handled. So after a restart none is missed, but COMMAND may run
     again for the changes of one revision. The file is refused for another cluster or another prefix.
 
-    If COMMAND fails, the watch ends with its exit code. Its own errors then have exit code 125, or 126 and 127 as in
-    `raftctl lock`. A signal such as SIGTERM is passed to COMMAND, and ends the watch after it; that change does not
-    count as handled. As a service of systemd with Type=notify, the watch is ready when it has begun.
+    If COMMAND fails, the watch exits with COMMAND's exit code. The watch's own errors then have exit code 125, or 126
+    and 127 as in `raftctl lock`. A signal such as SIGTERM is passed to COMMAND, and the watch exits after COMMAND does;
+    that change does not count as handled. As a systemd service with Type=notify, the watch is ready when it has begun.
 
     Example: raftctl kv watch users/ --after 1042 -o jsonl
       raftctl kv watch users/ --after 1042 -- printenv RAFT_KEY

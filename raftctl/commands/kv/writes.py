@@ -22,18 +22,18 @@ R = TypeVar("R")
 HEX_IN = Opt("--hex", "The key and the value are given in hexadecimal.")
 HEX_KEY = Opt("--hex", "The key is given in hexadecimal.")
 FILE = Opt("--file", "Read the value from a file; - is standard input.", "FILE")
-EXPECTED = Opt("--expected-revision", "Only if the key is at this revision (0: it does not exist).", "N")
+EXPECTED = Opt("--expected-revision", "Require the key to be at this revision (0: it does not exist).", "N")
 TTL = Opt(
-    "--ttl", "Delete the key after this time, unless it is written again; 0: never.", "DURATION", convert=duration
+    "--ttl", "Expire the key after this time, unless it is written again; 0 means never.", "DURATION", convert=duration
 )
-LOCKED = Opt("--locked", "Only if this command still holds its lock.")
+LOCKED = Opt("--locked", "Write only if the enclosing lock is still held.")
 
 
 @command("kv put", connects=True)
 def put(
     ctx: CommandContext,
     key: Annotated[str, Arg("KEY", "The key.")],
-    value: Annotated[str | None, Arg("VALUE", "The value; or give --file.")] = None,
+    value: Annotated[str | None, Arg("VALUE", "The value; or use --file.")] = None,
     *,
     file: Annotated[str | None, FILE] = None,
     hex_: Annotated[bool, HEX_IN] = False,
@@ -46,7 +46,7 @@ def put(
 
     If the condition is false, the exit code is 8. If the outcome is unknown at the timeout, it is 7.
 
-    A key with a time to live keeps it: each write starts it again.
+    A key keeps its time to live (TTL), and each write restarts it.
 
     Example: raftctl kv put greeting hello
     """
@@ -78,10 +78,10 @@ def delete(
 
     KEY may also be written as `raftctl kv list` prints it.
 
-    With --prefix, it shows the number of keys and asks; without a terminal it needs --yes. If no key has the prefix,
-    the exit code is 0. Keys are removed in byte order, a thousand at one revision; --timeout is for each thousand. If
-    the command stops, run it again. Its first use raises the cluster's feature level. After that, the nodes cannot run
-    an older version. --locked works only without --prefix.
+    With --prefix, it shows the number of keys and asks for confirmation; without a terminal it needs --yes. If no key
+    has the prefix, the exit code is 0. Keys are removed in byte order, in batches of 1,000 with one revision each;
+    --timeout is for each batch. If the command stops, run it again. The first use of --prefix raises the cluster's
+    feature level. After that, the nodes cannot run an older version. --locked works only without --prefix.
 
     Example: raftctl kv delete greeting --if-exists
       raftctl kv delete --prefix tmp/ --yes
@@ -116,7 +116,7 @@ def cas(
     ctx: CommandContext,
     key: Annotated[str, Arg("KEY", "The key.")],
     expected: Annotated[str | None, Arg("EXPECTED", "The value that the key must have.")] = None,
-    value: Annotated[str | None, Arg("VALUE", "The value to set; or give --file.")] = None,
+    value: Annotated[str | None, Arg("VALUE", "The value to set; or use --file.")] = None,
     *,
     absent: Annotated[bool, Opt("--absent", "The key must not exist; leave EXPECTED out.")] = False,
     file: Annotated[str | None, FILE] = None,
@@ -124,7 +124,7 @@ def cas(
     locked: Annotated[bool, LOCKED] = False,
     dry_run: Annotated[bool, DRY_RUN] = False,
 ) -> None:
-    """Set a key only if its value is EXPECTED, or with --absent, if it does not exist. Else the exit code is 8.
+    """Set a key only if its value is EXPECTED, or with --absent, if it does not exist. Otherwise the exit code is 8.
 
     Example: raftctl kv cas lock --absent held
       raftctl kv cas lock held free
@@ -152,7 +152,7 @@ def cas(
 @command("kv incr", connects=True)
 def incr(
     ctx: CommandContext,
-    key: Annotated[str, Arg("KEY", "The key; an absent one counts as 0.")],
+    key: Annotated[str, Arg("KEY", "The key; a missing key counts as 0.")],
     *,
     by: Annotated[int, Opt("--by", "How much to add; may be negative.", "N", bounds=(-WHOLE_MAX - 1, WHOLE_MAX))] = 1,
     hex_: Annotated[bool, HEX_KEY] = False,

@@ -23,11 +23,12 @@ from raftnode.wire.slots import slot_keys
 
 SLOTS_MAX: Final = 100
 
-KEY = Arg("KEY", "The lock.")
+KEY = Arg("KEY", "The lock's key.")
 PROGRAM = Arg("COMMAND", "The program to run, and its arguments.", is_program=True)
 TTL = Opt(
     "--ttl",
-    "How long the lock outlives this host. The cluster refuses less than 3 election timeouts, 6s by default.",
+    "How long the lock outlives this host. The minimum is 3 election timeouts, which is 6s with the nodes' "
+    "default settings.",
     "DURATION",
     convert=positive_duration,
 )
@@ -43,20 +44,20 @@ WAIT = Opt(
 )
 HOLD = Opt(
     "--hold",
-    "Keep the lock for this long, even if COMMAND ends before. The time begins when the lock is acquired. After an "
-    "election it can be twice as long, so give at most half of a job's interval. If any time is left when COMMAND "
-    "ends, the lock stays for 6s at least.",
+    "Keep the lock for this long, even if COMMAND exits earlier. The time starts when the lock is acquired. "
+    "An election can double it, so use at most half of a job's interval. If any time is left when COMMAND "
+    "exits, the lock stays for at least 6s.",
     "DURATION",
     convert=duration,
 )
 SLOTS = Opt(
     "--slots",
-    "How many hosts can have the lock at a time. They use the keys KEY/1, KEY/2 and so on.",
+    "How many hosts can hold the lock at a time. They use the keys KEY/1, KEY/2 and so on.",
     "N",
     bounds=(1, SLOTS_MAX),
 )
-VALUE = Opt("--value", "What the key holds.", default_text="this host's name")
-BUSY_EXIT = Opt("--busy-exit", "The exit code if the lock is taken. Nothing is printed then.", "N", bounds=(0, 255))
+VALUE = Opt("--value", "The value of the lock's key.", default_text="this host's name")
+BUSY_EXIT = Opt("--busy-exit", "The exit code if the lock is held. Nothing is printed then.", "N", bounds=(0, 255))
 
 
 @command("lock", connects=True)
@@ -73,20 +74,20 @@ def lock(
     value: Annotated[str | None, VALUE] = None,
     busy_exit: Annotated[int | None, BUSY_EXIT] = None,
 ) -> None:
-    """Run COMMAND on one host at a time, and end with its exit code. Without COMMAND, show who has the lock.
+    """Run COMMAND on one host at a time, and exit with its exit code. Without COMMAND, show who holds the lock.
 
-    Put -- before COMMAND. The section LOCKS says what a lock guarantees, and ENVIRONMENT lists the variables that
-    COMMAND gets. Standard input and output belong to COMMAND.
+    Put -- before COMMAND. See LOCKS in raftctl(1) for what a lock guarantees, and ENVIRONMENT in raftctl(1) for the
+    variables that COMMAND gets. Standard input and output belong to COMMAND.
 
-    COMMAND gets these signals if raftctl gets them: SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2. While
-    raftctl waits for the lock, they end it. If raftctl gets SIGINT and COMMAND ends with 130, raftctl releases the lock
-    and dies by SIGINT, so that Ctrl-C also stops a calling script. As a service of systemd with Type=notify, a host
-    that waits counts as started.
+    raftctl forwards these signals to COMMAND: SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2. While raftctl
+    waits for the lock, they terminate raftctl. If raftctl gets SIGINT and COMMAND exits with 130, raftctl releases the
+    lock and dies by SIGINT, so that Ctrl-C also stops a calling script. As a systemd service with Type=notify, a
+    waiting host counts as started.
 
-    The first answer of the cluster must come within --timeout. After that, an outage or a full disk only counts as
-    waiting. If --wait ends during an outage, the exit code is 124 or 125, and the error names the outage.
+    The first answer of the cluster must come within --timeout. After that, an outage or a full disk counts as waiting
+    time. If --wait expires during an outage, the exit code is 124 or 125, and the error names the outage.
 
-    The exit code is that of COMMAND, or 128 + n if signal n ended it, except:
+    The exit code is that of COMMAND, or 128 + n if signal n killed it, except:
 
     - 3: Without COMMAND: the lock is free.
     - 123: The lock was lost, and COMMAND was stopped.
@@ -121,19 +122,19 @@ def elect(
     value: Annotated[str | None, VALUE] = None,
     busy_exit: Annotated[int | None, BUSY_EXIT] = None,
 ) -> None:
-    """Run COMMAND whenever this host is elected. It is the same as `raftctl lock`, again and again.
+    """Run COMMAND whenever this host is elected. It is `raftctl lock` in a loop.
 
-    When COMMAND has ended, or the lock was lost, this host becomes a candidate again after a second. SIGTERM, SIGINT
-    and SIGQUIT end COMMAND and the candidacy. SIGHUP ends the candidacy if it ends COMMAND.
+    When COMMAND exits or the lock is lost, this host becomes a candidate again after a second. SIGTERM, SIGINT and
+    SIGQUIT stop both COMMAND and raftctl. SIGHUP stops raftctl only if it terminates COMMAND.
 
-    A candidate waits through outages and full disks of any length, also if it starts before the cluster. It prints once
+    A candidate waits through outages and full disks of any length, even if it starts before the cluster. It prints once
     why it waits, and once when that is over. For systemd with Type=notify, it counts as started. Only --wait limits
     each wait, with the exit codes of `raftctl lock`.
 
-    Errors that waiting cannot cure, such as wrong credentials, end it only before the cluster has accepted its first
-    request. Likewise, a COMMAND that cannot be run ends it only if COMMAND has never started.
+    Permanent errors, such as wrong credentials, are fatal only before the cluster has accepted its first request.
+    Likewise, a COMMAND that cannot be run is fatal only if it has never started.
 
-    If processes of COMMAND cannot be stopped, raftctl prints their ids. Until they have ended, it keeps the lock and
+    If processes of COMMAND cannot be stopped, raftctl prints their ids. Until they have exited, it keeps the lock and
     does not run COMMAND again.
 
     Example: raftctl elect svc/billing -- sh -c 'echo elected; exec sleep 1h'

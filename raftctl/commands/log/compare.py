@@ -256,17 +256,17 @@ def _nothing_in_common(places: Sequence[str], sources: Sequence[LogSource]) -> N
 
 @command("log diff", connects=True, from_bundle=True, timeout=30.0)
 def diff(ctx: CommandContext, a: Annotated[str, PLACE], b: Annotated[str, OTHER]) -> None:
-    """Show the first entry in which two logs differ, and say what it means.
+    """Show the first entry in which two logs differ, and explain the difference.
 
     It compares every byte of the entries that both logs still have. A member shows only its committed entries, a data
     directory all of them. --timeout limits how long each page of the logs may take.
 
     The verdict is one of:
 
-    - equal: Both logs hold the same entries. Exit code 0.
+    - equal: Both logs have the same entries. Exit code 0.
     - behind: One log ends earlier, and nothing else differs. Exit code 0.
     - uncommitted: Two leaders wrote different entries at one index, and one of the entries is not committed. This is
-      normal after a change of the leader: the entry will be replaced. Exit code 3.
+      normal after a leader change: the entry will be replaced. Exit code 3.
     - broken: Two committed entries differ, or two entries with the same index and term. This must never happen: stop
       writing to the cluster, and copy both data directories. Exit code 3.
     - damaged: A data directory is damaged, and nothing differs before the damage. Exit code 3.
@@ -301,12 +301,12 @@ def diff(ctx: CommandContext, a: Annotated[str, PLACE], b: Annotated[str, OTHER]
 def bisect(ctx: CommandContext, a: Annotated[str, PLACE], b: Annotated[str, OTHER]) -> None:
     """Find the first entry in which two logs differ, with few requests.
 
-    This is a binary search: of a million entries, at most 21 are read from each log. It relies on Raft's log matching:
-    an entry that is the same in both logs shows that all entries before it are the same.
+    This is a binary search: of a million entries, at most 21 are read from each log. It relies on Raft's Log Matching
+    property: if an entry is the same in both logs, so are all entries before it.
 
     The output and the exit codes are those of raftctl log diff.
 
-    A broken disk or program may have changed an entry in the middle of a log. Then log matching does not hold, and this
+    A broken disk or program may have changed an entry in the middle of a log. That breaks the property, and this
     command may miss the entry or report a later one. Only raftctl log diff compares every entry.
 
     Example: raftctl log bisect n1 n2

@@ -56,7 +56,7 @@ LO: Final = Arg("LO", "The first index.", bounds=(1, WHOLE_MAX))
 def range_(
     ctx: CommandContext,
     lo: Annotated[int, LO],
-    hi: Annotated[int, Arg("HI", "The last index; beyond the commit index, it ends there.", bounds=(1, WHOLE_MAX))],
+    hi: Annotated[int, Arg("HI", "The last index; it is capped at the commit index.", bounds=(1, WHOLE_MAX))],
     *,
     where: Annotated[str | None, WHERE] = None,
     term: Annotated[TermRange | None, TERM] = None,
@@ -80,15 +80,15 @@ def range_(
     - not applied: The entry changed nothing, because its condition was false or it was refused.
     - else branch applied: The conditions of a transaction were false, and its other operations were applied.
     - partly applied: Only some of the keys expired. The others had been written again.
-    - changed nothing: A transaction changed no key, and would not have to if its conditions were true.
+    - changed nothing: A transaction changed no key, which is also possible if its conditions were true.
     - outcome unknown: The leader no longer has the changes of that time, or cannot be asked.
 
-    The log has no results, so the outcomes come from the leader's recent changes. That needs the right to read keys,
+    The log has no results, so the outcomes come from the leader's recent changes. That needs permission to read keys,
     and does not work with --data-dir or --bundle. A table in a pipe and JSON have no outcomes. On a terminal, only -o
     wide shows the session of a write.
 
-    A change of the members is shown as `+n4 learner`, `n4 learner -> voter` or `-n2`. If the members before the change
-    are not known, as at the beginning of a log, all members are listed.
+    A membership change is shown as `+n4 learner`, `n4 learner -> voter` or `-n2`. If the members before the change are
+    not known, as at the beginning of a log, all members are listed.
 
     On a cluster with TLS the summary also says who wrote an entry: `delete "orders/17" by alice`. In JSON, `by` is that
     name, or null if the client did not use TLS.
@@ -270,7 +270,7 @@ CHUNK_BYTES: Final = 256 * 1024
 def export(
     ctx: CommandContext,
     lo: Annotated[int, LO],
-    hi: Annotated[int, Arg("HI", "The last index; beyond the log's end, it ends there.", bounds=(1, WHOLE_MAX))],
+    hi: Annotated[int, Arg("HI", "The last index; it is capped at the log's end.", bounds=(1, WHOLE_MAX))],
     *,
     file: Annotated[str, Opt("--file", "The file to write; - is standard output.", "FILE")] = STANDARD_OUTPUT,
     force: Annotated[bool, FORCE] = False,
@@ -282,7 +282,7 @@ def export(
     raw: Annotated[bool, RAW] = False,
     node: Annotated[str | None, NODE] = None,
     data_dir: Annotated[str | None, DATA_DIR] = None,
-    dry_run: Annotated[bool, Opt("--dry-run", "Say what would be written, and write nothing.")] = False,
+    dry_run: Annotated[bool, Opt("--dry-run", "Show what would be written, and write nothing.")] = False,
 ) -> None:
     """Write the log entries LO to HI, both included, as JSON lines.
 
@@ -293,7 +293,7 @@ def export(
 
     If two members have the same entries, their exports differ in the last line at most. To check an export, compare the
     last line with the output of `head -n -1 FILE | sha256sum`. --timeout limits how long each page of the log may take.
-    FILE appears only when it is complete and on the disk.
+    FILE appears only when it is complete and on disk.
 
     A member exports committed entries only. With --data-dir, the last ones may not be committed. If entry LO was
     compacted or does not exist yet, the exit code is 3. It is also 3 if the data directory is damaged; entries before

@@ -48,13 +48,15 @@ def parse_terms(text: str) -> TermRange:
     return terms
 
 
-WHERE: Final = Opt("--where", "Only.", "KIND", choices=tuple(KIND + kind for kind in KINDS))
+WHERE: Final = Opt(
+    "--where", "Kind. Only entries of this kind are included.", "KIND", choices=tuple(KIND + kind for kind in KINDS)
+)
 TERM: Final = Opt("--term", "Only this term, or a range such as 5-7.", "TERM", convert=parse_terms)
 KEY: Final = Opt("--key", "Only entries that write or delete this key.", "KEY")
 SESSION: Final = Opt(
     "--session", "Only the entry that opened this session, and its writes.", "ID", bounds=(1, WHOLE_MAX)
 )
-RAW: Final = Opt("--raw", "Only the bytes of values that were set, without a line end.")
+RAW: Final = Opt("--raw", "Only the bytes of written values, without a newline.")
 
 
 class EntryFilter(NamedTuple):

@@ -98,7 +98,7 @@ def stats(
 
     It reads the whole log; --timeout limits how long each page may take. BYTES is the size of the entries' data. A
     member counts only committed entries; with --data-dir, all entries and the log's files are counted. Entries have no
-    times, so the rate comes from the times of the kept snapshots.
+    timestamps, so the rate is derived from those of the retained snapshots.
 
     Example: raftctl log stats --node n2
       raftctl log stats --data-dir demo/data/n1
@@ -203,10 +203,11 @@ def verify(
     *,
     data_dir: Annotated[str, Opt("--data-dir", "The data directory; a node may be running on it.", "DIR")],
 ) -> None:
-    """Read all of a data directory (identity, log, snapshots) and say whether it is whole. It changes nothing.
+    """Read all of a data directory (identity, log, snapshots) and check that it is intact. It changes nothing.
 
-    If there is damage, the exit code is 3, and the output has file, byte, log index and what to do. An incomplete last
-    entry, from a crash or a write in progress, is not damage: it was never acknowledged, and the next start removes it.
+    If there is damage, the exit code is 3, and the output has the file, the offset, the log index and what to do. An
+    incomplete last entry, from a crash or a write in progress, is not damage: it was never acknowledged, and the next
+    start removes it.
 
     The node of the directory may be running. If there is damage then, do not restart the node: the advice says how it
     heals its files. In JSON, `damage` is a list of file, offset, index, reason and advice.

@@ -28,13 +28,13 @@ from raftnode.cli_common.text import printable
 from raftnode.client.deadline import Deadline
 from raftnode.wire.client import ChangeMembers, MemberOperation, MembersChanged, NodeStatus
 
-DRY_RUN: Final = Opt("--dry-run", "Let the leader evaluate the change, and change nothing.")
+DRY_RUN: Final = Opt("--dry-run", "Let the leader evaluate the change, but do not make it.")
 WAIT: Final = Opt("--wait", "Wait until every member that is up has the change (the default).", negative="--no-wait")
 FORCE: Final = Opt("--force", "Do not check whether the members have caught up.")
 ACCEPT: Final = Opt(
     "--accept-quorum-loss",
-    "Make the change even if fewer voters than a quorum will answer, so that writes become impossible. NAME is the "
-    "cluster's name. The command asks first on a terminal; without a terminal it needs --yes.",
+    "Make the change even if fewer voters than a quorum will answer, so that writes become impossible. NAME "
+    "is the cluster's name. This needs confirmation on a terminal, or --yes.",
     "NAME",
 )
 CHECK_MEMBERS: Final = advise("see who is a member", "member list") + "; repeating the command is safe"

@@ -70,7 +70,7 @@ def promote(
     accept_quorum_loss: Annotated[str, ACCEPT] = "",
     wait: Annotated[bool, WAIT] = True,
 ) -> None:
-    """Make a learner that has caught up a voter. If it is a voter already, it reports `changed: false`.
+    """Promote a caught-up learner to voter. If it is a voter already, it reports `changed: false`.
 
     Example: raftctl member promote n4
     """
@@ -88,7 +88,7 @@ def demote(
     accept_quorum_loss: Annotated[str, ACCEPT] = "",
     wait: Annotated[bool, WAIT] = True,
 ) -> None:
-    """Turn a voter into a learner. If it is a learner already, it reports `changed: false`.
+    """Demote a voter to learner. If it is a learner already, it reports `changed: false`.
 
     Example: raftctl member demote n3 --dry-run
     """
@@ -143,8 +143,9 @@ def remove(
 ) -> None:
     """Remove a member. Its id is never used again; its data stays on its disk.
 
-    On a terminal, it first shows the effect on quorum and tolerance, and asks; without a terminal it needs --yes. If
-    fewer voters than a quorum would answer afterwards, it is refused (exit code 6), even with --force.
+    On a terminal, it first shows the effect on quorum and fault tolerance, and asks for confirmation; without a
+    terminal it needs --yes. If fewer voters than a quorum would answer afterward, it is refused (exit code 6), even
+    with --force.
 
     Example: raftctl member remove n4 --yes
     """
@@ -173,12 +174,12 @@ def remove(
 @command("member transfer", connects=True, timeout=30.0)
 def transfer(
     ctx: CommandContext,
-    member: Annotated[str | None, Arg("MEMBER", "The voter to lead.", default_text="the most up-to-date one")] = None,
+    member: Annotated[str | None, Arg("MEMBER", "The new leader.", default_text="the most up-to-date voter")] = None,
     *,
     dry_run: Annotated[bool, DRY_RUN] = False,
     wait: Annotated[bool, WAIT] = True,
 ) -> None:
-    """Hand leadership to a voter. If it leads already, it reports `changed: false`.
+    """Transfer leadership to a voter. If it leads already, it reports `changed: false`.
 
     Example: raftctl member transfer n2
     """
@@ -225,7 +226,7 @@ def drain(
     dry_run: Annotated[bool, DRY_RUN] = False,
     wait: Annotated[bool, WAIT] = True,
 ) -> None:
-    """Prepare a member to be stopped: it hands leadership over, and the others can work without it.
+    """Prepare a member to be stopped: check that the others can work without it, and transfer leadership away from it.
 
     A drained member still votes and stores entries, but leads only if no other voter can. It stays drained, even after
     a restart, until raftctl member undrain. If the others that are up would not be a quorum, the command is refused
@@ -295,11 +296,11 @@ def undrain(
 
 @command("member can-stop", connects=True, timeout=10.0)
 def can_stop(ctx: CommandContext, member: Annotated[str, MEMBER]) -> None:
-    """Say whether the cluster keeps working while a member is stopped. The exit code is the verdict.
+    """Check whether the cluster keeps working while a member is stopped. The exit code is the verdict.
 
     It counts only voters that have answered since the command began, have caught up and are not drained. A learner or
-    an observer does not count for the quorum. No member can be stopped while it has damaged files, because it would not
-    start again.
+    an observer does not count toward the quorum. No member can be stopped while it has damaged files, because it would
+    not start again.
 
     - 0: It can be stopped now.
     - 3: There is no such member.

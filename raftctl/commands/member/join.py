@@ -37,7 +37,7 @@ def add(
     ctx: CommandContext,
     name: Annotated[str, Arg("NAME", "The new member's name.")],
     *,
-    address: Annotated[str, Opt("--address", "Where the new member listens.", "HOST:PORT")],
+    address: Annotated[str, Opt("--address", "The new member's address.", "HOST:PORT")],
     learner: Annotated[bool, Opt("--learner", "Keep it a learner; do not make it a voter.")] = False,
     observer: Annotated[bool, Opt("--observer", "Add it as a permanent read-only copy.")] = False,
     dry_run: Annotated[bool, DRY_RUN] = False,
@@ -45,15 +45,15 @@ def add(
         bool,
         Opt(
             "--wait",
-            "Wait until it has caught up, make it a voter, and wait until every member that is up knows (the default). "
-            "Without waiting, it stays a learner.",
+            "Wait until it has caught up, make it a voter, and wait until every member that is up has the change (the "
+            "default). Without waiting, it stays a learner.",
             negative="--no-wait",
         ),
     ] = True,
 ) -> None:
     """Add a member as a learner, and make it a voter when it has caught up.
 
-    A learner does not count for the quorum, so adding one never risks the cluster. Start the new node with raftnode
+    A learner does not count toward the quorum, so adding one never risks the cluster. Start the new node with raftnode
     join, before or after this command. Repeating the command continues where it stopped; if there is nothing left to
     do, it reports `changed: false`.
 
@@ -126,27 +126,27 @@ def replace(
     old: Annotated[str, Arg("OLD", "The voter to replace: its name, id or address.")],
     new: Annotated[str, Arg("NEW", "The new member's name.")],
     *,
-    address: Annotated[str, Opt("--address", "Where the new member listens.", "HOST:PORT")],
+    address: Annotated[str, Opt("--address", "The new member's address.", "HOST:PORT")],
     yes: Annotated[bool, YES] = False,
     dry_run: Annotated[bool, DRY_RUN] = False,
     wait: Annotated[
         bool,
         Opt(
             "--wait",
-            "Wait until it has caught up, exchange the two, and wait until every member that is up knows (the "
+            "Wait until it has caught up, swap the two, and wait until every member that is up has the change (the "
             "default). Without waiting, do only what is possible now; repeat the command to continue.",
             negative="--no-wait",
         ),
     ] = True,
 ) -> None:
-    """Replace a voter with a new member: add it as a learner, let it catch up, then exchange the two.
+    """Replace a voter with a new member: add it as a learner, let it catch up, then swap the two.
 
-    The old voter keeps its vote until the exchange, which is one change (joint consensus): the number of voters stays
-    the same throughout. After a timeout (exit code 7) or with --no-wait, the command prints how to follow the progress;
-    repeat it to continue. Start the new node with raftnode join, before or after this command. The command asks first
-    on a terminal; without a terminal it needs --yes.
+    The old voter keeps its vote until the swap, which is one change (joint consensus): the number of voters stays the
+    same throughout. After a timeout (exit code 7) or with --no-wait, the command prints how to follow the progress;
+    repeat it to continue. Start the new node with raftnode join, before or after this command. The command needs
+    confirmation on a terminal, or --yes.
 
-    In JSON, `done` says whether the exchange was made; if it was not, `next` is the command that continues.
+    In JSON, `done` says whether the swap was made; if it was not, `next` is the command that continues.
 
     Example: raftctl member replace n3 n4 --address 10.0.0.4:7001 --yes
     """

@@ -116,8 +116,9 @@ def update(
     address" in raft-operations(7).
 
     If so many members moved at once that there is no leader, stop the nodes. Then run this command with --data-dir on
-    each node's machine, once for every member that moved. The node then uses the new addresses, and listens at its own
-    unless node.toml names another one. Ids, log and cluster id do not change. The next leader informs all other nodes.
+    each node's machine, once for every member that moved. The node then uses the new addresses, and listens on its own
+    address unless node.toml names another one. Ids, log and cluster id do not change. The next leader informs all other
+    nodes.
 
     Example: raftctl member update n3 --address 10.0.0.7:7001 --dry-run
     """

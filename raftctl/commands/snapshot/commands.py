@@ -92,19 +92,23 @@ def trigger(
     *,
     node: Annotated[
         tuple[str, ...],
-        Opt("--node", "On this member; may be repeated. Without it, on the leader if there is one.", "MEMBER"),
+        Opt(
+            "--node",
+            "Take it on this member; may be repeated. By default, the leader takes it if there is one.",
+            "MEMBER",
+        ),
     ] = (),
-    all_: Annotated[bool, Opt("--all", "On every member that is up.")] = False,
-    dry_run: Annotated[bool, Opt("--dry-run", "Say where a snapshot would be taken, and take none.")] = False,
+    all_: Annotated[bool, Opt("--all", "Take one on every member that is up.")] = False,
+    dry_run: Annotated[bool, Opt("--dry-run", "Show where a snapshot would be taken, and take none.")] = False,
 ) -> None:
     """Take a snapshot now, and return when it is durable. If the last one is up to date, it reports `changed: false`.
 
     The snapshot has every write that was acknowledged before the command began, so a member that is behind must catch
-    up first. Without a leader, it has what the member has applied, and a line says what may be missing.
+    up first. Without a leader, it has what the member has applied, and a warning says what may be missing.
 
-    If there is no leader, or it cannot take one, the most up-to-date other member does, and a line says so. With --all
-    or --node, the output has the members that took one. An error names the members that did not, or that stayed behind;
-    the exit code is 7 if one of them may still take one.
+    If there is no leader, or it cannot take one, the most up-to-date other member does, and the command says so. With
+    --all or --node, the output has the members that took one. An error names the members that did not, or that stayed
+    behind; the exit code is 7 if one of them may still take one.
 
     Example: raftctl snapshot trigger --node n2
     """
@@ -237,9 +241,9 @@ def inspect(
     data_dir: Annotated[str | None, DATA_DIR] = None,
     depth: Annotated[int, Opt("--depth", "How many parts of a key make its prefix.", "N")] = 1,
     separator: Annotated[str, Opt("--separator", "The text that separates the parts of a key.", "TEXT")] = "/",
-    limit: Annotated[int, Opt("-n/--limit", "Show the N heaviest prefixes, and the others as one.", "N")] = 50,
+    limit: Annotated[int, Opt("-n/--limit", "Show the N largest prefixes, and one row for the rest.", "N")] = 50,
 ) -> None:
-    """Show what a snapshot holds: index, term, members, counts of keys and sessions, and sizes by key prefix.
+    """Show what a snapshot contains: index, term, members, counts of keys and sessions, and sizes by key prefix.
 
     With --data-dir, it reads the newest snapshot there. If the snapshot is damaged, the exit code is 3. The prefix of a
     key ends with its N-th separator, or with its last one if it has fewer.
@@ -330,9 +334,9 @@ def _weight_row(weight: Weight) -> list[str]:
 
 @command("snapshot verify")
 def verify(ctx: CommandContext, file: Annotated[str, FILE]) -> None:
-    """Read all of a snapshot file and say whether it is whole. If it is damaged, the exit code is 3.
+    """Read all of a snapshot file and check that it is intact. If it is damaged, the exit code is 3.
 
-    An error names the damaged byte. The SHA-256 is that of the file, as sha256sum(1) prints it.
+    An error gives the offset of the damage. The SHA-256 is that of the file, as sha256sum(1) prints it.
 
     Example: raftctl snapshot verify backup.snap
       ssh backup1 cat demo.snap | raftctl snapshot verify -

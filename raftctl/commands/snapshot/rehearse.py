@@ -154,26 +154,26 @@ def rehearse(
         Opt("--compare", "Compare it with the live cluster (the default if one is named).", negative="--no-compare"),
     ] = True,
 ) -> None:
-    """Test a backup: restore it into a temporary cluster on this machine, read all keys, and say how long that took.
+    """Test a backup: restore it into a temporary cluster on this machine, read all keys, and report how long that took.
 
     The cluster has one node, on a port of the loopback interface that the system chooses. Its data is in a temporary
-    directory (in TMPDIR, else /tmp), which needs as much space as SNAPSHOT. The command removes both when it ends, even
-    if it fails or is interrupted. The node uses TLS if the extra raftctl[tls] is installed.
+    directory (in TMPDIR, else /tmp), which needs as much space as SNAPSHOT. The command removes both when it exits,
+    even if it fails or is interrupted. The node uses TLS if the extra raftctl[tls] is installed.
 
     If --endpoint, the environment or a context names the live cluster, the command also says how many entries the
     backup is behind, and compares the keys. A key that was not written since the backup must be the same in both. Keys
-    whose time to live ends during the rehearsal are left out. The live cluster is only read. --timeout limits how long
-    the new node may take to lead, and then for each page of keys.
+    that expire during the rehearsal are left out. The live cluster is only read. --timeout limits how long the new node
+    may take to become the leader, and then applies to each page of keys.
 
     The exit codes are:
 
     - 0: The backup can be restored, and agrees with the live cluster if that was compared.
     - 3: SNAPSHOT is damaged, or a key that should be the same differs in the live cluster.
-    - 4: The live cluster does not answer. To leave it out, use --no-compare.
-    - 6: There is not enough space in the temporary directory.
+    - 4: The live cluster does not answer. To skip the comparison, use --no-compare.
+    - 6: There is not enough free space in the temporary directory.
     - 8: SNAPSHOT is not a backup of the live cluster.
-    - 9: You may not read the keys of the live cluster, for example with the role backup. To leave it out,
-      use --no-compare.
+    - 9: You lack permission to read the keys of the live cluster, for example with the role backup. To skip the
+      comparison, use --no-compare.
 
     Example: raftctl snapshot rehearse backup.snap
     """

@@ -34,30 +34,30 @@ def restore(
     file: Annotated[str, Arg("SNAPSHOT", "A file that snapshot save wrote.")],
     *,
     cluster_file: Annotated[str, Opt("-f/--cluster-file", "The new cluster's file, with a new cluster id.", "FILE")],
-    name: Annotated[str, Opt("--name", "The node of the cluster file to make.", "NODE")],
+    name: Annotated[str, Opt("--name", "The node of the cluster file to create.", "NODE")],
     data_dir: Annotated[
-        str | None, Opt("--data-dir", "The directory to make.", "DIR", default_text="the one in the cluster file")
+        str | None, Opt("--data-dir", "The directory to create.", "DIR", default_text="the one in the cluster file")
     ] = None,
     skip_indexes: Annotated[
         int, Opt("--skip-indexes", "Start the new log this many indexes after the snapshot.", "N")
     ] = 0,
-    dry_run: Annotated[bool, Opt("--dry-run", "Check everything, and make nothing.")] = False,
+    dry_run: Annotated[bool, Opt("--dry-run", "Check everything, and create nothing.")] = False,
 ) -> None:
-    """Make the data directory of one node of a new cluster from a snapshot file.
+    """Create the data directory of one node of a new cluster from a snapshot file.
 
-    Give the new cluster another id than the old one ([cluster] id in the cluster file), so that members of the old
-    cluster cannot join it. Run the command once for each node of the cluster file, with the same SNAPSHOT each time:
-    compare the sha256. Like raftnode format, it writes a node.toml(5) for you to edit. Then start the nodes.
+    Give the new cluster a new id ([cluster] id in the cluster file), so that members of the old cluster cannot join it.
+    Run the command once for each node of the cluster file, with the same SNAPSHOT each time: compare the sha256. Like
+    raftnode format, it writes a node.toml(5) for you to edit. Then start the nodes.
 
     If a node lost its data after the new cluster's start, this is refused: the error says how to add a new member.
 
-    The nodes of the cluster file are the new cluster's voters; those of the old cluster are forgotten. The directory
-    may exist if it has only a node.toml or the lost+found of a mount point. If the command fails, it leaves nothing in
-    the directory.
+    The nodes of the cluster file are the new cluster's voters; those of the old cluster are dropped. The directory may
+    exist if it has only a node.toml or the lost+found of a mount point. If the command fails, it leaves nothing in the
+    directory.
 
-    End the id with @ and the present time in UTC, as date -u +prod@%Y%m%dT%H%M%SZ prints it, once the old cluster has
-    stopped. The new log then begins at that time in microseconds since 1970. So no revision, session or lock token is
-    used again, even after earlier restores and recoveries. This needs a correct clock, and does not cover an earlier
+    End the id with @ and the current time in UTC, as date -u +prod@%Y%m%dT%H%M%SZ prints it, once the old cluster has
+    stopped. The new log then begins at that time in microseconds since 1970. So no revision, session or fencing token
+    is used again, even after earlier restores and recoveries. This needs a correct clock, and does not cover an earlier
     cluster that --skip-indexes or an id without a time has put ahead of the clock.
 
     If the id has no time, the log continues the snapshot's, or begins 2^40 indexes later if the snapshot has feature
@@ -65,8 +65,8 @@ def restore(
     command warns. A --skip-indexes above 0 replaces both rules. Give every node the same one, larger than the distance
     from the snapshot to the last index of any earlier cluster.
 
-    Sessions are kept, so a write in the snapshot is not applied again. Start the new cluster no earlier than the
-    longest time to live of a lock after the old cluster's last node stopped: until then, a holder may still be at work.
+    Sessions are kept, so a write in the snapshot is not applied again. After the old cluster's last node has stopped,
+    wait for the longest lock TTL before you start the new cluster: until then, a holder may still be running.
 
     Example: raftctl snapshot restore backup.snap -f new/cluster.toml --name n1
     """

@@ -120,30 +120,32 @@ def save(
     ] = False,
     force: Annotated[bool, FORCE] = False,
     mode: Annotated[str | None, MODE] = None,
-    dry_run: Annotated[bool, Opt("--dry-run", "Say what would be saved, and save nothing.")] = False,
+    dry_run: Annotated[bool, Opt("--dry-run", "Show what would be saved, and save nothing.")] = False,
 ) -> None:
     """Save a backup of the cluster's state, for snapshot restore.
 
     It first takes a new snapshot, then copies it. The backup has every write that was acknowledged before the command
     began. A member that is behind must catch up first; if the one named by --from does not, the exit code is 4. Without
-    a leader, the backup has what one member has applied, and a line says what may be missing. With --existing, no
-    snapshot is taken, and the member that keeps the newest one gives it.
+    a leader, the backup has what one member has applied, and a warning says what may be missing. With --existing, no
+    snapshot is taken, and the member that has the newest one serves it.
 
-    If the connection breaks, the copy continues where it stopped. If there is no leader, or the leader cannot give a
-    snapshot, another member gives it and a line says so, unless you chose a member with --from. The same happens if a
-    member makes no progress for the time of --timeout, so the command may take that long for each member. A copy into a
+    If the connection breaks, the copy continues where it stopped. If there is no leader, or the leader cannot serve a
+    snapshot, another member serves it and the command says so, unless you chose a member with --from. The same happens
+    if a member makes no progress within --timeout, so the command may take that long for each member. A copy into a
     pipe cannot start again from another member. Repeating the command is safe.
 
-    FILE appears only when the copy is complete, on the disk, and checked by reading it again. The output has index,
-    term, size and SHA-256 of the file, and how many entries at the end of the member's log are not in it
-    (entries_missing). If the member does not lead after the copy, they are counted from the longest log of the members
-    that answer, and may not be committed; a line says if more may be missing. If FILE is -, the output goes to standard
-    error. When FILE is on the disk, the node records the event snapshot.saved; for - it does not.
+    FILE appears only when the copy is complete, on disk, and verified by reading it again. The output has index, term,
+    size and SHA-256 of the file, and how many entries at the end of the member's log are not in it (entries_missing).
+    If the member does not lead after the copy, they are counted from the longest log of the members that answer, and
+    may not be committed; the command warns if more may be missing.
+
+    If FILE is -, the output goes to standard error. When FILE is on disk, the node records the event snapshot.saved;
+    for - it does not.
 
     --to DIR is for cron(8): the file is called CLUSTER-TIME.snap, with the time in UTC. With --keep N, the oldest
     backups are removed when the new one is complete. Only regular files with such a name and a snapshot of this cluster
     are counted and removed; damaged files stay. The backup with the most entries also stays, in addition to the N
-    newest, because a newer one from a member that is behind may lack acknowledged writes. A line then says so.
+    newest, because a newer one from a member that is behind may lack acknowledged writes. The command then says so.
 
     With --data-dir, the backup is built from the snapshot and the log in the directory, without a node and without
     changing anything there. The files do not always show whether an entry is committed, so --entries chooses:

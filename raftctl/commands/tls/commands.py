@@ -50,14 +50,14 @@ def node(
     *,
     cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml",
     pki: Annotated[str | None, DIRECTORY] = None,
-    days: Annotated[int, Opt("--days", "How long the certificates last.", "N", bounds=(1, 3650))] = NODE_DAYS,
+    days: Annotated[int, Opt("--days", "How long the certificates are valid.", "N", bounds=(1, 3650))] = NODE_DAYS,
     dry_run: Annotated[bool, DRY_RUN] = False,
 ) -> None:
-    """Make certificates for nodes, each in a directory with the node's name beside the authority.
+    """Issue certificates for nodes, each in a subdirectory of the CA's directory that is named after the node.
 
     Copy the files of that directory to the node; the command prints how. A node reads them from the directory tls in
-    its data directory, or from credentials= if its program gives that. A node that has a valid certificate keeps it;
-    see raftctl tls renew.
+    its data directory, or from credentials= if it is embedded. A node that has a valid certificate keeps it; see
+    raftctl tls renew.
 
     Example: raftctl tls node n1 n2 n3 -f demo/cluster.toml
     """
@@ -80,7 +80,7 @@ def client(
     *,
     role: Annotated[tuple[str, ...], ROLE] = (),
     prefix: Annotated[tuple[str, ...], PREFIX] = (),
-    days: Annotated[int, Opt("--days", "How long the certificate lasts.", "N", bounds=(1, 3650))] = CLIENT_DAYS,
+    days: Annotated[int, Opt("--days", "How long the certificate is valid.", "N", bounds=(1, 3650))] = CLIENT_DAYS,
     replace: Annotated[
         bool, Opt("--replace", "Replace the client's certificate if it has other roles or prefixes.")
     ] = False,
@@ -88,15 +88,15 @@ def client(
     pki: Annotated[str | None, DIRECTORY] = None,
     dry_run: Annotated[bool, DRY_RUN] = False,
 ) -> None:
-    """Make a certificate for a client, in a directory with the client's name beside the authority.
+    """Issue a certificate for a client, in a subdirectory of the CA's directory that is named after the client.
 
-    The certificate itself says what its owner may do, so nothing has to be copied to the nodes. The roles are:
+    The certificate itself carries its owner's permissions, so nothing has to be copied to the nodes. The roles are:
 
-    - monitor: Ask for the status and the events.
+    - monitor: Read the status and the events.
     - reader: Read keys.
     - writer: Read and write keys.
-    - operator: Ask for the status, change members and take snapshots, but see no data.
-    - backup: Ask for the status, and copy the log and the snapshots.
+    - operator: Read the status, change members and take snapshots, but see no data.
+    - backup: Read the status, and copy the log and the snapshots.
     - admin: Everything.
 
     Example: raftctl tls client billing --role writer --prefix billing/ --days 30 -f demo/cluster.toml
@@ -114,7 +114,7 @@ def token(
     *,
     role: Annotated[tuple[str, ...], ROLE] = (),
     prefix: Annotated[tuple[str, ...], PREFIX] = (),
-    days: Annotated[int, Opt("--days", "How long the token lasts.", "N", bounds=(1, 3650))] = CLIENT_DAYS,
+    days: Annotated[int, Opt("--days", "How long the token is valid.", "N", bounds=(1, 3650))] = CLIENT_DAYS,
     file: Annotated[
         str | None, Opt("--file", "Write the token to this new file, or to standard output for -.", "FILE")
     ] = None,
@@ -122,13 +122,13 @@ def token(
     pki: Annotated[str | None, DIRECTORY] = None,
     dry_run: Annotated[bool, DRY_RUN] = False,
 ) -> None:
-    """Make a token: a secret for a program that cannot use a certificate.
+    """Issue a token: a secret for a program that cannot use a certificate.
 
-    The token is written only once, by default to the file token in a directory with the program's name beside the
-    authority. Its SHA-256 and its rights are added to the authority's access.toml; the token is valid on nodes that
-    have a copy of that file. The roles are those of raftctl tls client.
+    The token is written only once, by default to the file token in a subdirectory of the CA's directory that is named
+    after the program. Its SHA-256 and its permissions are added to the CA's access.toml; the token is valid on nodes
+    that have a copy of that file. The roles are those of raftctl tls client.
 
-    To replace a token, make a second one with --file; both are valid until they expire.
+    To replace a token, issue a second one with --file; both are valid until they expire.
 
     Example: raftctl tls token ci --role writer --prefix ci/ -f demo/cluster.toml
     """
@@ -180,20 +180,20 @@ def renew(
         int | None,
         Opt(
             "--days",
-            "How long the certificates last.",
+            "How long the certificates are valid.",
             "N",
             bounds=(1, 3650),
-            default_text="as long as the former ones",
+            default_text="as long as the old ones",
         ),
     ] = None,
     cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml",
     pki: Annotated[str | None, DIRECTORY] = None,
     dry_run: Annotated[bool, DRY_RUN] = False,
 ) -> None:
-    """Make new certificates with the same names and roles, and new keys.
+    """Renew certificates, with the same names and roles, and new keys.
 
-    The old certificates stay valid until they end, unless you revoke them with raftctl tls revoke. If a certificate is
-    damaged, the others are still renewed, and the exit code is 3.
+    The old certificates stay valid until they expire, unless you revoke them with raftctl tls revoke. If a certificate
+    is damaged, the others are still renewed, and the exit code is 3.
 
     Example: raftctl tls renew n1 billing -f demo/cluster.toml
     """
@@ -259,15 +259,15 @@ def revoke(
     pki: Annotated[str | None, DIRECTORY] = None,
     dry_run: Annotated[bool, DRY_RUN] = False,
 ) -> None:
-    """Revoke a client, a node's certificates, or one certificate, in the authority's access.toml.
+    """Revoke a client, a node's certificates, or one certificate, in the CA's access.toml.
 
-    If you revoke a client, its name is refused with every certificate and token. If you revoke a node, its present
+    If you revoke a client, its name is refused with every certificate and token. If you revoke a node, its current
     certificates are refused, and it can get a new one. This takes effect on nodes that have the new access.toml; the
     command prints how to copy it there.
 
-    Then repeat the command: it waits until every node has read the file. If a node has not, or does not say, the exit
-    code is 7, and an error names the nodes that may still admit the client. For a node, repeat it as it is printed,
-    with the serial number: with the name, it also revokes a certificate that was made since.
+    Then repeat the command: it waits until every node has read the file. If a node has not, or does not report it, the
+    exit code is 7, and an error names the nodes that may still accept the client. For a node, repeat it as it is
+    printed, with the serial number: with the name, it also revokes a certificate that was issued since.
 
     Example: raftctl tls revoke billing -f demo/cluster.toml
     """

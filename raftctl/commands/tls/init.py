@@ -26,22 +26,24 @@ def init(
     *,
     cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml",
     pki: Annotated[str | None, DIRECTORY] = None,
-    name: Annotated[str | None, Opt("--name", "The cluster's name.", "NAME", default_text="the cluster file's")] = None,
+    name: Annotated[
+        str | None, Opt("--name", "The cluster's name.", "NAME", default_text="the name in the cluster file")
+    ] = None,
     rotate: Annotated[
-        str | None, Opt("--rotate", "Replace the authority of a running cluster, step by step.", "STEP", STEPS)
+        str | None, Opt("--rotate", "Rotate the CA of a running cluster, step by step.", "STEP", STEPS)
     ] = None,
     dry_run: Annotated[bool, DRY_RUN] = False,
 ) -> None:
-    """Make the authority (CA) that signs the certificates of a cluster's nodes and clients.
+    """Create the certificate authority (CA) that signs the certificates of a cluster's nodes and clients.
 
-    Anybody who has its key, ca.key, can do everything in the cluster. Keep the key on this machine.
+    Anyone who has its key, ca.key, controls the cluster. Keep the key on this machine.
 
-    To replace the authority while the cluster runs, take these steps, and copy the files to all nodes and clients after
-    each of them:
+    To rotate the CA while the cluster runs, take these steps, and copy the files to all nodes and clients after each of
+    them:
 
-    - trust: Make another authority; nodes and clients trust both.
-    - sign: Sign with the new authority. Then renew all certificates.
-    - forget: Trust only the new authority.
+    - trust: Create a second CA; nodes and clients trust both.
+    - sign: Sign with the new CA. Then renew all certificates.
+    - forget: Trust only the new CA.
 
     Example: raftctl tls init -f demo/cluster.toml
     """

@@ -22,11 +22,9 @@ from raftnode.wire.tls import Certificate
 if TYPE_CHECKING:
     from raftctl.pki.directory import Pki
 
-DIRECTORY: Final = Opt(
-    "--pki", "The directory of the authority.", "DIR", default_text="the directory pki beside the cluster file"
-)
-DRY_RUN: Final = Opt("--dry-run", "Say what would be done, and do nothing.")
-ROLE: Final = Opt("--role", "What it may do; may be repeated.", "ROLE", choices=tuple(ROLES))
+DIRECTORY: Final = Opt("--pki", "The CA's directory.", "DIR", default_text="pki next to the cluster file")
+DRY_RUN: Final = Opt("--dry-run", "Show what would be done, and do nothing.")
+ROLE: Final = Opt("--role", "The role to grant; may be repeated.", "ROLE", choices=tuple(ROLES))
 PREFIX: Final = Opt("--prefix", "Allow only keys that begin with PREFIX. May be repeated.", "PREFIX")
 
 

@@ -38,20 +38,20 @@ def status(
     ctx: CommandContext,
     *,
     pki: Annotated[
-        str | None, Opt("--pki", "Ask no node: list what the authority in this directory has issued.", "DIR")
+        str | None, Opt("--pki", "List what the CA in this directory has issued, instead of asking nodes.", "DIR")
     ] = None,
 ) -> None:
     """Show how each node uses TLS, and who still connects without it.
 
     - MODE: required, optional (with and without TLS) or off.
-    - UNTIL: When the node's certificate ends, or its authority if that is earlier.
+    - UNTIL: When the node's certificate expires, or its CA's if that is earlier.
     - LINKS: Whether all connections to other nodes use TLS, or which do not.
     - CLIENTS: How many clients are connected with TLS.
     - PLAIN: How many clients are connected without TLS.
     - LAST PLAIN: When a client last connected without TLS, and from where.
-    - ACCESS: The beginning of the SHA-256 of the node's access.toml. All nodes should have the authority's.
+    - ACCESS: The beginning of the SHA-256 of the node's access.toml. It should match the CA's copy on all nodes.
 
-    Standard error says which certificates end soon, and which nodes cannot use the files that were copied to them.
+    Standard error says which certificates expire soon, and which nodes cannot use the files that were copied to them.
 
     Example: raftctl tls status
     """
