@@ -1,34 +1,28 @@
-"""raftnode-protocol(7) describes the whole protocol, and describes it correctly."""
+"""docs/reference/protocol.md describes the whole protocol, and describes it correctly."""
 
 import re
-import shutil
-import subprocess
 from collections.abc import Callable
-from pathlib import Path
 from typing import get_args
 
 import msgspec
 import pytest
 
-import raftnode
+from raftnode.client.locks import lease
 from raftnode.config.settings import NodeSettings
 from raftnode.daemon.network import connections, inbound, inflight
-from raftnode.machine.kv import history
+from raftnode.machine.kv import history, plans
 from raftnode.machine.sessions import machine as sessions
 from raftnode.replica.leadership import leadership_transfer
-from raftnode.replica.requests import polls
+from raftnode.replica.requests import expiry, lock_queues, polls
 from raftnode.wire import client, codes, frame, hello, kv, tls
 from raftnode.wire.identity import ROLES
+from tests.support.paths import ROOT
 from tests.wire.strategies import wire_structs
 
-PAGE = Path(raftnode.__file__).parent.parent / "man" / "raftnode-protocol.7"
+PAGE = (ROOT / "docs" / "reference" / "protocol.md").read_text()
+STRUCTS = re.findall(r"^### (\w+)\n\n```text\n\[(.*?)\]\n```$", PAGE, re.MULTILINE | re.DOTALL)
+"""The name of each struct on the page, and the elements of its array."""
 NOT_ON_THE_WIRE = {"HardState", "SnapshotMeta", "SnapshotPoint", "ConfChange", "Request"}
-
-
-def _text() -> str:
-    """Return the page without its fonts and escapes."""
-    text = re.sub(r"\\f[BIR]", "", PAGE.read_text())
-    return text.replace("\\-", "-")
 
 
 @pytest.mark.parametrize(
@@ -39,10 +33,8 @@ def _text() -> str:
 def test_every_struct_is_on_the_page_with_its_tag_and_its_fields_in_order(struct: type[msgspec.Struct]) -> None:
     """A client in another language is written from the page: a field that is missing there breaks it."""
     tag = struct.__struct_config__.tag
-    heading = struct.__name__ if tag is None else f"{tag} {struct.__name__}"
-    found = re.search(rf"^\.B {re.escape(heading)}\n\[(.*?)\]\n\.br$", _text(), re.MULTILINE | re.DOTALL)
-    assert found is not None, f"no entry for {heading}"
-    fields = [field.strip() for field in found.group(1).split(",\n")]
+    elements = dict(STRUCTS)[struct.__name__]
+    fields = re.split(r",\s+", re.sub(r"\[[^][]*\]", "ARRAY", elements))
     first = [] if tag is None else [str(tag)]
     assert [field.split()[0] for field in fields] == [*first, *struct.__struct_fields__]
     required = [field for field in fields[len(first) :] if " = " not in field]
@@ -51,7 +43,7 @@ def test_every_struct_is_on_the_page_with_its_tag_and_its_fields_in_order(struct
 
 def test_the_page_describes_no_struct_that_does_not_exist() -> None:
     """What was removed from the wire leaves the page."""
-    described = re.findall(r"^\.B (?:\d+ )?([A-Z]\w+)\n\[", _text(), re.MULTILINE)
+    described = [name for name, _ in STRUCTS]
     assert sorted(described) == sorted(
         struct.__name__ for struct in wire_structs() if struct.__name__ not in NOT_ON_THE_WIRE
     )
@@ -59,20 +51,18 @@ def test_the_page_describes_no_struct_that_does_not_exist() -> None:
 
 def test_every_code_is_on_the_page() -> None:
     """Each error code, each reason to refuse a connection, each outcome and consistency."""
-    text = _text()
     rejects = [value for name, value in vars(hello).items() if name.startswith("REJECT_")]
     for code in [*(code.value for code in client.ErrorCode), *rejects]:
-        assert f"\n.TP\n.B {code}\n" in text, code
+        assert f"\n| `{code}` |" in PAGE, code
     actions = [action.value for action in client.MemberAction]
     consistencies = [consistency.value for consistency in client.Consistency]
     for word in (client.NOT_DONE, client.UNKNOWN, *actions, *consistencies):
-        assert f'"{word}"' in text, word
+        assert f'"{word}"' in PAGE, word
 
 
 def test_every_code_beside_a_text_is_described() -> None:
     """The refusals. tests/replica/test_events.py checks the causes of a role change."""
-    text = _text()
-    assert [code for code in codes.Refusal if not re.search(rf"^\.IP {code}( \d+)?$", text, re.MULTILINE)] == []
+    assert [code for code in codes.Refusal if f"\n| `{code}` |" not in PAGE] == []
 
 
 def test_the_page_says_which_right_each_request_needs() -> None:
@@ -81,45 +71,50 @@ def test_the_page_says_which_right_each_request_needs() -> None:
     for request in get_args(client.AnyRequest):
         right = " or ".join(str(one.name).lower() for one in request.right)
         roles = [role for role, rights in ROLES.items() if rights & request.right]
-        expected.append(f"{request.__name__:<19} {right:<19} {'all' if len(roles) == len(ROLES) else ', '.join(roles)}")
-    assert "\n".join(["request             right               roles", *expected, ".fi"]) in _text()
+        expected.append(f"| {request.__name__} | {right} | {'all' if len(roles) == len(ROLES) else ', '.join(roles)} |")
+    assert "\n".join(["| Request | Right | Roles |", "| --- | --- | --- |", *expected, "\n"]) in PAGE
 
 
 def test_the_numbers_on_the_page_are_those_of_the_code() -> None:
     """A limit that changes in the code changes on the page."""
-    text = re.sub(r"\s+", " ", re.sub(r"^\.BR? ", "", _text(), flags=re.MULTILINE))
+    text = " ".join(PAGE.replace("`", "").split())
     mebi = 1024 * 1024
     for sentence in (
         f"protocol_version is {hello.PROTOCOL_VERSION}",
-        f"above {frame.FRAME_BYTES_MAX} (16 MiB)",
-        f"so is one above {frame.HELLO_BYTES_MAX} in the first frame that a node receives",
-        f"Keys are 1 to {kv.KEY_BYTES_MAX} bytes, values 0 to {kv.VALUE_BYTES_MAX} (8 MiB)",
-        f"({polls.LOG_ENTRIES_MAX} at most), and at about bytes_max bytes of data ({polls.LOG_BYTES_MAX} at most)",
-        f"waits up to wait_ms for it ({polls.WAIT_MS_MAX} at most)",
-        f"or that is more than {leadership_transfer.TRANSFER_LAG_MAX} entries behind, is refused",
+        f"A body has 1 to {frame.FRAME_BYTES_MAX} bytes (16 MiB)",
+        f"The first frame that a node receives has at most {frame.HELLO_BYTES_MAX} bytes",
+        f"Keys have 1 to {kv.KEY_BYTES_MAX} bytes, and values 0 to {kv.VALUE_BYTES_MAX} (8 MiB)",
+        f"(1 to {polls.LOG_ENTRIES_MAX}), and at about bytes_max bytes of data (1 to {polls.LOG_BYTES_MAX})",
+        f"wait_ms is at most {polls.WAIT_MS_MAX}.",
+        f"or that is more than {leadership_transfer.TRANSFER_LAG_MAX} entries behind",
         f"A whole command has at most {sessions.COMMAND_BYTES_MAX} bytes",
-        f"It stops after {kv.CHANGED_KEYS_MAX} keys, or {kv.CHANGED_KEY_BYTES_MAX // mebi} MiB of keys",
-        f"at most {kv.OPERATIONS_MAX} elements, the whole command at most {kv.TRANSACT_BYTES_MAX} bytes",
-        f"may have {kv.TRANSACT_READ_BYTES_MAX // 1024} KiB of keys and values",
+        f"stops after {kv.CHANGED_KEYS_MAX} keys, or {kv.CHANGED_KEY_BYTES_MAX // mebi} MiB of keys",
+        f"at most {kv.OPERATIONS_MAX} elements, and the whole command at most {kv.TRANSACT_BYTES_MAX} bytes",
+        f"All reads of a branch may total {kv.TRANSACT_READ_BYTES_MAX // 1024} KiB",
+        f"its value's length, and {plans.READ_OVERHEAD_BYTES} bytes more",
         f"whose TTL is above {kv.SHORT_TTL_MS_MAX // 60_000} minutes",
-        f"(limit, {kv.LIST_ITEMS_MAX} pairs, or about {kv.ANSWER_BYTES_MAX // mebi} MiB)",
-        f"keeps the last {history.CHANGES_MAX} changes, {history.CHANGES_BYTES_MAX // mebi} MiB of them at most",
-        f"It is below sequence, by {sessions.RESULTS_MAX} at most",
-        f"remembers {sessions.SESSIONS_MAX} sessions, and {sessions.RESULTS_BYTES_MAX // mebi} MiB of results",
-        f"of which {sessions.SESSION_BYTES_MAX // mebi} MiB in one session",
-        f"If sessions remember more than {sessions.RESULTS_BYTES_MAX // 2 // mebi} MiB",
-        f"({NodeSettings().requests_in_flight_max}, unless node.toml (5) says otherwise; "
-        f"{inflight.REQUEST_BYTES_IN_FLIGHT_MAX // mebi} MiB of large ones)",
-        f"at most {connections.PAUSE_BYTES // mebi} MiB of answers waits",
-        f"if it takes nothing for {inbound.WRITE_TIMEOUT:g} seconds",
-        f"The first message of the handshake has at most {tls.GREETING_BYTES_MAX} bytes; "
-        f"the handshake and the Hello together may take {connections.HELLO_TIMEOUT:g} seconds",
-        f"each side may say {tls.HANDSHAKE_BYTES_MAX} bytes, ",
-        f"after it send {tls.RECORDS_EMPTY_MAX} records without data",
-        f"more than {inbound.RESULT_BYTES_UNREAD_MAX // mebi} MiB of answers were waiting",
+        f"The minimum is {expiry.LEAST_TIMEOUTS} times raft.election_timeout_max",
+        f"The maximum is {kv.TTL_MS_MAX} ms",
+        f"normally expires within {expiry.IDLE_TICK_SECONDS} seconds",
+        f"before {lease.HELD_FRACTION:.0%} of the TTL has passed",
+        f"keeps the place for {lock_queues.ABSENT_SECONDS} seconds",
+        f"reached limit, {kv.LIST_ITEMS_MAX} keys or about {kv.ANSWER_BYTES_MAX // mebi} MiB",
+        f"the last {history.CHANGES_MAX} changes, or {history.CHANGES_BYTES_MAX // mebi} MiB of changes",
+        f"It is below sequence by at most {sessions.RESULTS_MAX},",
+        f"keeps {sessions.SESSIONS_MAX} sessions and {sessions.RESULTS_BYTES_MAX // mebi} MiB of unacknowledged",
+        f"A session with {sessions.SESSION_BYTES_MAX // mebi} MiB of results or more",
+        f"If sessions hold more than {sessions.RESULTS_BYTES_MAX // 2 // mebi} MiB",
+        f"- {NodeSettings().requests_in_flight_max} requests are in flight (the default in node.toml), "
+        f"or {inflight.REQUEST_BYTES_IN_FLIGHT_MAX // mebi} MiB of large requests",
+        f"More than {connections.PAUSE_BYTES // mebi} MiB of responses is waiting",
+        f"If it reads nothing for {inbound.WRITE_TIMEOUT:g} seconds",
+        f"The first handshake message has at most {tls.GREETING_BYTES_MAX} bytes. "
+        f"The handshake and the Hello together may take {connections.HELLO_TIMEOUT:g} seconds",
+        f"Each side may send {tls.HANDSHAKE_BYTES_MAX} bytes in the handshake",
+        f"may send {tls.RECORDS_EMPTY_MAX} records without data",
+        f"more than {inbound.RESULT_BYTES_UNREAD_MAX // mebi} MiB of responses were waiting",
         f"results of {inbound.LARGE_RESULT_BYTES} bytes or more",
-        f"({polls.WAIT_MS_MAX} at most), and then answers with no entries",
-        f'("" for all; {polls.TYPES_GLOB_MAX} characters at most)',
+        f"a glob of at most {polls.TYPES_GLOB_MAX} characters",
     ):
         assert sentence in text
 
@@ -139,7 +134,7 @@ def test_the_numbers_on_the_page_are_those_of_the_code() -> None:
     ids=str,
 )
 def test_a_frame_with_a_wrong_element_is_none(request_: list[object]) -> None:
-    """It closes the connection, as the page says; a surplus element does not."""
+    """The page calls it an invalid frame; a surplus element is ignored."""
     with pytest.raises(frame.FrameError):
         client.decode_request(msgspec.msgpack.encode(request_))
     assert client.decode_request(msgspec.msgpack.encode([30, 1, True, False, "surplus"])) == client.GetStatus(1, True)
@@ -147,7 +142,7 @@ def test_a_frame_with_a_wrong_element_is_none(request_: list[object]) -> None:
 
 def test_the_example_is_what_the_code_sends() -> None:
     """Each line of bytes on the page decodes to the message that it stands for."""
-    example = _text().split("\n.SH EXAMPLE\n")[1].split(".nf\n")[1].split("\n.fi")[0]
+    example = PAGE.split("\n## Example\n")[1]
     steps = re.findall(r"^(to|from) the node, (\w+):\n((?:    .*\n?)+)", example, re.MULTILINE)
     assert [name for _, name, _ in steps] == ["Hello", "Welcome", "Write", "Written", "Read", "ReadResult"]
     exchange: list[Callable[[bytes], msgspec.Struct]] = [client.decode_request, client.decode_answer]
@@ -164,12 +159,3 @@ def test_the_example_is_what_the_code_sends() -> None:
                 assert kv.decode_query(query) == kv.Get(b"k")
             case client.Written(result=result) | client.ReadResult(result=result):
                 assert isinstance(kv.decode_result(result), kv.PutResult | kv.GetResult)
-
-
-@pytest.mark.skipif(shutil.which("groff") is None, reason="groff is not installed")
-def test_the_page_formats_without_a_warning() -> None:
-    """Plain man(7)."""
-    done = subprocess.run(
-        ["groff", "-man", "-Tutf8", "-ww", "-z", str(PAGE)], capture_output=True, text=True, check=True, timeout=60
-    )
-    assert done.stderr == ""
