@@ -162,7 +162,7 @@ def test_a_command_that_does_not_exist_is_noticed(line: str) -> None:
 
 def test_the_snippet_that_embeds_the_core_prints_what_it_says() -> None:
     """It runs as it stands, and a comment in it says what it prints."""
-    _, snippet = blocks((ROOT / "examples" / "embedded" / "README.md").read_text(), "python")
+    (snippet,) = blocks((ROOT / "docs" / "how-to" / "core.md").read_text(), "python")
     promised = "\n".join(re.findall(r"\d [A-Z]+ b'\w*'", snippet)) + "\n"
     done = subprocess.run([sys.executable, "-c", snippet], capture_output=True, text=True, timeout=60, check=True)
     assert done.stdout == promised

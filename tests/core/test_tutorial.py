@@ -12,6 +12,7 @@ import pytest
 
 from raftnode import RaftConfig
 from tests.core.tutorial import SECONDS, TUTORIAL
+from tests.support.paths import ROOT
 from tests.support.processes import free_ports
 
 
@@ -35,7 +36,7 @@ def test_each_step_is_short_and_in_the_list() -> None:
 def test_the_page_shows_the_counter_as_it_is() -> None:
     """It has fifteen lines of code."""
     code = (TUTORIAL / "counter.py").read_text().split("\n\n", 1)[1]
-    assert code in (TUTORIAL / "README.md").read_text()
+    assert code in (ROOT / "docs" / "how-to" / "embedded.md").read_text()
     assert len(list(filter(None, code.splitlines()))) == 15
 
 
