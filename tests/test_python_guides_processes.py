@@ -1,0 +1,143 @@
+"""The programs in the guides to the Python client and to embedded nodes run as they stand.
+
+A block that begins with a comment such as `# counters.py` is a file of that name. The comment after a `print()` is the
+line that it prints.
+"""
+
+import re
+import subprocess
+import sys
+import urllib.request
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from raftnode.client import Client
+from raftnode.testing.cluster import running_node
+from tests.support.documents import blocks
+from tests.support.paths import ROOT
+from tests.support.processes import READY_SECONDS, free_ports
+
+ENDPOINTS = "127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003"
+EMBEDDED_ADDRESS = "127.0.0.1:7101"
+
+
+def write_programs(page: str, directory: Path, address: str, replacement: str) -> list[Path]:
+    """Write a page's blocks with another address. Return those without a name, which are whole programs."""
+    unnamed = []
+    for number, code in enumerate(blocks((ROOT / "docs" / page).read_text(), "python")):
+        name = re.match(r"# (\w+\.py)\n", code)
+        path = directory / (name[1] if name else f"block_{number}.py")
+        compile(code, path, "exec")
+        path.write_text(code.replace(address, replacement))
+        if not name:
+            unnamed.append(path)
+    return unnamed
+
+
+def run_python(directory: Path, *arguments: str) -> str:
+    """Run Python in a directory to its end, and return its output."""
+    done = subprocess.run([sys.executable, *arguments], cwd=directory, capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def check_output(program: Path) -> None:
+    """Run a program, and compare its output with its comments."""
+    promised = re.findall(r"print\(.*\)  # (.+)", program.read_text())
+    assert promised, program.read_text()
+    assert run_python(program.parent, program.name).splitlines() == promised
+
+
+@contextmanager
+def started(directory: Path, *arguments: str) -> Iterator[subprocess.Popen[str]]:
+    """Run Python until the block ends, with both output streams in `stdout`."""
+    with subprocess.Popen(
+        [sys.executable, *arguments], cwd=directory, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+    ) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def await_line(process: subprocess.Popen[str], pattern: str) -> re.Match[str]:
+    """Return the next line of output that matches."""
+    assert process.stdout is not None
+    skipped = ""
+    for line in process.stdout:
+        if found := re.search(pattern, line):
+            return found
+        skipped += line
+    raise AssertionError(f"the program ended without printing {pattern!r}:\n{skipped}")
+
+
+@pytest.fixture(scope="module")
+def endpoint(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    with running_node(tmp_path_factory.mktemp("node")) as address:
+        yield address
+
+
+@pytest.fixture
+def embedded(tmp_path: Path) -> Path:
+    """A directory with the files of both pages about embedded nodes."""
+    (port,) = free_ports(1)
+    for page in ("how-to/embedded.md", "reference/embedded.md"):
+        assert write_programs(page, tmp_path, EMBEDDED_ADDRESS, f"127.0.0.1:{port}") == []
+    return tmp_path
+
+
+def test_the_client_programs_print_what_they_say(tmp_path: Path, endpoint: str) -> None:
+    """They run one after the other, on one store."""
+    programs = write_programs("how-to/python-client.md", tmp_path, ENDPOINTS, endpoint)
+    assert len(programs) >= 8
+    for program in programs:
+        check_output(program)
+
+
+def test_a_second_copy_of_the_service_takes_over(tmp_path: Path, endpoint: str) -> None:
+    """It gets a higher token, and continues the numbers."""
+    write_programs("how-to/python-client.md", tmp_path, ENDPOINTS, endpoint)
+    with Client(endpoint, timeout=READY_SECONDS) as client, started(tmp_path, "invoices.py") as first:
+        client.put("orders/a", "tea")
+        token = int(await_line(first, r"working with token (\d+)")[1])
+        await_line(first, "invoice 1: tea")
+        with started(tmp_path, "invoices.py") as second:
+            first.kill()
+            first.wait(READY_SECONDS)
+            # Do not wait for the lock to expire.
+            client.delete("invoicing/lock")
+            assert int(await_line(second, r"working with token (\d+)")[1]) > token
+            client.put("orders/b", "milk")
+            await_line(second, "invoice 2: milk")
+
+
+def test_the_tests_of_the_service_pass(tmp_path: Path) -> None:
+    """They start their own nodes, so they need no endpoints."""
+    write_programs("how-to/python-client.md", tmp_path, ENDPOINTS, "")
+    assert "2 passed" in run_python(tmp_path, "-m", "pytest", "-q", "test_invoices.py")
+
+
+def test_the_embedded_programs_print_what_they_say(embedded: Path) -> None:
+    """The last one upgrades the directory of the first."""
+    for name in ("visits.py", "waiting.py", "threads.py", "counters_v2.py"):
+        check_output(embedded / name)
+
+
+def test_the_machines_pass_their_checks(embedded: Path) -> None:
+    """The guide's own tests, and the same check for the machine in the reference."""
+    check = "import blobs, raftnode.testing\ndef test_blobs(): raftnode.testing.check_machine(blobs.Blobs)\n"
+    (embedded / "test_blobs.py").write_text(check)
+    assert "3 passed" in run_python(embedded, "-m", "pytest", "-q", "test_counters.py", "test_blobs.py")
+
+
+def test_the_starlette_application_counts_visits(embedded: Path) -> None:
+    """The applications for aiohttp and Flask are only compiled, because the tests do not depend on these."""
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with started(embedded, "-m", "uvicorn", "starlette_app:app", "--port", "0") as server:
+        url = await_line(server, r"running on (http://\S+)")[1]
+        for expected in (b"1", b"2"):
+            with opener.open(url, timeout=READY_SECONDS) as response:
+                assert response.read() == expected
