@@ -1,8 +1,46 @@
 """A Raft consensus toolkit: the deterministic core `RaftNode`, and the parts of the `raftnode` daemon around it.
 
-To embed Raft, begin with `RaftNode`, `RaftConfig` and `Ready`. `Wal` and `SnapshotStore` keep a node's log and
-snapshots on disk; any other `LogStorage` works as well. `encode_message()` and `decode_message()` turn messages into
-bytes and back. `raftnode.testing` has simulated clocks, disks, networks and clusters.
+The core has no clock, socket or file. This is the smallest loop that drives three nodes, all in memory:
+
+    from raftnode import MemStorage, NodeRole, RaftConfig, RaftNode
+
+    now, ids = 0.0, {1, 2, 3}
+    storages = {i: MemStorage() for i in ids}
+    nodes = {}
+    for i in ids:
+        config = RaftConfig(node_id=i, peers=sorted(ids - {i}))
+        nodes[i] = RaftNode(config, storages[i], clock=lambda: now)
+        nodes[i].restore()
+
+    proposed, applied = False, {}
+    while len(applied) < len(nodes):
+        now += 0.01
+        for i, node in nodes.items():
+            node.tick()
+            if node.role is NodeRole.LEADER and not proposed:
+                node.propose(b"hello")
+                proposed = True
+            while not (ready := node.take_ready()).is_empty():
+                if ready.hard_state is not None:
+                    storages[i].save_hard_state(ready.hard_state)
+                at_once, after_save = ready.outgoing()
+                for peer, message in at_once + after_save:
+                    # With a real disk, a response must wait for the peer's next save.
+                    if (response := nodes[peer].step(i, message)) is not None:
+                        node.step(peer, response)
+                for entry in ready.committed_entries:
+                    if entry.is_command:
+                        applied[i] = entry.data
+                    node.advance_applied(entry.index)
+    assert applied == {1: b"hello", 2: b"hello", 3: b"hello"}
+
+Deliver every message of `Ready.outgoing()`. Pre-vote is on by default, so an election begins with a `PreVoteRequest`.
+A program that handles only votes, appends and snapshots never gets a leader unless it sets `pre_vote=False` in its
+`RaftConfig`.
+
+Read `RaftNode`, `RaftConfig` and `Ready` first. `Wal` and `SnapshotStore` keep a node's log and snapshots on disk; any
+other `LogStorage` works as well. `encode_message()` and `decode_message()` turn messages into bytes and back.
+`raftnode.testing` has simulated clocks, disks, networks and clusters.
 
 The public names are loaded on first use (PEP 562), so that `import raftnode.wire` does not load the server.
 """
