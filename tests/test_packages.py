@@ -1,4 +1,4 @@
-"""What is installed with the programs: pyproject.toml lists each manual page and each file of the examples."""
+"""What is installed with the programs: pyproject.toml lists the documents, the manual pages and the examples."""
 
 import re
 import tomllib
@@ -15,7 +15,10 @@ def files(folder: str) -> list[Path]:
     return [path for path in (ROOT / folder).rglob("*") if path.is_file() and "__pycache__" not in path.parts]
 
 
-@pytest.mark.parametrize("path", [*files("examples"), *files("man"), ROOT / "CHANGELOG.md"], ids=lambda path: path.name)
+PAGES = [path for path in (*ROOT.glob("*.md"), *files("docs")) if path.suffix in (".md", ".svg")]
+
+
+@pytest.mark.parametrize("path", [*files("examples"), *files("man"), *PAGES], ids=lambda path: path.name)
 def test_a_file_is_installed_where_others_look_for_it(path: Path) -> None:
     """The examples keep their folders, because the scripts read each other; man(1) wants a folder for each section."""
     folder = path.relative_to(ROOT).parent

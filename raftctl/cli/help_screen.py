@@ -43,13 +43,13 @@ def group_help(group: str) -> str:
         for path, entry in registry.COMMANDS.items()
         if path.rpartition(" ")[0] == group
     ]
-    option = f"{INDENT}{_names(HELP)}  {_text(HELP)}"
+    option = f"{INDENT}{spellings(HELP)}  {_text(HELP)}"
     if group:
         return "\n".join([f"Usage: raftctl {group} COMMAND", option, "", "Commands:", *_table(rows), MANUAL]) + "\n"
     rows += registry.GROUPS.items()
     *table, _ = _table(rows)
-    usage = "Usage: raftctl COMMAND, for example: raftctl cluster init demo"
-    return "\n".join([usage, f"{option}. {MANUAL}", "Commands:", *table]) + "\n"
+    first = "Usage: raftctl COMMAND, for example: raftctl cluster init demo"
+    return "\n".join([first, f"{option}. {MANUAL}", "Commands:", *table]) + "\n"
 
 
 def command_help(command: Command) -> str:
@@ -58,10 +58,9 @@ def command_help(command: Command) -> str:
     Common options are explained only if there is room.
     """
     text = " ".join(paragraphs(command)[0].split())
-    places = [place for param in command.own_params if (place := _place(param))]
     first, *more = (line for example in examples(command) for line in _continued(example))
     head = [
-        " ".join([f"Usage: raftctl {command.path}", *places, "[OPTIONS]"]),
+        f"Usage: {usage(command)}",
         "",
         *textwrap.wrap(text, WIDTH, initial_indent=INDENT, subsequent_indent=INDENT),
         f"{INDENT}Example: {first}",
@@ -71,11 +70,16 @@ def command_help(command: Command) -> str:
     common = (*command.common_params, HELP)
     lines = [*head, *_table(_rows(command, (*command.own_params, *common))), MANUAL]
     if len(lines) > HEIGHT:
-        names = ", ".join((_names(param) + _default(command, param)).replace(" ", NO_BREAK) for param in common)
+        names = ", ".join((spellings(param) + _default(command, param)).replace(" ", NO_BREAK) for param in common)
         others = textwrap.wrap(names, WIDTH, initial_indent=INDENT, subsequent_indent=INDENT, break_on_hyphens=False)
         own = _table(_rows(command, command.own_params))
         lines = [*head, *own, *(line.replace(NO_BREAK, " ") for line in others), MANUAL]
     return "\n".join(lines) + "\n"
+
+
+def usage(command: Command) -> str:
+    """Return a command with its arguments and its required options."""
+    return " ".join([f"raftctl {command.path}", *filter(None, map(_place, command.own_params)), "[OPTIONS]"])
 
 
 def docstring(command: Command) -> str:
@@ -118,7 +122,8 @@ def _place(param: Param) -> str:
     return word if param.required else f"[{word}]"
 
 
-def _names(param: Param) -> str:
+def spellings(param: Param) -> str:
+    """Return how a parameter is typed, such as "-o, --output FORMAT"."""
     declaration = param.declaration
     if isinstance(declaration, Arg):
         return declaration.metavar
@@ -144,7 +149,7 @@ def _default(command: Command, param: Param) -> str:
 
 
 def _rows(command: Command, params: Sequence[Param]) -> list[tuple[str, str]]:
-    return [(_names(param), _text(param) + _default(command, param)) for param in params]
+    return [(spellings(param), _text(param) + _default(command, param)) for param in params]
 
 
 def _table(rows: Sequence[tuple[str, str]]) -> Iterator[str]:

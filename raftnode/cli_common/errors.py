@@ -36,26 +36,8 @@ PLUGIN_CRITICAL: Final = 2
 PLUGIN_UNKNOWN: Final = 3
 """The exit codes of monitoring plugins for Nagios and Icinga. Only commands with --check use them."""
 
-EXIT_STATUS: Final = {
-    EXIT_OK: "Success. It is no error if the reader of standard output closes the pipe early, as head does.",
-    EXIT_INTERNAL: "An internal error, or standard output cannot be written. For raftnode: its disk failed, or its "
-    "data is damaged; for run, see the last log line.",
-    EXIT_USAGE: "The command line, or a file that it names, is invalid. Nothing was done.",
-    EXIT_FALSE: "Not found, or the condition is false, or a file that was read is damaged. For raftnode: there is no "
-    "such data directory, or this version cannot use it.",
-    EXIT_UNREACHABLE: "No node answers; for cluster verify, also if one member could not be asked.",
-    EXIT_NO_LEADER: "No leader, or no quorum, within the timeout. Nothing was done.",
-    EXIT_REFUSED: "Refused by a safety check, or a disk is full. Nothing was done.",
-    EXIT_UNKNOWN: "The time is over and the outcome is unknown, or the change is still in progress.",
-    EXIT_CONFLICT: "A precondition did not hold, or something is taken: a data directory by another node or process, "
-    "an address, a name. Nothing was done.",
-    EXIT_NOT_ALLOWED: "Not trusted or not allowed: a certificate or a token was refused, the caller lacks a right, or "
-    "the operating system denied permission. Nothing was done.",
-    EXIT_INTERRUPTED: "Interrupted. After Ctrl-C, the command cleans up and dies by SIGINT, which a shell shows as "
-    "130. A command that may leave something behind says what, and exits with 130 on SIGTERM and SIGHUP. These two "
-    "signals end any other command at once: a shell shows 143 or 129.",
-}
-"""What each exit code means, for raftctl and raftnode; both manual pages have this text."""
+EXIT_STATUS: Final = frozenset({*range(EXIT_OK, EXIT_NOT_ALLOWED + 1), EXIT_INTERRUPTED})
+"""The exit codes that raftctl and raftnode share. The reference of each program explains them."""
 
 
 class CommandError(Exception):

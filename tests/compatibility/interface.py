@@ -15,7 +15,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
-DOCUMENTS = ("README.md", "CHANGELOG.md", "man/*", "examples/**/*")
+DOCUMENTS = ("README.md", "CHANGELOG.md", "docs/how-to/*.md", "docs/reference/*.md", "man/*", "examples/**/*")
 """What users of the library read and copy from."""
 MODULE = re.compile(r"\braftnode(?:\.\w+)*|(?<=from )raftctl(?:\.\w+)*(?= import )|(?<=import )raftctl(?:\.\w+)+")
 """What may be the path of a module. Elsewhere than in an import, "raftctl.bundle" is the name of a JSON schema."""

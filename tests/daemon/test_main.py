@@ -185,7 +185,7 @@ def test_every_command_and_option_is_in_the_reference() -> None:
 
 
 def test_every_exit_code_is_in_the_reference() -> None:
-    assert [int(code) for code, _ in rows(reference("raftnode", "Exit status"))] == list(EXIT_STATUS)
+    assert [int(code) for code, _ in rows(reference("raftnode", "Exit status"))] == sorted(EXIT_STATUS)
 
 
 @pytest.mark.parametrize("line", ["--data-dir={0} --config {0}/node.toml", "--data-dir {0}"])

@@ -179,7 +179,6 @@ NO_READERS = {
     "raftctl.commands.programs:_first_line": "looks at a program that could not be run for the cause",
     "raftctl.local.process_tree:_start": "reads what its own child reports",
     "raftctl.local.atomic_write:_check_written": "reads what it has written, for its SHA-256 only",
-    "raftctl.cli.manual:page": "reads a template that comes with the program, when the page is made",
     "raftctl.commands.kv.values:decode_text": "reads a word of the command line",
     "raftctl.completion.offer:_keys_below.page": "makes text of keys, whatever bytes they have",
     "raftctl.view.keys:nearest_key": "makes text of keys, whatever bytes they have",

@@ -13,7 +13,6 @@ import msgspec
 import pytest
 
 from raftctl.cli import registry
-from raftctl.cli.manual import exit_status
 from raftctl.client_errors import explain
 from raftctl.main import run
 from raftnode.cli_common import errors
@@ -26,6 +25,7 @@ from tests.raftctl.data_dirs import make_data_dir
 from tests.support.fake_node import FakeCluster, FakeNode
 from tests.support.paths import ROOT
 from tests.support.permissions import deny
+from tests.support.reference import reference, rows
 
 
 @pytest.mark.parametrize(
@@ -293,9 +293,9 @@ def test_every_error_class_has_a_documented_exit_code() -> None:
     classes = [c for c in vars(errors).values() if isinstance(c, type) and issubclass(c, errors.CommandError)]
     codes = {c.exit_code for c in classes}
     of_programs = {code for code in codes if code >= errors.EXIT_LOCK_LOST}
-    assert codes - of_programs | {0, 9, 130} == set(errors.EXIT_STATUS)
+    assert codes - of_programs | {0, 9, 130} == errors.EXIT_STATUS
     assert all(f"- {code}: " in registry.load("lock").function.__doc__ for code in of_programs)
-    assert exit_status() in (ROOT / "man" / "raftctl.1").read_text(encoding="utf-8")
+    assert [int(code) for code, _ in rows(reference("conventions", "Exit status"))] == sorted(errors.EXIT_STATUS)
 
 
 def test_permission_denied_is_neither_damage_nor_usage(

@@ -1,39 +1,32 @@
-"""The manual page raftctl(1) is generated from the command table."""
-
-import re
-from pathlib import Path
+"""The reference of raftctl is generated from the command table."""
 
 import pytest
 
-from raftctl.cli import manual
-from raftnode import __version__
-
-PAGE = Path(__file__).parents[2] / "man" / "raftctl.1"
+from docs.tools import commands
+from raftctl.cli.command import Opt, Param
 
 
 def test_the_page_is_what_the_generator_writes() -> None:
-    """After a change of a command: python -m raftctl.cli.manual > man/raftctl.1."""
-    assert PAGE.read_text(encoding="utf-8") == manual.page(), "stale: python -m raftctl.cli.manual > man/raftctl.1"
-
-
-def test_every_page_is_that_of_this_version() -> None:
-    """The other pages are written by hand."""
-    for page in PAGE.parent.iterdir():
-        assert f'"raftctl {__version__}"' in page.read_text(encoding="utf-8"), page.name
+    """A change of a command's help changes the page."""
+    assert commands.PAGE.read_text(encoding="utf-8") == commands.page(), "stale: run python -m docs.tools"
 
 
 def test_a_list_item_without_a_text_is_refused() -> None:
     """It would be a term that nobody explains."""
-    assert manual.list_items("- 0: It is healthy.\n- 3: It is\n  degraded.") == [
+    assert commands.list_items("- 0: It is healthy.\n- 3: It is\n  degraded.") == [
         ("0", "It is healthy."),
         ("3", "It is degraded."),
     ]
-    assert manual.list_items("No list - 0: of any kind.") is None
+    assert commands.list_items("No list - 0: of any kind.") is None
     with pytest.raises(AssertionError, match="no text"):
-        manual.list_items("- healthy")
+        commands.list_items("- healthy")
 
 
-def test_nothing_in_the_page_is_read_as_a_request() -> None:
-    """Every line that begins with a dot is one of the few requests that the page uses."""
-    requests = set(re.findall(r"^[.'](\S*)", manual.page(), re.MULTILINE))
-    assert requests <= {"TH", "SH", "SS", "PP", "TP", "B", "BR", "I", "br", "nf", "fi", "RS", "RE"}
+@pytest.mark.parametrize(
+    ("default", "described", "shown"),
+    [(30.0, "", " Default: 30s."), ("-", "", " Default: `-`."), (0, "all", " Default: all."), (None, "", "")],
+)
+def test_an_option_has_one_default_with_its_unit(default: object, described: str, shown: str) -> None:
+    """A description of the default replaces its value."""
+    param = Param("it", Opt("-i/--it", "As --other, for <n> *.", "N", default_text=described), str, default=default)
+    assert commands.option(param) == rf"- `-i, --it N`: As `--other`, for \<n> \*.{shown}"

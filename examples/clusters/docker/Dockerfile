@@ -7,7 +7,8 @@
 # A node keeps everything in /data: give it a volume that no other container uses, and make the data directory there first,
 # with `raftnode format` or `raftnode join`. compose.yaml does all that for three nodes.
 FROM python:3.12-slim AS build
-COPY pyproject.toml README.md CHANGELOG.md LICENSE /source/
+COPY pyproject.toml README.md CHANGELOG.md CONTRIBUTING.md LICENSE /source/
+COPY docs /source/docs
 COPY examples /source/examples
 COPY man /source/man
 COPY raftnode /source/raftnode

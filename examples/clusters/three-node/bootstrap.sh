@@ -143,7 +143,7 @@ else
   [ -x "$prefix/venv/bin/pip" ] || "$system_python" -P -m venv "$prefix/venv"
   source_copy=$(mktemp -d "$prefix/source.XXXXXX")
   trap 'rm -rf "$source_copy"' EXIT
-  cp -R "$checkout"/{pyproject.toml,README.md,CHANGELOG.md,LICENSE,examples,man,raftnode,raftctl} "$source_copy"
+  cp -R "$checkout"/{pyproject.toml,README.md,CHANGELOG.md,CONTRIBUTING.md,LICENSE,docs,examples,man,raftnode,raftctl} "$source_copy"
   "$prefix/venv/bin/python" -P -m pip install --quiet --disable-pip-version-check "${source_copy}[speed]"
   python=$prefix/venv/bin/python
   raftnode=$(quoted "$prefix/venv/bin/raftnode")
