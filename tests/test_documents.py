@@ -1,31 +1,39 @@
-"""What the pages and the example scripts say is true: links, paths, commands, and the snippet that embeds the core."""
+"""What the pages and the example scripts say is true: links, paths, commands, snippets and cited sections."""
 
 import re
 import shlex
 import subprocess
 import sys
 from collections.abc import Iterator
+from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
 import pytest
 import typer
 
+from docs.tools import pages
+from docs.tools.manual import MANUALS
 from raftctl.cli import registry
+from raftctl.cli.command import Opt
 from raftctl.cli.parser import fill_bare, leading_options, parse
 from raftnode import commands as raftnode_commands
-from tests.support.documents import OPERATIONS, README, blocks
+from tests.support.documents import OPERATIONS, blocks, long_paragraphs
 from tests.support.paths import ROOT
 
-DOCUMENTS = sorted(
-    page.relative_to(ROOT)
-    for pattern in ("*.md", "examples/*/*.md", "tests/benchmarks/*.md")
-    for page in ROOT.glob(pattern)
-)
-"""The pages in Markdown."""
+DOCUMENTS = [page.relative_to(ROOT) for page in pages.all_pages() if not page.match("docs/reference/python-*.md")]
+"""The pages in Markdown, without those that are made of docstrings. test_site_processes.py checks those."""
+SNIPPET_TESTS = {
+    "README.md": "test_documents_processes.py",
+    "docs/how-to/core.md": "test_documents.py",
+    "docs/how-to/embedded.md": "test_python_guides_processes.py",
+    "docs/how-to/python-client.md": "test_python_guides_processes.py",
+    "docs/reference/embedded.md": "test_python_guides_processes.py",
+}
+"""Each page with Python code, and the file of the tests that run that code."""
 SCRIPTS = sorted(ROOT.glob("examples/**/*.sh"))
 
-COMMAND = re.compile(r"(?<![\w.-])(raftctl|raftnode) ([^|;&)`\n]*)")
+COMMAND = re.compile(r"(?<![\w.-])(raftctl|raftnode) ((?: '[^'\n]*'|[^|;&)`\n])*)")
 """A command line up to where the shell's own signs begin."""
 REDIRECTION = re.compile(r"\d?>&?\s*[^\s;)]+")
 ARRAY = re.compile(r'"\$\{\w+\[@\]\}"')
@@ -33,14 +41,24 @@ ARRAY = re.compile(r'"\$\{\w+\[@\]\}"')
 SUBSTITUTION = re.compile(r"\$\(\(?[^)]*\)?\)")
 
 
-def document_commands(text: str) -> Iterator[tuple[str, list[str]]]:
-    """Give each command line that a page shows: in a block of shell, or as code in a sentence."""
-    for line in "\n".join(blocks(text, "sh")).splitlines():
+def code_blocks(document: Path, *languages: str) -> list[str]:
+    """Return the fenced blocks of a page, also those in lists."""
+    return [
+        node.content for node in pages.parse(ROOT / document).walk() if node.type == "fence" and node.info in languages
+    ]
+
+
+def document_commands(document: Path) -> Iterator[tuple[str, list[str]]]:
+    """Give each command line that a page shows in a block of shell."""
+    for line in "".join(code_blocks(document, "sh", "console")).replace("\\\n", "").splitlines():
         yield from commands_in(line)
-    prose = re.sub(r"^```.*?^```$", "", text, flags=re.MULTILINE | re.DOTALL)
-    for code in re.findall(r"`([^`\n]+)`", prose):
-        if code.startswith(("raftctl ", "raftnode ")):
-            yield from commands_in(code)
+
+
+def mentioned_commands(document: Path) -> Iterator[tuple[str, list[str]]]:
+    """Give each command that a page shows as code in a sentence or a table."""
+    for node in pages.parse(ROOT / document).walk():
+        if node.type == "code_inline" and node.content.startswith(("raftctl ", "raftnode ")):
+            yield from commands_in(node.content)
 
 
 def script_commands(script: Path) -> Iterator[tuple[str, list[str]]]:
@@ -82,29 +100,64 @@ def check_command(program: str, arguments: list[str]) -> None:
                 known.make_context(name, rest, parent=context)
 
 
+def check_mention(program: str, arguments: list[str]) -> None:
+    """Fail unless the program knows the command and its options. A sentence may leave out arguments."""
+    if program == "raftctl":
+        rest = [word for word in leading_options(arguments)[1] if word not in ("--help", "--version")]
+        if not rest or rest == ["COMMAND"] or (len(rest) == 1 and rest[0] in registry.GROUPS):
+            return
+        found = registry.find(rest)
+        assert found is not None, f"raftctl has no command {rest}"
+        options = [param.declaration for param in registry.load(found[0]).params if isinstance(param.declaration, Opt)]
+        names = {name for option in options for name in (*option.names, option.negative)}
+    else:
+        known: Any = typer.main.get_command(raftnode_commands.app)
+        for word in takewhile(lambda word: not word.startswith("-"), arguments):
+            if hasattr(known, "commands"):
+                assert word in known.commands, f"raftnode has no command {arguments}"
+                known = known.commands[word]
+        names = {name for param in known.params for name in (*param.opts, *param.secondary_opts)}
+    given = {word.partition("=")[0] for word in takewhile("--".__ne__, arguments) if re.match(r"--?[a-z]", word)}
+    assert given <= {*names, "--help", "--version"}, f"{program} does not take {arguments}"
+
+
 every_document = pytest.mark.parametrize("document", DOCUMENTS, ids=str)
 
 
 @every_document
 def test_every_relative_link_leads_somewhere(document: Path) -> None:
-    """A link to a file of the checkout names one that is there; a link to a heading, one of the page."""
-    text = (ROOT / document).read_text()
-    titles = re.findall(r"^#+ (.+)$", text, re.MULTILINE)
-    headings = {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in titles}
-    for target in re.findall(r"\]\(([^)]+)\)", text):
-        if target.startswith("#"):
-            assert target[1:] in headings, f"{document} links to {target}"
-        elif not target.startswith("https://"):
-            assert (ROOT / document.parent / target).exists(), f"{document} links to {target}"
+    """A link names a file of the checkout. An anchor names a heading of that page."""
+
+    def dangles(link: str) -> bool:
+        if (found := pages.resolve(ROOT / document, link)) is None:
+            return False
+        target, anchor = found
+        return not target.exists() or bool(anchor and (target.suffix != ".md" or anchor not in pages.headings(target)))
+
+    assert list(filter(dangles, pages.links(ROOT / document))) == []
+
+
+@every_document
+def test_no_paragraph_is_too_long(document: Path) -> None:
+    """The limit also applies to a list item and to a table cell."""
+    assert long_paragraphs(ROOT / document) == []
+
+
+@every_document
+def test_a_page_has_one_title_and_no_html(document: Path) -> None:
+    """A code host hides what looks like a tag, such as <name>."""
+    nodes = list(pages.parse(ROOT / document).walk())
+    assert [node for node in nodes if node.type == "heading" and node.tag == "h1"] == [nodes[1]]
+    assert [node.content for node in nodes if node.type.startswith("html")] == []
 
 
 @every_document
 def test_every_path_and_module_that_a_page_names_is_there(document: Path) -> None:
     """Code that looks like a path of the checkout is one, and `python -m` names a module that can be run."""
     text = (ROOT / document).read_text()
-    paths = re.findall(r"(?:`|^| )((?:examples|tests|man|raftctl|raftnode)/[\w./-]*\w/?)", text, re.MULTILINE)
+    paths = re.findall(r"(?:`|^| )((?:docs|examples|tests|man|raftctl|raftnode)/[\w./-]*\w/?)", text, re.MULTILINE)
     assert [path for path in paths if not (ROOT / path).exists()] == []
-    for name in re.findall(r"python -m ((?:tests|raftctl)[\w.]*)", text):
+    for name in re.findall(r"python -m ((?:docs|tests|raftctl)[\w.]*)", text):
         files = [ROOT / f"{name.replace('.', '/')}{end}" for end in (".py", "/__main__.py")]
         assert any(map(Path.is_file, files)), f"{document} runs {name}"
 
@@ -115,8 +168,10 @@ def test_every_command_in_a_page_is_one_that_the_programs_take(document: Path) -
 
     The changelog is left out, because it has the commands of earlier releases.
     """
-    for program, arguments in document_commands((ROOT / document).read_text()):
+    for program, arguments in document_commands(document):
         check_command(program, arguments)
+    for program, arguments in mentioned_commands(document):
+        check_mention(program, arguments)
 
 
 def test_every_command_in_the_operators_manual_is_one_that_the_programs_take() -> None:
@@ -160,6 +215,34 @@ def test_a_command_that_does_not_exist_is_noticed(line: str) -> None:
         check_command(program, arguments)
 
 
+@pytest.mark.parametrize("line", ["raftctl kv got", "raftctl kv get --jsn", "raftnode jion", "raftnode run --fast"])
+def test_a_mention_of_a_command_that_does_not_exist_is_noticed(line: str) -> None:
+    """The same for a command in a sentence."""
+    ((program, arguments),) = commands_in(line)
+    with pytest.raises(AssertionError, match=r"no command|does not take"):
+        check_mention(program, arguments)
+
+
+def test_every_page_with_python_code_has_a_test_that_runs_it() -> None:
+    """A page that gets its first snippet needs such a test, and an entry in SNIPPET_TESTS."""
+    assert {str(document) for document in DOCUMENTS if code_blocks(document, "python", "py")} == SNIPPET_TESTS.keys()
+    for document, test in SNIPPET_TESTS.items():
+        assert Path(document).name in (ROOT / "tests" / test).read_text()
+
+
+def test_the_reference_of_the_core_begins_with_a_loop_that_runs() -> None:
+    """The loop checks its own result. As the page warns, it needs the pre-vote messages unless pre_vote is off."""
+    loop = blocks((pages.DOCS / "reference" / "python-core.md").read_text(), "python")[0]
+    exec(loop, {})
+    deaf = loop.replace(
+        "at_once + after_save", "[it for it in at_once + after_save if it not in ready.pre_vote_requests]"
+    )
+    deaf = deaf.replace("< len(nodes):", "< len(nodes) and now < 10:")
+    with pytest.raises(AssertionError):
+        exec(deaf, {})
+    exec(deaf.replace("- {i}))", "- {i}), pre_vote=False)"), {})
+
+
 def test_the_snippet_that_embeds_the_core_prints_what_it_says() -> None:
     """It runs as it stands, and a comment in it says what it prints."""
     (snippet,) = blocks((ROOT / "docs" / "how-to" / "core.md").read_text(), "python")
@@ -185,17 +268,24 @@ def test_the_page_for_operators_lists_every_script() -> None:
     assert [script for script in scripts if f"]({script})" not in text] == []
 
 
-PAGES = sorted(path.name for path in (ROOT / "man").iterdir())
+def test_the_index_links_to_every_page() -> None:
+    """The Python reference has its own index."""
+    index = pages.DOCS / "index.md"
+    linked = {found[0] for link in pages.links(index) if (found := pages.resolve(index, link))}
+    assert [page for page in DOCUMENTS if page.parts[0] == "docs" and ROOT / page not in {index, *linked}] == []
 
 
-def test_the_readme_lists_every_manual_page() -> None:
-    """A page that nobody is told of is not read."""
-    assert [page for page in PAGES if f"](man/{page})" not in README] == []
-
-
-@pytest.mark.parametrize("page", PAGES)
-def test_a_manual_page_refers_to_all_others(page: str) -> None:
-    """SEE ALSO names each other page once, in the order of sections and names, and none that is not there."""
-    see_also = (ROOT / "man" / page).read_text().replace("\\-", "-").split(".SH SEE ALSO\n", 1)[1]
-    found = [f"{name}.{section}" for name, section in re.findall(r"^\.BR (\S+) \((\d)\),?$", see_also, re.MULTILINE)]
-    assert found == sorted((other for other in PAGES if other != page), key=lambda other: (other[-1], other))
+def test_every_section_that_the_programs_cite_is_in_that_manual_page() -> None:
+    """A citation such as "see REPLACE A NODE in raft-operations(7)" has the words of a heading."""
+    paths = [*ROOT.glob("raft*/**/*.py"), *SCRIPTS]
+    source = "".join(path.read_text() for path in paths).replace("{MANUAL_PAGE}", "raft-operations(7)")
+    source = re.sub(r"recovery_section\('(.+?)'\)", r"\1 in raft-operations(7)", source).replace('"', "")
+    text = " ".join(source.lower().split())
+    cited, missing = 0, []
+    for manual in MANUALS:
+        titles = tuple(pages.plain(node).lower() for page in manual.pages for node in pages.headings(page).values())
+        before = [part[-60:] for part in text.split(f" in {manual}")[:-1] if not part.endswith((" as", "{heading}"))]
+        cited += len(before)
+        missing += [f"{part} in {manual}" for part in before if not part.endswith(titles)]
+    assert cited > 25
+    assert missing == []

@@ -1,10 +1,12 @@
-"""Reads the README and the manual pages."""
+"""Reads the README and the operator's manual."""
 
 import re
 from pathlib import Path
 
+from docs.tools.pages import parse, plain
 from tests.support.paths import ROOT
 
+PARAGRAPH_WORDS_MAX = 100
 README = (ROOT / "README.md").read_text()
 
 
@@ -18,7 +20,7 @@ def blocks(text: str, languages: str = r"\w+") -> list[str]:
     return re.findall(rf"^```(?:{languages})\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)
 
 
-def page_text(page: Path) -> str:
-    """Return a manual page's source without its fonts and escapes."""
-    text = re.sub(r"\\f[BIR]", "", page.read_text())
-    return text.replace("\\-", "-").replace("\\&", "").replace("\\e", "\\")
+def long_paragraphs(page: Path) -> list[str]:
+    """Return the first words of each paragraph, list item or table cell that is too long."""
+    texts = (plain(node).split() for node in parse(page).walk() if node.type == "inline")
+    return [" ".join(words[:8]) for words in texts if len(words) > PARAGRAPH_WORDS_MAX]
