@@ -39,6 +39,14 @@ def test_a_docstring_keeps_its_examples_lists_and_sections() -> None:
     assert list(api.markdown(doc)) == expected
 
 
+def test_a_citation_in_a_docstring_becomes_a_link() -> None:
+    """A reader in a browser has no manual pages. Those of other programs stay as they are."""
+    linked = manual.link_citations("See METRICS in\nraftnode(8), node.toml(5) and chmod(1).")
+    assert linked == "See [Metrics](metrics.md#metrics), [node.toml(5)](node.toml.md) and chmod(1)."
+    with pytest.raises(ValueError, match="there is no RECIPES in"):
+        manual.link_citations("See RECIPES in raftnode(8).")
+
+
 def test_text_is_not_read_as_a_request_or_an_escape(tmp_path: Path) -> None:
     """A command that is copied from the terminal has the characters of the source."""
     lines = roff(tmp_path, "a\n.part §\n\n```sh\n./run --x '\\n'\n```\n")

@@ -15,6 +15,7 @@ from itertools import groupby
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from docs.tools.manual import link_citations
 from docs.tools.pages import DOCS, ROOT, WIDTH, fenced, paragraph
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef
@@ -111,7 +112,7 @@ def markdown(doc: str) -> Iterator[str]:
             yield fenced("python" if _is_python(code) else "text", code)
             continue
         for block in group:
-            yield from _prose(block.strip())
+            yield from _prose(link_citations(block.strip()))
 
 
 def _prose(block: str) -> Iterator[str]:

@@ -8,6 +8,7 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
+from docs.tools.manual import link_citations
 from docs.tools.pages import DOCS, anchors, fenced, paragraph
 from raftctl.cli import registry
 from raftctl.cli.command import COMMON_PARAMS, Command, Param
@@ -103,4 +104,4 @@ def _command(command: Command) -> Iterator[str]:
 
 
 def _prose(text: str, marker: str = "") -> str:
-    return paragraph(OPTION.sub(lambda found: found[1] or f"`{found[2]}`", text), marker)
+    return paragraph(link_citations(OPTION.sub(lambda found: found[1] or f"`{found[2]}`", text)), marker)

@@ -4,6 +4,7 @@ Headings of the first two levels become sections, in the capitals in which messa
 and, in brackets, the section or file that it leads to. The output depends only on the pages and on raftctl's version.
 """
 
+import os
 import re
 from collections.abc import Iterator
 from pathlib import Path
@@ -78,6 +79,8 @@ MANUALS: Final = (
     ),
 )
 MANUAL_OF: Final = {page: manual for manual in MANUALS for page in manual.pages}
+CITATION: Final = re.compile(r"(?:\b([A-Z][A-Z\s]+[A-Z])\s+in\s+)?([a-z][a-z.-]+\(\d\))")
+"""A manual page, perhaps with a section: REPLACE A NODE in raft-operations(7)."""
 
 
 def pages() -> Iterator[tuple[Path, str]]:
@@ -103,6 +106,25 @@ def _manual(manual: Manual) -> Iterator[str]:
     yield ",\n".join(f".BR {escape(other.name)} ({other.section})" for other in MANUALS if other != manual)
     yield ".PP"
     yield "Paths that begin with docs/ or examples/ are in the source tree, and are installed in share/doc/raftctl."
+
+
+def link_citations(text: str) -> str:
+    """Turn each citation of our manual pages into a link, for a page in docs/reference."""
+
+    def link(found: re.Match[str]) -> str:
+        manual = next((manual for manual in MANUALS if str(manual) == found[2]), None)
+        if manual is None:
+            return found[0]
+        if found[1] is None:
+            return f"[{manual}]({os.path.relpath(manual.pages[0], DOCS / 'reference')})"
+        for page in manual.pages:
+            # The caller may be about to write the reference of raftctl, so it must not be parsed yet.
+            for anchor, heading in headings(page).items() if page.stem != "raftctl" else ():
+                if _title(heading).split() == found[1].split():
+                    return f"[{plain(heading)}]({os.path.relpath(page, DOCS / 'reference')}#{anchor})"
+        raise ValueError(f"there is no {found[0]}")
+
+    return CITATION.sub(link, text)
 
 
 def escape(text: str) -> str:
@@ -192,7 +214,7 @@ def _link(page: Path, link: SyntaxTreeNode, text: str) -> str:
         if anchor and anchor not in known:
             raise ValueError(f"{page}: {href} names no heading")
         title = _title(known[anchor or next(iter(known))])
-        if title == manual.name.upper():
+        if title == manual.name.upper() or plain(link) == str(manual):
             title, place = manual.name, str(manual)
         else:
             place = title if manual == MANUAL_OF.get(page) else f"{title} in {manual}"

@@ -73,7 +73,8 @@ class Machine(msgspec.Struct):
                 return total
 
     Every field needs a default: a value, of which each machine gets a copy, or a `dataclasses.field()` or
-    `msgspec.field()`. A change of the fields or commands needs a new version: see raftnode-embedded(7).
+    `msgspec.field()`. A change of the fields or commands needs a new version: see VERSIONS in
+    raftnode-embedded(7).
     A subclass does not inherit the three attributes.
 
     Attributes:

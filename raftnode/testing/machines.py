@@ -17,7 +17,8 @@ def check_machine(
 
     It finds commands that use a clock, random numbers, `id()`, `hash()`, the order of a set or state outside the
     fields, results that do not fit their annotation, and states that change when they are saved and loaded. It also
-    finds what depends on the process, such as its time zone, locale or environment: raftnode-embedded(7) has the list.
+    finds what depends on the process, such as its time zone, locale or environment: see DETERMINISM in
+    raftnode-embedded(7).
     With a `machine_previous`, some runs begin in that version and upgrade. A pass is evidence, not proof.
 
     For some runs it changes settings of the whole process, such as the time zone and the working directory, so other

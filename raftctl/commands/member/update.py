@@ -112,8 +112,8 @@ def update(
 
     This changes the address to which the others connect. A running node also starts to listen there, if its machine has
     that address and its node.toml does not set `node.listen`. If the node does not answer at its new address, the
-    command says what to do next; in JSON, `answers` is false, and `next` has that advice. See "Move a node to another
-    address" in raft-operations(7).
+    command says what to do next; in JSON, `answers` is false, and `next` has that advice. See MOVE A NODE TO ANOTHER
+    ADDRESS in raft-operations(7).
 
     If so many members moved at once that there is no leader, stop the nodes. Then run this command with --data-dir on
     each node's machine, once for every member that moved. The node then uses the new addresses, and listens on its own
