@@ -323,7 +323,7 @@ class Dispatcher:
     async def call_any(self, request: Request[T], deadline: Deadline, poll: LongPoll | None = None) -> T:
         """Send a request that any node can answer to a node that is up, and return the answer.
 
-        For a long poll, the deadline only limits the search for a node, and starts again when a connection is lost.
+        For a long poll, the deadline only limits the search for a node, and starts again when its node is lost.
 
         Raises as `call_leader` does.
         """
@@ -344,7 +344,7 @@ class Dispatcher:
                 self._lose_node(address)
                 if isinstance(error, ConnectionDenied) and not preferred:
                     raise denied_error(error) from error
-                if error.sent and poll is not None and poll.until is None:
+                if (error.sent or preferred) and poll is not None and poll.until is None:
                     deadline = poll.deadline(deadline.seconds)
                 if error.sent or not preferred:
                     cause = str(error) if isinstance(error, SlowTransfer) else ""
