@@ -1,7 +1,7 @@
 """Advice in messages: a reason and the arguments of a raftctl command.
 
 The code that gives advice does not know which options the command needs, such as -e or --credentials. So the command
-stays a list of arguments until it is printed, and `render()` adds them. Nothing searches a message for commands,
+stays a list of arguments until it is printed, and `render()` adds them. It does not search the text for commands,
 because a key or a path in it may look like one.
 
     advise("remove it first", "member remove", name) + "; then add a node"
