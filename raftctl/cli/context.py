@@ -27,6 +27,7 @@ from raftctl.local.contexts import (
     missing_config,
 )
 from raftctl.output.output import Output, note, wipe_progress
+from raftctl.output.text import shown_time
 from raftnode.cli_common.advice import Advice, Arguments, advise, completed, raftctl, render
 from raftnode.cli_common.errors import CommandError, UsageError, access_error
 from raftnode.cli_common.text import quote
@@ -237,7 +238,7 @@ class CommandContext:
         from raftctl.bundle.recording import Recording
 
         recording = Recording(file)
-        self.note(f"as of {recording.created_at}, from {file}", local_times=True)
+        self.note(f"as of {shown_time(recording.created_at)}, from {file}")
         self.output.origin = {"as_of": recording.created_at, "bundle": file}
         return recording
 
@@ -279,10 +280,10 @@ class CommandContext:
             self._foreign_warning = text
             self.note(text if self.command.path == "doctor" else advise(f"{text}; see why", "doctor"))
 
-    def note(self, *lines: str, local_times: bool = False) -> None:
+    def note(self, *lines: str) -> None:
         """Print a message on standard error, unless the output is for programs."""
         if not self.output.structured:
-            note(*map(self.render, lines), local_times=local_times)
+            note(*map(self.render, lines))
 
     def changed(self, changes: bool, text: str = "", would: str = "", **fields: Any) -> tuple[dict[str, Any], str]:
         """Return the result of a change, or of its dry run, as JSON with these fields and as a line.

@@ -21,7 +21,7 @@ from raftctl.output.shell_commands import terminal_width, wrap
 from raftctl.view.certificates import present_access
 from raftctl.view.cluster_view import HEALTHY, View, headline
 from raftctl.view.fetch import UNKNOWN_DIR
-from raftnode.cli_common.advice import advise
+from raftnode.cli_common.advice import advise, completed
 from raftnode.cli_common.errors import ConditionFalse, NoLeaderError, Unreachable, UsageError
 from raftnode.cli_common.text import printable
 
@@ -111,12 +111,15 @@ def _emit(ctx: CommandContext, title: str, findings: Sequence[Finding]) -> None:
 
     For people, notes alone go to standard error: nothing is wrong, and standard output stays silent.
     """
-    ready = [f._replace(next=ctx.render(f.next), evidence=tuple(map(ctx.render, f.evidence))) for f in findings]
+    ready = [
+        f._replace(next=ctx.render(f.next), evidence=tuple(completed(line, ctx.complete) for line in f.evidence))
+        for f in findings
+    ]
     if worst(ready) is Severity.NOTE and ctx.output.format in ("table", "wide"):
         width = terminal_width(sys.stderr)
         for found in ready:
             text = f"{found.text}: " if found.next else found.text
-            note(*wrap("note: ", printable(text), width, "  ", command=printable(found.next)), local_times=True)
+            note(*wrap("note: ", printable(text), width, "  ", command=printable(found.next)))
         return
     ctx.output.emit(findings_report(title, ready, terminal_width(sys.stdout)))
 

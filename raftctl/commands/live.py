@@ -20,7 +20,7 @@ from raftctl.output.report import Report
 from raftctl.output.screen import LogLine, Page, Screen
 from raftctl.output.table import column_widths
 from raftctl.output.terminal import padded
-from raftctl.output.text import escape_text, human_duration, with_local_times
+from raftctl.output.text import escape_text, human_duration, local_time
 from raftctl.view.cluster_view import View
 from raftctl.view.top import IMPORTANCE, ORDERS, Sample, Sampler, top_report
 from raftnode.cli_common.errors import CommandError, Unreachable
@@ -148,7 +148,7 @@ def page(watcher: SamplingThread, order: str, now: float, clock: float) -> Page:
         notes.append(error.why)
         silent = f"all nodes  SILENT  for {human_duration(now - since)}; still trying\n"
     keys = f"q quit  {'p pause' if watcher.goes_on.is_set() else 'p go on (PAUSED)'}  s sort: {order}"
-    today = with_local_times(rfc3339(clock))
+    today = local_time(rfc3339(clock))
     if watcher.latest is None:
         title = silent or "asking the nodes\n"
         return Page(Report("top", {}, f"{title}{today[11:19]}"), (), keys, notes, ())
@@ -176,6 +176,6 @@ def _cells(shown: StreamedEvent | Remark, today: str, *, wide: bool) -> tuple[st
     day, clock = day_and_time(shown.ts if isinstance(shown, Remark) else shown.event.ts)
     when = clock if day in ("", today) else day
     if isinstance(shown, Remark):
-        return when, "", "", with_local_times(shown.text)
+        return when, "", "", shown.text
     event = shown.event
     return when, escape_text(event.node), level_of(event), type_and_fields(event) if wide else sentence(event)

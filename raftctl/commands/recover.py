@@ -93,7 +93,7 @@ def recover(
     (ctx.output.emit_beside if for_people else ctx.output.emit)(_report(survivors, ranked, voters, records, steps))
     for record in records:
         for remark in record["remarks"]:
-            ctx.note(escape_text(f"{record['data_dir']}: {remark}"), local_times=True)
+            ctx.note(escape_text(f"{record['data_dir']}: {remark}"))
     if voters is None:
         raise NotFound(
             "no directory has anything to save",

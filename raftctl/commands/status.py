@@ -117,10 +117,10 @@ def show(ctx: CommandContext, fetched: tuple[View, Report], emit: Callable[[Repo
     emit(report)
     if ctx.output.format in ("table", "wide"):
         for reason in view.reasons:
-            note(f"reason: {reason}", local_times=True)
+            note(f"reason: {reason}")
         statuses = [member.status for member in view.members if member.status is not None]
         if warning := inherited_problem(statuses):
-            note(f"warning: {warning}", local_times=True)
+            note(f"warning: {warning}")
         if (differing := access_problem(statuses, present_access(ctx.authority))) is not None:
             ctx.note("warning: " + differing.text)
         for problem in client_problems(statuses, ctx.now):

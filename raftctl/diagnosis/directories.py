@@ -30,7 +30,7 @@ from raftctl.local.processes import locked_by
 from raftctl.offline.node_directory import REVOKED, NodeDirectory, NodeProcess
 from raftctl.output.text import format_bytes
 from raftctl.recovery.survivors import DAMAGED, EMPTY, UNUSABLE, voters_of
-from raftnode.cli_common.advice import raftctl
+from raftnode.cli_common.advice import advise_shell, raftctl
 from raftnode.cli_common.errors import system_error
 from raftnode.cli_common.text import quote, quote_path
 from raftnode.config import data_files
@@ -162,7 +162,7 @@ def _obstacle(directory: NodeDirectory) -> Iterator[Finding]:
     if directory.process is None or directory.process.process is None:
         severity, verb = Severity.CRITICAL, "does not start"
         is_embedded = directory.process is not None and directory.process.is_embedded
-        evidence.append(f"then start the node: {start_node(path, is_embedded=is_embedded)}")
+        evidence.append(advise_shell("then start the node", start_node(path, is_embedded=is_embedded)))
     text = f"{name} {verb}: {error.what}: {error.why}"
     yield Finding(severity, "start.refused", name, text, command, evidence=tuple(evidence))
 
@@ -190,8 +190,8 @@ def _removed(directory: NodeDirectory, process: NodeProcess) -> Finding:
     others = [address for address in members if address and not same_address(address, process.address)]
     join = join_command(others or ["HOST:PORT"], name, process.listen or process.address, Path(path))
     stop = f"kill {process.process}" if process.process is not None else ""
-    moved = f"{'stop it, and ' if stop else ''}move its data away: {move_away(Path(path))}"
-    evidence = [f"to let it join again as a new member, {moved}; then: {join}"]
+    moved = advise_shell(f"{'stop it, and ' if stop else ''}move its data away", move_away(Path(path)))
+    evidence = ["to let it join again as a new member, " + moved + advise_shell("; then", join)]
     if directory.certificate is not None:
         evidence.append(renew_before_joining(name))
     return Finding(Severity.WARNING, "node.removed", name, directory.removed, stop, evidence=tuple(evidence))

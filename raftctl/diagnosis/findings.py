@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 from raftctl.local.cluster_files import data_dir_of
 from raftctl.offline.node_directory import NodeProcess
 from raftctl.output.report import Report
-from raftctl.output.shell_commands import wrap
+from raftctl.output.shell_commands import wrap, wrap_advice
 from raftctl.view.cluster_view import Member, View
 from raftctl.view.fetch import UNKNOWN_DIR, UNKNOWN_TLS_DIR, NodeReport, known_directories, known_tls_directories
 from raftnode.cli_common.advice import raftctl
@@ -246,7 +246,7 @@ class Finding(NamedTuple):
             "code": self.code,
             "subject": self.subject or None,
             "text": self.text,
-            "evidence": [*self.evidence, *self.table],
+            "evidence": [*map(str, self.evidence), *self.table],
             "next": self.next or None,
             "next_on": self.on or None,
         }
@@ -258,7 +258,7 @@ class Finding(NamedTuple):
         # Texts from nodes may contain anything, even line ends.
         lines = [
             *wrap(f"  {self.severity.value:<8}  ", printable(self.text), width, pad),
-            *chain.from_iterable(wrap(f"{pad}- ", printable(line), width, f"{pad}  ") for line in self.evidence),
+            *chain.from_iterable(wrap_advice(f"{pad}- ", line, width, f"{pad}  ") for line in self.evidence),
             *(f"{pad}  {printable(line)}" for line in self.table),
         ]
         if self.next:

@@ -33,7 +33,7 @@ from raftctl.recovery.survivors import voters_of
 from raftctl.view.cluster_view import build_view
 from raftctl.view.fetch import NodeReport
 from raftctl.view.problems import COPIED, COPY_ADVICE, HEARD_MS, describe_copies, hosts_of
-from raftnode.cli_common.advice import Advice, Arguments, advise, raftctl, render
+from raftnode.cli_common.advice import Advice, Arguments, advise, advise_shell, raftctl, render
 from raftnode.cli_common.errors import CommandError, system_error
 from raftnode.cli_common.text import quote
 from raftnode.client.deadline import Deadline
@@ -373,7 +373,10 @@ def _refusals(process: NodeProcess, node: RunningNode, status: NodeStatus) -> It
             text = f"{names} refuse{'s' * (len(members) == 1)} {name}: {reason}"
             address = _right_address(process, node) if node.unreachable else node.known_address
             join = join_command(others, name, address or "HOST:PORT", Path(process.data_dir))
-            evidence = (f"then stop it and move its data away: {move_away(Path(process.data_dir))}", f"then: {join}")
+            evidence = (
+                advise_shell("then stop it and move its data away", move_away(Path(process.data_dir))),
+                advise_shell("then", join),
+            )
             command = raftctl("member remove", name, *_reach(node))
             if code == REJECT_REMOVED:
                 command = f"kill {process.process}"

@@ -26,7 +26,7 @@ from raftctl.view.certificates import ROTATE
 from raftctl.view.cluster_view import CUT_OFF, DOWN, FOREIGN, FULL, SAVE_FIRST, Member, foreign_options
 from raftctl.view.fetch import UNKNOWN_DIR
 from raftctl.view.problems import COPIED, DAMAGED, REPLACED, SETTLED_MS, Problem, reach_table, replaced_data
-from raftnode.cli_common.advice import advise, raftctl
+from raftnode.cli_common.advice import advise, advise_shell, raftctl
 from raftnode.cli_common.text import quote
 from raftnode.config.cluster_file import join_command, move_away
 from raftnode.config.values import rfc3339
@@ -222,7 +222,7 @@ def _not_joined(facts: Facts, member: Member) -> Iterator[str]:
     leader = facts.view.leader
     if leader is not None and leader.tls is not None and leader.tls.until:
         yield advise("its certificate must be there first", "tls node", member.name)
-    yield f"if it has not joined yet, first run on its machine: {_join(facts, member)}"
+    yield advise_shell("if it has not joined yet, first run on its machine", _join(facts, member))
     if member.address not in facts.not_listening:
         reason = "if it runs already, it may be cut off; see on its machine"
         yield advise(reason, "doctor --data-dir", facts.data_dir(member.name))
@@ -256,7 +256,7 @@ def _down_elsewhere(facts: Facts, member: Member) -> Iterator[str]:
         return
     if member.address in facts.not_listening:
         start = start_node(facts.data_dir(member.name), is_embedded=facts.view.is_embedded)
-        yield f"nothing listens at {member.address}; if {member.name} does not run, on its machine: {start}"
+        yield advise_shell(f"nothing listens at {member.address}; if {member.name} does not run, on its machine", start)
     yield from _if_it_is_gone(facts, member)
 
 
@@ -270,19 +270,23 @@ def _foreign_node(facts: Facts, member: Member) -> Iterator[str]:
     yield advise("the node there has data of another cluster; see whose", "status", *foreign_options([member]))
     if _is_displaced(facts, member):
         start = start_node(own, is_embedded=facts.view.is_embedded)
-        yield f"it runs on {other}, not on the directory of {name}; to bring {name} back, stop that node, then: {start}"
+        yield advise_shell(
+            f"it runs on {other}, not on the directory of {name}; to bring {name} back, stop that node, then", start
+        )
     elif facts.view.voters_up >= facts.view.quorum:
         if other != own:
             yield f"if it does not run on {own}, only stop it, and start {name}: its data may be whole"
         away = move_away(Path(own))
-        yield f"to bring {name} back, first stop that node and move its data away, on its machine: {away}"
+        yield advise_shell(f"to bring {name} back, first stop that node and move its data away, on its machine", away)
         yield from _join_again(facts, member)
 
 
 def _lost_data(facts: Facts, member: Member) -> Iterator[str]:
     """Give the steps for a member that has lost its data."""
     if facts.view.voters_up >= facts.view.quorum:
-        yield f"then stop it and move its data away, on its machine: {move_away(Path(facts.data_dir(member.name)))}"
+        yield advise_shell(
+            "then stop it and move its data away, on its machine", move_away(Path(facts.data_dir(member.name)))
+        )
         yield from _join_again(facts, member)
     else:
         down = ", ".join(m.name for m in _may_come_back(facts))
@@ -291,7 +295,7 @@ def _lost_data(facts: Facts, member: Member) -> Iterator[str]:
 
 
 def _join_again(facts: Facts, member: Member) -> Iterator[str]:
-    yield f"then let it join again, on its machine: {_join(facts, member)}"
+    yield advise_shell("then let it join again, on its machine", _join(facts, member))
     yield f"the whole way: {facts.recovery_section('RECOVER FROM A DEAD DISK')}"
 
 

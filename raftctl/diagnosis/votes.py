@@ -5,7 +5,7 @@ from pathlib import Path
 
 from raftctl.diagnosis.findings import MANUAL, Facts, Finding, Severity, Step, renew_before_joining, service_step
 from raftctl.view.problems import COPIED, COPY_ADVICE
-from raftnode.cli_common.advice import raftctl
+from raftnode.cli_common.advice import advise_shell, raftctl
 from raftnode.config.cluster_file import join_command, move_away
 
 
@@ -107,8 +107,10 @@ def find_removed_nodes(facts: Facts) -> Iterator[Finding]:
             stop = Step(f"kill {described.details.process}", on)
         join = join_command([m.address for m in facts.view.members if m.up], name, status.address, directory)
         text = f"{name} still runs at {address}, although it was removed from the cluster"
-        moved = "move its data away" if directory is None else f"move its data away: {move_away(directory)}"
-        evidence = [f"to let it join again as a new member, stop it, and on its machine {moved}; then: {join}"]
+        moved = "move its data away" if directory is None else advise_shell("move its data away", move_away(directory))
+        evidence = [
+            "to let it join again as a new member, stop it, and on its machine " + moved + advise_shell("; then", join)
+        ]
         if status.tls is not None and status.tls.until:
             evidence.append(renew_before_joining(name))
         yield Finding(Severity.WARNING, "node.removed", name, text, evidence=tuple(evidence)).with_step(stop)

@@ -10,7 +10,6 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, redirect_stdout, suppress
 from typing import TYPE_CHECKING, TypeVar
 
-from raftctl.output.text import with_local_times
 from raftnode.cli_common.streams import ReaderGone
 from raftnode.cli_common.text import printable
 
@@ -190,16 +189,10 @@ class Output:
     def _table(self, report: "Report") -> None:
         if report.title:
             title = printable(report.title, keep="\n")
-            if sys.stdout.isatty() and not report.title_has_keys:
-                title = with_local_times(title)
             if report.columns and self.is_terminal_table:
                 from raftctl.output.terminal import wrapped_title
 
                 title = wrapped_title(title)
-            if self._wants_color():
-                from raftctl.output.table import painted_title
-
-                title = painted_title(title)
             _line(title)
         if report.columns:
             for text in self._table_lines(report):
@@ -238,14 +231,9 @@ def _json(schema: str, data: "Json") -> str:
     return json_text(with_schema(schema, data))
 
 
-def note(*lines: str, local_times: bool = False) -> None:
-    """Print a message for people on standard error, one or more lines. Never data.
-
-    `local_times`: a terminal shows its times as local times. Not for messages with keys, which may look like times.
-    """
+def note(*lines: str) -> None:
+    """Print a message for people on standard error, one or more lines. Never data."""
     wipe_progress()
-    if local_times and sys.stderr.isatty():
-        lines = tuple(map(with_local_times, lines))
     print(*map(printable, lines), sep="\n", file=sys.stderr, flush=True)
 
 
@@ -253,7 +241,7 @@ def note_wrapped(text: str) -> None:
     """Print a message like `note()`; on a terminal, broken between words. Not for commands that users may paste."""
     from raftctl.output.table import fold, terminal_columns
 
-    note(*fold(with_local_times(text), terminal_columns()) if sys.stderr.isatty() else [text])
+    note(*fold(text, terminal_columns()) if sys.stderr.isatty() else [text])
 
 
 def draw_progress(line: str) -> None:

@@ -10,7 +10,7 @@ T = TypeVar("T")
 
 
 class Column(NamedTuple):
-    """A table's column. `wide`: shown only with `-o wide`. `is_time`: on a terminal, its times are local.
+    """A table's column. `wide`: shown only with `-o wide`. `is_time`: its cells are times, local on a terminal.
 
     `of` selects the column's value from a JSON record: a key, or a function. By default, the key is the column's name.
     """
@@ -45,8 +45,6 @@ class Report(NamedTuple):
     items: str = ""
     item_schema: str = ""
     names: Sequence[str] = ()
-    title_has_keys: bool = False
-    """A terminal shows the times in other titles as local times. A key may look like a time, and must not change."""
 
 
 def table_rows(columns: Sequence[Column], records: Sequence[Json]) -> list[list[str | None]]:

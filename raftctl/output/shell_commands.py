@@ -6,20 +6,12 @@ from collections.abc import Iterator
 from typing import Final, TextIO
 
 from raftctl.output.table import cell_width, terminal_columns
-from raftnode.cli_common.advice import split_at_command
+from raftnode.cli_common.advice import Advice, split_at_command
 from raftnode.cli_common.errors import CommandError
 from raftnode.cli_common.text import printable
 
-_COMMAND: Final = re.compile(r"(?:^|: )(?=(?:raftctl|raftnode) )")
-"""Where a command begins in a text."""
-
 _SHELL_WORD: Final = re.compile(r"""(?:\$'(?:[^'\\]|\\.)*'|'[^']*'|"(?:\\.|[^"\\])*"|\\.|[^\s'"\\])+|['"\\]""")
 """A word of a shell command: blanks in quotes do not end it."""
-
-
-def has_command(line: str) -> bool:
-    """Return whether a line has a command, so that it must not be broken between any two words."""
-    return _COMMAND.search(line) is not None
 
 
 def terminal_width(stream: TextIO) -> int:
@@ -33,17 +25,12 @@ def terminal_width(stream: TextIO) -> int:
         return terminal_columns()
 
 
-def wrap(first: str, text: str, width: int, rest: str = "", *, command: str | None = None) -> Iterator[str]:
+def wrap(first: str, text: str, width: int, rest: str = "", *, command: str = "") -> Iterator[str]:
     """Give `text`, followed by `command`, as lines of at most `width` columns; 0: as one line.
 
     The first line begins with `first`, the others with `rest`. Each line of a command but the last ends with a
     backslash. A word that is longer than a line stays whole, and the terminal breaks it.
-
-    Without `command`, the text is searched for one. Pass "" for a text that has none, because a key may look like one.
     """
-    if command is None:
-        begin = found.end() if (found := _COMMAND.search(text)) else len(text)
-        text, command = text[:begin], text[begin:]
     if not width or cell_width(f"{first}{text}{command}") <= width:
         yield f"{first}{text}{command}"
         return
@@ -64,13 +51,16 @@ def wrap(first: str, text: str, width: int, rest: str = "", *, command: str | No
     yield line
 
 
+def wrap_advice(first: str, advice: str, width: int, rest: str = "") -> Iterator[str]:
+    """Give the lines of a message, with unprintable characters escaped, so that its command can be pasted."""
+    text, command = map(printable, split_at_command(advice))
+    return wrap(first, text, width, rest, command=command)
+
+
 def wrap_error(error: CommandError, width: int) -> Iterator[str]:
     """Give the lines of an error, with the continuation lines indented further."""
-    yield from wrap("", error.lines()[0], width, "  ", command="")
+    yield from wrap("", error.lines()[0], width, "  ")
     for line in filter(None, (error.why, *error.details, error.next_step)):
-        before, command = map(printable, split_at_command(line))
-        text = before.lstrip(" ")
-        indent = "  " + before.removesuffix(text)
-        # Commands of raftnode are plain text. The reason has none, but it may name a key.
-        is_known = command or line is error.why
-        yield from wrap(indent, text, width, f"{indent}  ", command=command if is_known else None)
+        # Plain advice may come from a node and contain a command. Leave it to the terminal, so that it can be pasted.
+        is_wrapped = line is error.why or isinstance(line, Advice)
+        yield from wrap_advice("  ", line, width if is_wrapped else 0, "    ")

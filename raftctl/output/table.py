@@ -7,13 +7,12 @@ from itertools import zip_longest
 from typing import TYPE_CHECKING, Final
 
 from raftctl.output.report import Column, Report
-from raftctl.output.text import with_local_times
+from raftctl.output.text import local_time
 from raftnode.cli_common.text import printable
 from raftnode.config.values import parse_whole
 
 if TYPE_CHECKING:
     from rich.table import Table
-    from rich.text import Text
 
 
 CELL_WHOLE: Final = 26
@@ -35,10 +34,8 @@ GAP: Final = 2
 """The spaces after a column."""
 
 _STYLES: Final = {
-    "HEALTHY": "bold green",
     "healthy": "green",
     "leader": "bold",
-    "DEGRADED": "bold yellow",
     "lagging": "yellow",
     "no-leader": "yellow",
     "damaged": "red",
@@ -47,13 +44,8 @@ _STYLES: Final = {
     "foreign": "red",
     "electing": "yellow",
     "full": "yellow",
-    "NO QUORUM": "bold red",
-    "NO LEADER": "bold red",
-    "SILENT": "bold red",
     "down": "red",
     "unreachable": "red",
-    "critical": "bold red",
-    "warning": "bold yellow",
 }
 
 _CODES: Final = {"bold": "1", "dim": "2", "red": "31", "green": "32", "yellow": "33"}
@@ -107,7 +99,7 @@ class TableWriter:
     def cells(self, row: Sequence[str | None]) -> list[str]:
         """Return the texts of a row's cells in the columns of the header."""
         if self._times:
-            row = [with_local_times(cell) if i in self._times and cell else cell for i, cell in enumerate(row)]
+            row = [local_time(cell) if i in self._times and cell else cell for i, cell in enumerate(row)]
         return [_text(row[i]) for i in self._shown]
 
     def _folded(self, cells: Sequence[str], fitted: Sequence[int]) -> Iterator[str]:
@@ -244,23 +236,6 @@ def _column_width(cells: list[int]) -> int:
     while cells[-1] > CELL_ALIGNED and cells[-1] * len(cells) - text > max(text, BLANKS_MAX):
         text -= cells.pop()
     return cells[-1]
-
-
-def painted_title(title: str) -> str:
-    """Return a report's title with its states in color."""
-    for word, style in _STYLES.items():
-        title = title.replace(f" {word} ", f" {painted(word, style)} ")
-    return title
-
-
-def rich_title(title: str) -> "Text":
-    """Return a report's title with its states in color, for a screen."""
-    from rich.text import Text
-
-    text = Text(title)
-    for word, style in _STYLES.items():
-        text.highlight_words([f" {word} "], style)
-    return text
 
 
 def rich_table(header: Sequence[str], rows: Sequence[Sequence[str]], widths: Sequence[int], gap: int) -> "Table":

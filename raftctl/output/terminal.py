@@ -4,7 +4,6 @@ from collections.abc import Iterator, Sequence
 from itertools import zip_longest
 from typing import Final, NamedTuple
 
-from raftctl.output.shell_commands import has_command
 from raftctl.output.table import (
     CELL_WHOLE,
     GAP,
@@ -82,12 +81,11 @@ class FlowingTable:
 
 
 def wrapped_title(title: str) -> str:
-    """Return the title of a table, broken between words. A line with a command stays whole for pasting."""
+    """Return the title of a table, broken between words."""
     room, lines = terminal_columns(), []
     for line in title.split("\n"):
         text = line.lstrip(" ")
-        is_whole = cell_width(line) <= room or has_command(text)
-        lines += [line] if is_whole else hanging(line.removesuffix(text), text, room)
+        lines += [line] if cell_width(line) <= room else hanging(line.removesuffix(text), text, room)
     return "\n".join(lines)
 
 

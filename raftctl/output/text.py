@@ -1,6 +1,7 @@
 """Converts keys, durations, times, sizes and bytes to text, in the same way for every command."""
 
 import re
+import sys
 from base64 import b64encode
 from collections.abc import Callable
 from datetime import datetime
@@ -129,18 +130,15 @@ def _character(found: re.Match[str]) -> str:
     return chr(code if code < 0x80 else 0xDC00 + code)
 
 
-_TIME: Final = r"(?<![^\s(])(?<!--since )(?<!--until )\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z(?![^\s,;:)])"
-"""A time as `rfc3339()` writes it, but not inside a name, and not in a command: a local time is two words."""
-
-
-def with_local_times(text: str) -> str:
-    """Return the text with its times in the local zone: 2026-11-23T03:10:12.677Z becomes 2026-11-23 04:10:12."""
-    return re.sub(_TIME, _local, text) if "Z" in text else text
-
-
-def _local(found: re.Match[str]) -> str:
+def local_time(ts: str) -> str:
+    """Return a time from `rfc3339()` in the local zone: 2026-11-23T03:10:12.677Z becomes 2026-11-23 04:10:12."""
     try:
-        return datetime.fromisoformat(found[0]).astimezone().strftime("%Y-%m-%d %H:%M:%S")
+        return datetime.fromisoformat(ts).astimezone().strftime("%Y-%m-%d %H:%M:%S")
     except (ValueError, OverflowError):
         # A node may send an impossible time.
-        return found[0]
+        return escape_text(ts)
+
+
+def shown_time(ts: str) -> str:
+    """Return a time for text output: local on a terminal, otherwise UTC."""
+    return local_time(ts) if sys.stdout.isatty() else escape_text(ts)

@@ -17,6 +17,10 @@ Arguments = tuple[str, ...]
 """The words of a command after "raftctl", not quoted."""
 
 
+class ShellCommand(str):
+    """A quoted command of another program. It gets no options, but a terminal wraps it so that it can be pasted."""
+
+
 class Advice(str):
     """A message that keeps its commands as arguments. As a string, it has the commands without added options."""
 
@@ -45,6 +49,11 @@ def advise(reason: str, command: str, *arguments: object) -> Advice:
     return reason + ": " + raftctl(command, *arguments)
 
 
+def advise_shell(reason: str, command: str) -> Advice:
+    """Return "reason: command" for a program other than raftctl."""
+    return Advice(reason, ": ", ShellCommand(command))
+
+
 def join(separator: str, texts: Iterable[str]) -> Advice:
     """Return the texts with a separator between them, like `str.join()`."""
     return Advice(*[part for text in texts for part in (separator, text)][1:])
@@ -65,7 +74,7 @@ def render(text: str, complete: Callable[[Arguments], Arguments] = tuple) -> str
 def split_at_command(text: str) -> tuple[str, str]:
     """Return a message before its first command, and from there on. Plain text has no command."""
     parts = text.parts if isinstance(text, Advice) else ()
-    first = next((at for at, part in enumerate(parts) if not isinstance(part, str)), None)
+    first = next((at for at, part in enumerate(parts) if isinstance(part, tuple | ShellCommand)), None)
     return (text, "") if first is None else (Advice(*parts[:first]), Advice(*parts[first:]))
 
 

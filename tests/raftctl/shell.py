@@ -20,7 +20,7 @@ KEYS = st.lists(st.sampled_from(PIECES), min_size=1, max_size=8).map(b"".join)
 def pasted(text: str, width: int = 0) -> dict[str, Any]:
     """Return the parameters of the command at the end of a message, after bash has read it from the terminal."""
     before, _, command = text.partition("raftctl ")
-    shown = "\n".join(wrap("", printable(f"{before}raftctl {command}"), width, "  "))
+    shown = "\n".join(wrap("", printable(before), width, "  ", command=printable(f"raftctl {command}")))
     script = f'raftctl() {{ printf "%s\\0" "$@"; }}\n{shown[shown.index("raftctl") :]}'
     printed = subprocess.run(["bash", "-c", script], capture_output=True, check=True).stdout
     found = registry.find([os.fsdecode(word) for word in printed.split(b"\0")[:-1]])

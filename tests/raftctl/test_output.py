@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from raftctl.output.formats import yaml_text
 from raftctl.output.output import Output
 from raftctl.output.report import Column, Report
+from raftctl.output.text import shown_time
 from tests.wire.strategies import CHARACTERS
 
 REPORT = Report(
@@ -81,7 +82,7 @@ def test_a_terminal_shows_local_time(capsys: pytest.CaptureFixture[str], monkeyp
     report = Report(
         "event",
         {"ts": utc},
-        f"since {utc}, in {utc}.snap",
+        f"the key {utc}",
         [Column("TIME", is_time=True), Column("VALUE")],
         [[utc, utc], [None, "-"]],
     )
@@ -89,14 +90,16 @@ def test_a_terminal_shows_local_time(capsys: pytest.CaptureFixture[str], monkeyp
     time.tzset()
     try:
         Output("table").emit(report)
-        assert capsys.readouterr().out.count(utc) == 4
+        assert capsys.readouterr().out.count(utc) == 3
+        assert shown_time(utc) == utc
         monkeypatch.setattr("sys.stdout.isatty", lambda: True)
+        assert shown_time(utc) == "2026-11-24 02:40:12"
         Output("json").emit(report)
         assert utc in capsys.readouterr().out
         for color in ("never", "always"):
             Output("table", color).emit(report)
             title, _, row, _ = re.sub(r"\x1b\[[0-9;]*m", "", capsys.readouterr().out).splitlines()
-            assert title == f"since 2026-11-24 02:40:12, in {utc}.snap"
+            assert title == f"the key {utc}"
             assert row == f"2026-11-24 02:40:12  {utc}"
     finally:
         monkeypatch.undo()

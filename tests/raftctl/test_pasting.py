@@ -8,8 +8,8 @@ from raftctl.cli import registry
 from raftctl.cli.context import CommandContext
 from raftctl.commands.kv.revisions import in_the_log
 from raftctl.main import report
-from raftctl.output.shell_commands import wrap
-from raftnode.cli_common.advice import advise, render
+from raftctl.output.shell_commands import wrap, wrap_advice, wrap_error
+from raftnode.cli_common.advice import advise, advise_shell, render
 from raftnode.cli_common.errors import NotFound
 from tests.raftctl.conftest import Cli
 from tests.support.fake_node import FakeCluster
@@ -66,12 +66,18 @@ def test_a_printed_command_keeps_its_key(cluster: FakeCluster, cli: Cli, key: st
 def test_a_wrapped_command_is_the_same_command(width: int, inside: bool) -> None:
     """Also if it stands in a sentence. Words stay whole at every width."""
     text, command = "the whole way, on the machine of n3: ", COMMAND
-    lines = list(wrap("- ", text + command if inside else text, width, "  ", command=None if inside else command))
+    advice = advise_shell(text.removesuffix(": "), command)
+    lines = list(wrap_advice("- ", advice, width, "  ") if inside else wrap("- ", text, width, "  ", command=command))
     shown = "\n".join(lines)
     # A shell drops a backslash at the end of a line with that end.
     assert shlex.split(shown[shown.index("raftctl") :].replace("\\\n", "")) == shlex.split(COMMAND)
     assert all(len(line) <= width or len(line.split()) <= 2 for line in lines)
     assert shown.replace(" \\\n", " ").split() == f"- {text}{COMMAND}".split()
+
+
+def test_a_command_in_a_plain_next_step_stays_on_one_line() -> None:
+    step = "convert it back: iconv -f UTF-16 -t UTF-8 'my keys.json'"
+    assert list(wrap_error(NotFound("no", "", step), 40))[-1] == f"  {step}"
 
 
 def test_wrapping_keeps_the_blanks_in_a_key() -> None:

@@ -13,7 +13,7 @@ from raftctl.cli.parser import parse
 from raftctl.commands.events.time_range import format_cursor, parse_range
 from raftctl.commands.kv.revisions import in_the_log
 from raftctl.commands.kv.values import decode_key, get_command
-from raftctl.output.text import duration, human_duration, key_shown_as, with_local_times
+from raftctl.output.text import duration, human_duration, key_shown_as, local_time
 from raftnode.config.settings import SETTINGS, Setting
 from raftnode.config.values import SECONDS_MAX, format_duration, rfc3339
 from tests.raftctl.shell import KEYS, pasted
@@ -60,17 +60,10 @@ def test_a_size_is_read_back(number: int, shift: int) -> None:
 def test_a_time_is_read_back(moment: float) -> None:
     """The local form has whole seconds. It may stand for two moments when the clocks are put back."""
     assert parse_range(rfc3339(moment), None, moment).since == pytest.approx(moment, abs=1e-3, rel=0)
-    local = with_local_times(rfc3339(moment))
+    local = local_time(rfc3339(moment))
     since = parse_range(local, None, moment).since
     assert since is not None
-    assert with_local_times(rfc3339(since)) == local
-
-
-def test_a_time_in_a_command_stays_one_word() -> None:
-    moment = rfc3339(1_800_000_000.0)
-    shown = with_local_times(f"since {moment}; see: raftctl events list --since {moment}")
-    assert shown.count(moment) == 1
-    assert pasted(shown)["since"] == moment
+    assert local_time(rfc3339(since)) == local
 
 
 @given(st.dictionaries(st.integers(1, 99), st.integers(10**9, 2**63 - 1), min_size=1))

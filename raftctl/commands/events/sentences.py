@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from raftctl.output.formats import json_text
-from raftctl.output.text import escape_text, format_bytes, human_duration, with_local_times
+from raftctl.output.text import escape_text, format_bytes, human_duration, local_time
 from raftnode.wire.client import EventRecord
 
 TEMPLATES: Final[Mapping[str, str]] = {
@@ -94,13 +94,15 @@ def sentence(event: EventRecord) -> str:
     template = next(matching, TEMPLATES.get(event.type))
     fields = {name: _value(name, value) for name, value in event.data.items() if value not in (None, "")}
     fields["term"] = str(event.term)
+    if "until" in fields:
+        fields["until"] = local_time(fields["until"])
     if "file" in fields:
         fields["file_name"] = posixpath.basename(fields["file"])
     if template is not None:
         template = re.sub(r"\[(.*?)\]", lambda part: part[1] if _can_fill(part[1], fields) else "", template)
         if _can_fill(template, fields):
             repeated = f" (and {fields['repeated']} more like it)" if "repeated" in fields else ""
-            return with_local_times(escape_text(template.format_map(fields) + repeated))
+            return escape_text(template.format_map(fields) + repeated)
     return type_and_fields(event)
 
 

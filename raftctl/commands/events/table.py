@@ -11,7 +11,7 @@ from raftctl.commands.events.stream import LostEvents, StreamedEvent
 from raftctl.incidents.fields import seconds_of
 from raftctl.output.output import Output, note_wrapped
 from raftctl.output.terminal import Row
-from raftctl.output.text import escape_text, with_local_times
+from raftctl.output.text import escape_text, local_time
 from raftnode.config.event_types import EVENT_LEVELS
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import EventRecord
@@ -33,7 +33,7 @@ def level_of(event: EventRecord) -> str:
 
 def day_and_time(ts: str) -> tuple[str, str]:
     """Return the local date and time of day. A time that cannot be read has no date."""
-    day, _, clock = with_local_times(escape_text(ts)).rpartition(" ")
+    day, _, clock = local_time(ts).rpartition(" ")
     return day, clock
 
 
@@ -81,7 +81,7 @@ class EventTable:
     def _rows(self, items: Sequence[tuple[LostEvents | StreamedEvent, bool]]) -> Iterator[Row]:
         for item, is_routine in items:
             if isinstance(item, LostEvents):
-                yield self._remark(f"-- {with_local_times(item.text)} --", "yellow")
+                yield self._remark(f"-- {item.text} --", "yellow")
             elif is_routine:
                 if not self._folded:
                     self._burst_ends, self._wait_ends = seconds_of(item.event) + BURST_S, time.monotonic() + BURST_S

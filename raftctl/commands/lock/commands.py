@@ -206,10 +206,8 @@ def _show(ctx: CommandContext, key: bytes, slots: int) -> None:
     lines = [f"{escape_key(i.key)} is held by {escape_bytes(i.value)}, with token {i.create_revision}" for i in held]
     names = [escape_bytes(item.value) for item in held]
     if slots == 1:
-        ctx.output.emit(Report("lock", records[0], lines[0], names=names, title_has_keys=True))
+        ctx.output.emit(Report("lock", records[0], lines[0], names=names))
         return
     record = {**key_record(key), "slots": slots, "held": records}
     title = "\n".join(lines)
-    ctx.output.emit(
-        Report("lock.slots", record, title, items="held", item_schema="lock", names=names, title_has_keys=True)
-    )
+    ctx.output.emit(Report("lock.slots", record, title, items="held", item_schema="lock", names=names))

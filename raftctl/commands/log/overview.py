@@ -13,7 +13,7 @@ from raftctl.local.processes import locked_by
 from raftctl.offline.data_dir import DATA_DIR, members_record, of_later_version, open_log, storage_errors
 from raftctl.offline.log_entries import Rate, Statistics, Tally, rates
 from raftctl.output.report import Column, Report, list_report
-from raftctl.output.text import escape_text, format_bytes
+from raftctl.output.text import escape_text, format_bytes, shown_time
 from raftctl.view.cluster_view import Member
 from raftctl.view.fetch import fetch_view
 from raftnode.cli_common.errors import ConditionFalse
@@ -164,8 +164,8 @@ def _title(source: LogSource, found: Statistics, speeds: list[Rate]) -> str:
         )
     ]
     lines += [
-        f"  rate   {r.per_second:g} entries/s from entry {r.first} to {r.last}, {escape_text(r.begun)} to "
-        f"{escape_text(r.ended)}"
+        f"  rate   {r.per_second:g} entries/s from entry {r.first} to {r.last}, {shown_time(r.begun)} to "
+        f"{shown_time(r.ended)}"
         for r in speeds
     ]
     if source.segments is not None:
@@ -260,7 +260,7 @@ def verify(
             "log.verify",
             record,
             f"{escape_text(data_dir)}  {verdict}",
-            [Column("WHAT"), Column("FOUND", is_time=True)],
+            [Column("WHAT"), Column("FOUND")],
             _contents(record),
             names=["damaged" if record["damage"] else "whole"],
         )
@@ -294,7 +294,7 @@ def _contents(record: dict[str, Any]) -> list[list[str | None]]:
     ]
     rows += [["term", f"{t['term']}: entries {t['first_index']}..{t['last_index']}"] for t in log["terms"]]
     for s in record["snapshots"]:
-        head = f"index {s['index']}, term {s['term']}, {format_bytes(s['size_bytes'])}, {s['created_at']}"
+        head = f"index {s['index']}, term {s['term']}, {format_bytes(s['size_bytes'])}, {shown_time(s['created_at'])}"
         rows.append(["snapshot", f"{head}, {escape_text(s['file'])}"])
     if (tail := record["torn_tail"]) is not None:
         torn = f"{counted(tail['size_bytes'], 'byte')} from byte {tail['offset']} of {escape_text(tail['file'])}"

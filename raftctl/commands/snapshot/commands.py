@@ -33,7 +33,7 @@ from raftctl.offline.data_dir import DATA_DIR, members_record
 from raftctl.offline.snapshot_contents import Contents, Weight
 from raftctl.output.progress import reported
 from raftctl.output.report import Column, Report, table_rows
-from raftctl.output.text import bytes_field, escape_key, escape_text, format_bytes
+from raftctl.output.text import bytes_field, escape_key, escape_text, format_bytes, shown_time
 from raftctl.view.cluster_view import Member, View
 from raftctl.view.fetch import ROUND_S, fetch_view
 from raftnode.cli_common.advice import advise, raftctl
@@ -310,7 +310,7 @@ def _title(record: dict[str, Any], state: str) -> str:
     return "\n".join(
         (
             f"snapshot {escape_text(record['file'])}",
-            f"  index      {record['index']}, term {record['term']}, taken {escape_text(record['created_at'])}",
+            f"  index      {record['index']}, term {record['term']}, taken {shown_time(record['created_at'])}",
             f"  cluster    {escape_text(record['cluster_id'] or 'not recorded')}; voters {escape_text(voters)}",
             f"  size       {format_bytes(record['size_bytes'])} ({record['size_bytes']} bytes), format "
             f"{record['format_version']}",

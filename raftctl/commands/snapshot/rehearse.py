@@ -30,7 +30,7 @@ from raftctl.local.processes import Child, raftnode_command, start_node, wait_fo
 from raftctl.offline.snapshot_contents import keys_needed, read_ttls
 from raftctl.output.progress import reported
 from raftctl.output.report import Column, Report
-from raftctl.output.text import escape_key, escape_text
+from raftctl.output.text import escape_key, escape_text, shown_time
 from raftctl.view.cluster_view import View
 from raftctl.view.comparison import KeyPage, KeysFound, first_surplus, item_text, page_query, read_page
 from raftctl.view.fetch import view_with_leader
@@ -261,7 +261,7 @@ def _title(record: dict[str, Any]) -> str:
     lines = [
         f"{escape_text(record['file'])}  {'OK' if record['ok'] else 'DIFFERENT'}  restored in "
         f"{record['restore_seconds']:.1f} s, read in {record['read_seconds']:.1f} s; taken "
-        f"{escape_text(record['created_at'])}",
+        f"{shown_time(record['created_at'])}",
         f"sha256 {record['sha256']}",
     ]
     if live is not None:
