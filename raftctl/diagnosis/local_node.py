@@ -338,7 +338,7 @@ def _silent(directory: NodeDirectory, process: NodeProcess, node: RunningNode) -
         evidence = (
             _listen_at(new),
             advise("then tell the others", "member update", name, "--address", new, *reach),
-            f"the whole way: MOVE A NODE TO ANOTHER ADDRESS in {MANUAL_PAGE}",
+            f"full procedure: MOVE A NODE TO ANOTHER ADDRESS in {MANUAL_PAGE}",
         )
         edit = edit_settings(process.data_dir)
         return Finding(Severity.CRITICAL, "address.gone", name, text, edit, name, evidence)

@@ -113,7 +113,7 @@ def find_moved_members(facts: Facts) -> Iterator[Finding]:
         evidence=(
             f"stop all nodes, run this {where}, then start them:",
             *commands,
-            f"the whole way: MOVE A NODE TO ANOTHER ADDRESS in {MANUAL_PAGE}",
+            f"full procedure: MOVE A NODE TO ANOTHER ADDRESS in {MANUAL_PAGE}",
         ),
     )
 
@@ -224,7 +224,7 @@ def _not_joined(facts: Facts, member: Member) -> Iterator[str]:
         yield advise("its certificate must be there first", "tls node", member.name)
     yield advise_shell("if it has not joined yet, first run on its machine", _join(facts, member))
     if member.address not in facts.not_listening:
-        reason = "if it runs already, it may be cut off; see on its machine"
+        reason = "if it runs already, it may be partitioned; check on its machine"
         yield advise(reason, "doctor --data-dir", facts.data_dir(member.name))
 
 
@@ -275,7 +275,7 @@ def _foreign_node(facts: Facts, member: Member) -> Iterator[str]:
         )
     elif facts.view.voters_up >= facts.view.quorum:
         if other != own:
-            yield f"if it does not run on {own}, only stop it, and start {name}: its data may be whole"
+            yield f"if it does not run on {own}, only stop it, and start {name}: its data may be intact"
         away = move_away(Path(own))
         yield advise_shell(f"to bring {name} back, first stop that node and move its data away, on its machine", away)
         yield from _join_again(facts, member)
@@ -296,7 +296,7 @@ def _lost_data(facts: Facts, member: Member) -> Iterator[str]:
 
 def _join_again(facts: Facts, member: Member) -> Iterator[str]:
     yield advise_shell("then let it join again, on its machine", _join(facts, member))
-    yield f"the whole way: {facts.recovery_section('RECOVER FROM A DEAD DISK')}"
+    yield f"full procedure: {facts.recovery_section('RECOVER FROM A DEAD DISK')}"
 
 
 _EVIDENCE: Final[Mapping[str, Callable[[Facts, Member], Iterator[str]]]] = {

@@ -166,7 +166,7 @@ def find_wrong_clocks(facts: Facts) -> Iterator[Finding]:
             f"the clock of {name} is {_show_offset(off)}",
             SET_CLOCK,
             facts.machine_of(name),
-            ("its events have wrong times, and certificates begin and end too early or too late there", SET_BY_HAND),
+            ("its events have wrong times, and it checks certificate validity against the wrong time", SET_BY_HAND),
         )
 
 

@@ -19,7 +19,7 @@ _FAILURES: Final = {
     "machine": "its program could not apply an entry",
     "invariant": "a safety property did not hold",
     "open-files": "it could not open more files",
-    "bug": "it met a programming error",
+    "bug": "it hit a bug",
 }
 
 _REPORT_CODES: Final = {"down": "node.unreachable", "full": "storage.full"}

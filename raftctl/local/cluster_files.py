@@ -30,7 +30,7 @@ from raftnode.wire.address import parse_address, parse_member_address
 from raftnode.wire.client import GetStatus
 from raftnode.wire.files import expand_home
 
-EXAMPLE: Final = advise("see cluster.toml under FILES in raftctl(1), or make one", "cluster init DIR")
+EXAMPLE: Final = advise("see node.toml(5), or create one", "cluster init DIR")
 CLUSTER_FILE: Final = Opt("-f/--cluster-file", "The cluster file.", "FILE")
 NODE: Final = Opt("--node", "Only this node; may be repeated.", "NODE")
 

@@ -254,7 +254,7 @@ def _rebuild(data_dir: str, uncommitted: bool, damaged: bool, progress: Callable
             raise ConditionFalse(
                 f"{data_dir} is damaged",
                 "; ".join(damage),
-                "use another node's directory, if there is one; to save what is whole of this one: --accept-damage",
+                "use another node's directory, if there is one; to save the intact part of this one: --accept-damage",
                 code="E_DAMAGED",
             )
         extent = find_extent(reader, found)

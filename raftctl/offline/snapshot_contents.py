@@ -97,7 +97,7 @@ def read_contents(
             case SessionEnd(chunk_count=count) if count == inner:
                 ended = True
             case _:
-                raise FrameError(f"a {type(part).__name__} stands in a place where it cannot")
+                raise FrameError(f"a {type(part).__name__} appears in the wrong place")
     if not ended or contents.sessions != header.session_count:
         raise FrameError(
             f"{contents.sessions} of {header.session_count} sessions, and no end"
@@ -228,7 +228,7 @@ class _StoreReader:
                 case KvTimes(times=times) if self._count >= 0:
                     self._contents.expiring += len(times)
                 case part:
-                    raise FrameError(f"a {type(part).__name__} stands in a place where it cannot")
+                    raise FrameError(f"a {type(part).__name__} appears in the wrong place")
 
     def _add(self, record: KeyValue) -> None:
         weight = Weight(1, len(record.key), len(record.value))

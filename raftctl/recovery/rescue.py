@@ -193,7 +193,7 @@ def _outwait_locks(survivors: Sequence[Survivor]) -> list[RescueStep]:
         return []
     purpose = (
         f"The longest TTL that a lock can have had is {seconds} s, as far as these directories show. Start the new "
-        "cluster no earlier than that after the old one's last node stopped: until then, a holder may be at work."
+        "cluster no earlier than that after the old one's last node stopped: until then, a holder may still be running."
     )
     return [RescueStep(purpose, (f"sleep {seconds}",))]
 

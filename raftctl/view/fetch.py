@@ -115,7 +115,7 @@ def take_details(cluster: Cluster, members: Sequence[Member]) -> dict[int, NodeD
     if not found:
         raise Unreachable(
             f"{members[0].name} does not say how it runs" if len(members) == 1 else "no node says how it runs",
-            "; ".join(f"{address}: {reason}" for address, reason in failures.items()) or "it gives no status either",
+            "; ".join(f"{address}: {reason}" for address, reason in failures.items()) or "it returns no status either",
             advise("see who is up, and the versions", "status -o wide"),
         )
     return {m.id: found[m.address].details for m in members if m.address in found}

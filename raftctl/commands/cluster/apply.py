@@ -114,7 +114,7 @@ def plan_text(ctx: CommandContext, file: ClusterFile, view: View, steps: Sequenc
     for number, step in enumerate(steps, 1):
         lines += ["", printable(f"{number}. {step}{arithmetic(step)}")]
         if not step.is_safe:
-            lines.append("   cluster apply stops here: it would cost tolerance")
+            lines.append("   cluster apply stops here: this step would reduce fault tolerance")
         if step.action is Action.JOIN:
             lines += [f"   {line}" for line in joining_lines(ctx, file, view, step)]
         else:

@@ -238,7 +238,7 @@ def _check_data(file: ClusterFile, nodes: Sequence[ClusterNode]) -> None:
     if lost.is_certain:
         raise NotFound(what, lost.reason, f"{MOUNT}; if that is impossible, {lost.way_back}", code="E_NO_DATA_DIR")
     if lost.peer_records:
-        reason, way = "no other node has met it in a cluster with data", ""
+        reason, way = "no other node has seen it in a cluster with data", ""
     else:
         reason = "no other node shows whether it had data"
         way = f"{MOUNT}; if it had data, {AS_NEW_MEMBER}; only if the cluster has never run, "

@@ -48,7 +48,7 @@ def _copy_errors() -> Iterator[None]:
         yield
     except OSError as error:
         failure = cannot_write(f"a copy of the input to {tempfile.tempdir or 'TMPDIR'}", error)
-        failure.next_step = "set TMPDIR to a directory with room, or name a file"
+        failure.next_step = "set TMPDIR to a directory with free space, or name a file"
         raise failure from error
 
 

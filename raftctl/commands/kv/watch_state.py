@@ -56,7 +56,7 @@ class StateFile:
         elif prefix != self._prefix:
             why = f"it is for the prefix '{escape_key(prefix)}', not '{escape_key(self._prefix)}'"
         elif saved.revision > newest:
-            why = f"it has revision {saved.revision}, but the cluster is at {newest}: was that made anew, or restored?"
+            why = f"it has revision {saved.revision}, but the cluster is at {newest}: was it re-created or restored?"
         else:
             self._revision = saved.revision
             return saved.revision

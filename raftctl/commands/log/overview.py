@@ -298,7 +298,7 @@ def _contents(record: dict[str, Any]) -> list[list[str | None]]:
         rows.append(["snapshot", f"{head}, {escape_text(s['file'])}"])
     if (tail := record["torn_tail"]) is not None:
         torn = f"{counted(tail['size_bytes'], 'byte')} from byte {tail['offset']} of {escape_text(tail['file'])}"
-        rows.append(["note", f"torn tail: {torn} were never wholly written; the next start cuts them"])
+        rows.append(["note", f"torn tail: {torn} were only partly written; the next start truncates them"])
     rows += [["note", f"incomplete, not used: {escape_text(name)}"] for name in record["unfinished"]]
     for damage in record["damage"]:
         where = f", log index {damage['index']}" if damage["index"] else ""

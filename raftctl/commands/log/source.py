@@ -256,7 +256,7 @@ class MemberLog:
             indexes = [view.entry.index for view in entries]
             if not indexes or indexes != list(range(first, first + len(indexes))):
                 raise InternalError(
-                    f"{self._address or 'a node'} did not give the entries from {first} on",
+                    f"{self._address or 'a node'} did not return the entries from {first} on",
                     f"it said that it has the entries up to {last}",
                     "repeat the command, or ask another member with --node",
                 )

@@ -264,7 +264,7 @@ def say_how_to_revoke(ctx: CommandContext, name: str) -> None:
     """Say that a removed member's certificate stays valid, and how to revoke it."""
     if ctx.trust is not None:
         ctx.note(
-            f"the certificate of {name} gives full access until it is revoked or ends; unless {name} joins again, "
+            f"the certificate of {name} gives full access until it is revoked or expires; unless {name} joins again, "
             "revoke it" + ctx.at_authority(raftctl("tls revoke", name))
         )
 

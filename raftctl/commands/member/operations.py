@@ -78,7 +78,7 @@ def hand_over(cluster: Cluster, before: NodeStatus, target: int, *, dry_run: boo
 
     Return the new leader's id, the term, and whether the leader changed.
     """
-    left = "nothing was changed" if dry_run else "the leadership may have moved, or may still"
+    left = "nothing was changed" if dry_run else "the transfer may have completed, or may still complete"
     with tell_if_interrupted(lambda: (f"interrupted: {left}", f"{before.node_name} led before", CHECK_LEADER)):
         try:
             answer = cluster.call_leader(TransferLeadership(0, target, dry_run), LEADER_S)
@@ -114,7 +114,7 @@ def _successor(cluster: Cluster, before: NodeStatus, lost: UnknownOutcomeError) 
         if leader is not None and leader.term > before.term:
             return leader.node_id, leader.term
     raise UnknownOutcomeError(
-        "the leadership may have moved, or may still", f"last known: {known}; {lost.why}", CHECK_LEADER
+        "the transfer may have completed, or may still complete", f"last known: {known}; {lost.why}", CHECK_LEADER
     ) from lost
 
 

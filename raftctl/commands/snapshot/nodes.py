@@ -163,7 +163,7 @@ def ask_member(cluster: Cluster, member: Member, request: Request[T], resume_s: 
                 raise CannotGive(f"{member.name} does not admit this client", command_error(denied_error(failure)))
             if cluster.deadline.passed and not silent and wait_limit is None:
                 late = f"{member.name} has not finished within {cluster.deadline.seconds:.3g} s"
-                advice = "give it more time, such as --timeout 10m; repeating the command is safe"
+                advice = "set a longer timeout, such as --timeout 10m; repeating the command is safe"
                 raise CannotGive(late, Unreachable(late, "it is up, and may still be working", advice))
             why = failure.reason
         elif failed.code is ErrorCode.SHUTTING_DOWN:

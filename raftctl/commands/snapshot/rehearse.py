@@ -134,7 +134,7 @@ def read_keys(cluster: Cluster, start: bytes, timeout: float) -> KeyPage:
         return read_page(answer)
     except FrameError as error:
         raise InternalError(
-            "a node did not give its keys", str(error), advise("see which versions the nodes run", "status -o wide")
+            "a node did not return its keys", str(error), advise("see which versions the nodes run", "status -o wide")
         ) from error
 
 

@@ -109,7 +109,7 @@ def restore(
     if level > 1:
         ctx.note(
             "if programs use locks, stop all nodes of the old cluster and wait for the longest time to live of a lock "
-            "before you start the new cluster: until then, a holder may still be at work"
+            "before you start the new cluster: until then, a holder may still be running"
         )
     if machine := machine_of(stored):
         ctx.note(f"when every node is restored from the same file, start the program of {machine} on each directory")

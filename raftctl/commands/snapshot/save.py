@@ -377,7 +377,7 @@ def _confirm(ctx: CommandContext, cluster: Cluster, member: Member, snapshot: Sn
     try:
         cluster.call_any(ReadSnapshot(0, snapshot.index, snapshot.term, snapshot.size_bytes, 1), member.address)
     except CommandError as error:
-        ctx.note(f"the backup is whole, but {member.name} may not have recorded the event snapshot.saved: {error.why}")
+        ctx.note(f"the backup is intact, but {member.name} may not have recorded the event snapshot.saved: {error.why}")
 
 
 def _would_save(
