@@ -191,7 +191,7 @@ def _removed(directory: NodeDirectory, process: NodeProcess) -> Finding:
     join = join_command(others or ["HOST:PORT"], name, process.listen or process.address, Path(path))
     stop = f"kill {process.process}" if process.process is not None else ""
     moved = advise_shell(f"{'stop it, and ' if stop else ''}move its data away", move_away(Path(path)))
-    evidence = ["to let it join again as a new member, " + moved + advise_shell("; then", join)]
+    evidence: list[str] = ["to let it join again as a new member, " + moved + advise_shell("; then", join)]
     if directory.certificate is not None:
         evidence.append(renew_before_joining(name))
     return Finding(Severity.WARNING, "node.removed", name, directory.removed, stop, evidence=tuple(evidence))

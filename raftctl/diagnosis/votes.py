@@ -108,7 +108,7 @@ def find_removed_nodes(facts: Facts) -> Iterator[Finding]:
         join = join_command([m.address for m in facts.view.members if m.up], name, status.address, directory)
         text = f"{name} still runs at {address}, although it was removed from the cluster"
         moved = "move its data away" if directory is None else advise_shell("move its data away", move_away(directory))
-        evidence = [
+        evidence: list[str] = [
             "to let it join again as a new member, stop it, and on its machine " + moved + advise_shell("; then", join)
         ]
         if status.tls is not None and status.tls.until:
