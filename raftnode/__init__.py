@@ -45,7 +45,9 @@ other `LogStorage` works as well. `encode_message()` and `decode_message()` turn
 The public names are loaded on first use (PEP 562), so that `import raftnode.wire` does not load the server.
 """
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
+
+from raftnode.lazy import lazy_names
 
 if TYPE_CHECKING:
     from raftnode.core.config import RaftConfig as RaftConfig
@@ -101,7 +103,7 @@ if TYPE_CHECKING:
 
 __version__ = "0.3.0"
 
-_HOMES = {
+_MODULES = {
     "raftnode.core.config": ("RaftConfig",),
     "raftnode.core.errors": (
         "GroupNotFound",
@@ -142,24 +144,8 @@ _HOMES = {
     "raftnode.storage.wal": ("Wal",),
     "raftnode.wire.peer": ("decode_message", "encode_message"),
 }
-_HOME_OF = {name: home for home, names in _HOMES.items() for name in names}
 
-__all__ = ["__version__", *sorted(_HOME_OF)]
-
-
+# Type checkers would accept any name if they saw `__getattr__`.
 if not TYPE_CHECKING:
-    # With this function, type checkers would accept any name.
-
-    def __getattr__(name: str) -> Any:
-        home = _HOME_OF.get(name)
-        if home is None:
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        from importlib import import_module
-
-        value = getattr(import_module(home), name)
-        globals()[name] = value
-        return value
-
-
-def __dir__() -> list[str]:
-    return sorted({*globals(), *__all__})
+    __getattr__, __dir__, __all__ = lazy_names(globals(), _MODULES)
+    __all__ += ["__version__"]

@@ -76,7 +76,7 @@ _WHOLE_NODE = _own(
 
 # The longest prefix that fits a module decides.
 RULES = (
-    Rule("raftnode", _own("core", "storage", "wire"), forbidden=OUTSIDE_WORLD | CLOCK_AND_DICE),
+    Rule("raftnode", _own("core", "lazy", "storage", "wire"), forbidden=OUTSIDE_WORLD | CLOCK_AND_DICE),
     # What both programs say of a node to Prometheus, whose library loads much: nothing else may import it.
     Rule("raftnode.metrics", _own("wire"), forbidden=OUTSIDE_WORLD - {"datetime"} | CLOCK_AND_DICE),
     Rule("raftnode.core", _own("core"), forbidden=OUTSIDE_WORLD | CLOCK_AND_DICE),
@@ -124,7 +124,7 @@ RULES = (
         _own("provisioning", "cli_common", "config", "storage", "wire", "core"),
         forbidden=EVENT_LOOP,
     ),
-    Rule("raftnode.client", _own("client", "wire", "core"), forbidden=EVENT_LOOP),
+    Rule("raftnode.client", _own("client", "lazy", "wire", "core"), forbidden=EVENT_LOOP),
     Rule("raftnode.client.async_client", _own("client", "wire", "core")),
     Rule("raftnode.client.connections.async_dialer", _own("client")),
     Rule("raftnode.client.watches.async_iterators", _own("client", "wire")),

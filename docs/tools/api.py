@@ -199,9 +199,7 @@ def _entry(module: str, name: str) -> Iterator[str]:
     found = _find(module, name)
     assert found is not None, f"{module} does not define {name}"
     yield f"## {name}"
-    if isinstance(found.node, ast.ClassDef) and found.node.name != name:
-        yield f"Another name for [`{found.node.name}`](#{found.node.name.lower()})."
-    elif isinstance(found.node, ast.ClassDef):
+    if isinstance(found.node, ast.ClassDef):
         yield from _class(name, found)
     else:
         code = _signature(found) if isinstance(found.node, Function) else _assignment(found)

@@ -35,7 +35,9 @@ The layers share these modules:
     stats.py        counters and log lines
 """
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
+
+from raftnode.lazy import lazy_names
 
 if TYPE_CHECKING:
     from raftnode.client.arguments import Duration as Duration
@@ -79,6 +81,7 @@ if TYPE_CHECKING:
     from raftnode.client.locks.lock import Lock as Lock
     from raftnode.client.operations import Members as Members
     from raftnode.client.operations import Statuses as Statuses
+    from raftnode.client.operations import Written as Written
     from raftnode.client.watches.async_iterators import AsyncListing as AsyncListing
     from raftnode.client.watches.async_iterators import AsyncMirror as AsyncMirror
     from raftnode.client.watches.async_iterators import AsyncWatcher as AsyncWatcher
@@ -95,20 +98,13 @@ if TYPE_CHECKING:
     from raftnode.wire.kv import IncrementResult as IncrementResult
     from raftnode.wire.kv import KeyValue as KeyValue
     from raftnode.wire.kv import PutResult as PutResult
-    from raftnode.wire.kv import PutResult as Written
     from raftnode.wire.kv import Transacted as Transacted
     from raftnode.wire.tls import CredentialsError as CredentialsError
 
 # Each name is loaded at its first use (PEP 562), so that the blocking client does not load asyncio.
-_HOMES = {
-    "raftnode.client.locks.async_locks": (
-        "AsyncKept",
-        "AsyncLock",
-    ),
-    "raftnode.client.locks.lock": (
-        "HeldLock",
-        "Lock",
-    ),
+_MODULES = {
+    "raftnode.client.locks.async_locks": ("AsyncKept", "AsyncLock"),
+    "raftnode.client.locks.lock": ("HeldLock", "Lock"),
     "raftnode.client.locks.ephemeral": ("Kept", "KeptKey"),
     "raftnode.client.keys.transactions": (
         "Absent",
@@ -121,11 +117,7 @@ _HOMES = {
         "Unchanged",
         "Value",
     ),
-    "raftnode.client.arguments": (
-        "Duration",
-        "Reading",
-        "Text",
-    ),
+    "raftnode.client.arguments": ("Duration", "Reading", "Text"),
     "raftnode.client.async_client": ("AsyncClient",),
     "raftnode.client.client": ("Client",),
     "raftnode.client.errors": (
@@ -149,19 +141,11 @@ _HOMES = {
     ),
     "raftnode.client.keys.history": ("History",),
     "raftnode.client.watches.mirror": ("Mirror",),
-    "raftnode.client.operations": (
-        "Members",
-        "Statuses",
-    ),
+    "raftnode.client.operations": ("Members", "Statuses", "Written"),
     "raftnode.client.keys.reading": ("Gap",),
     "raftnode.client.watches.async_iterators": ("AsyncListing", "AsyncMirror", "AsyncWatcher"),
     "raftnode.client.watches.iterators": ("Listing", "Watcher"),
-    "raftnode.wire.client": (
-        "ErrorCode",
-        "MemberStatus",
-        "NodeStatus",
-        "Request",
-    ),
+    "raftnode.wire.client": ("ErrorCode", "MemberStatus", "NodeStatus", "Request"),
     "raftnode.wire.kv": (
         "Change",
         "DeleteResult",
@@ -173,23 +157,7 @@ _HOMES = {
     ),
     "raftnode.wire.tls": ("CredentialsError",),
 }
-_HOME_OF = {name: home for home, names in _HOMES.items() for name in names}
 
-__all__ = ["Written", *sorted(_HOME_OF)]
-
+# Type checkers would accept any name if they saw `__getattr__`.
 if not TYPE_CHECKING:
-    # With this function, type checkers would accept any name.
-
-    def __getattr__(name: str) -> Any:
-        home, attribute = ("raftnode.wire.kv", "PutResult") if name == "Written" else (_HOME_OF.get(name), name)
-        if home is None:
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        from importlib import import_module
-
-        value = getattr(import_module(home), attribute)
-        globals()[name] = value
-        return value
-
-
-def __dir__() -> list[str]:
-    return sorted({*globals(), *__all__})
+    __getattr__, __dir__, __all__ = lazy_names(globals(), _MODULES)

@@ -30,6 +30,7 @@ from raftnode.wire.kv import KeyValue, PutResult, Transacted
 # Named here, because a method is called `list`.
 Members = list[MemberStatus]
 Statuses = list[NodeStatus]
+Written = PutResult
 T = TypeVar("T")
 
 

@@ -13,9 +13,6 @@ Number: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=INDEX_MAX)]
 NodeId = int
 """A node's identity in its group: a positive integer that is never used again once its node is removed."""
 
-Term = int
-Index = int
-
 FEATURE_LEVEL: Final = 3
 """The newest feature level that this program knows. A cluster begins at level 1, that of 0.1.0.
 
