@@ -1,17 +1,18 @@
 """The reference of raftctl, from the command table.
 
 A command's section has its docstring, its options with their defaults, and its example. In a docstring, a paragraph
-whose lines begin with "- term: text" is a list.
+whose lines begin with "- term: text" is a list. Options that an earlier command of the group has described are only
+named, with a link to that command.
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from docs.tools.manual import link_citations
-from docs.tools.pages import DOCS, anchors, fenced, paragraph
+from docs.tools.pages import DOCS, fenced, paragraph
 from raftctl.cli import registry
-from raftctl.cli.command import COMMON_PARAMS, Command, Param
+from raftctl.cli.command import COMMON_PARAMS, Command, Opt, Param
 from raftctl.cli.help_screen import examples, paragraphs, spellings, usage
 from raftnode.config.values import format_duration
 
@@ -31,9 +32,14 @@ raftctl --version
 
 `docs/build` generates this page from the help of the commands."""
 
-COMMON: Final = """\
-These options may also come before the command. Every command that connects to a cluster accepts the options that
-select a cluster."""
+TIMEOUT: Final = Command("").timeout
+
+COMMON: Final = f"""\
+These options may also come before the command. Every command that connects to a cluster accepts `--timeout` and the
+options that select a cluster. The timeout is {format_duration(TIMEOUT)}, unless the command lists another default."""
+
+REPEATED_WORDS_MAX: Final = 16
+"""Descriptions of up to so many words together are repeated, because a link would be hardly shorter."""
 
 OPTION: Final = re.compile(r"(`[^`]*`)|((?<![\w-])--[a-z][a-z-]*[a-z])")
 """A code span, or an option outside of one."""
@@ -45,8 +51,9 @@ def page() -> str:
     blocks.append("\n".join(map(option, COMMON_PARAMS)))
     for group in ("", *registry.GROUPS):
         blocks += [f"## raftctl {group}", f"{registry.GROUPS[group]}."] if group else ["## Top-level commands"]
-        for path in _paths(group):
-            blocks += _command(registry.load(path))
+        commands = [registry.load(path) for path in _paths(group)]
+        for position, command in enumerate(commands):
+            blocks += _command(command, commands[:position])
     return "\n\n".join(blocks) + "\n"
 
 
@@ -66,6 +73,23 @@ def option(param: Param) -> str:
     return _prose(f"`{spellings(param)}`: {param.help}" + (f" Default: {default}." if default else ""), "- ")
 
 
+def options(command: Command, earlier: Sequence[Command]) -> list[str]:
+    """Return the list items of a command's arguments and options. Those of `earlier` commands become links."""
+    own = list(command.own_params)
+    links = []
+    for other in earlier:
+        described = set(map(option, other.own_params))
+        shared = [param for param in own if isinstance(param.declaration, Opt) and option(param) in described]
+        if sum(len(param.help.split()) for param in shared) > REPEATED_WORDS_MAX:
+            own = [param for param in own if param not in shared]
+            names = ", ".join(f"`{spellings(param)}`" for param in shared)
+            links.append(paragraph(f"{names}: As in {_link(other.path, other.path)}.", "- "))
+    items = [*map(option, own), *links]
+    if command.timeout != TIMEOUT:
+        items.append(f"- `--timeout DURATION`: Default: {format_duration(command.timeout)}.")
+    return items
+
+
 def _default(param: Param) -> str:
     if param.declaration.default_text:
         return param.declaration.default_text
@@ -80,26 +104,29 @@ def _paths(group: str) -> list[str]:
     return [path for path in registry.COMMANDS if path.rpartition(" ")[0] == group]
 
 
+def _link(text: str, path: str) -> str:
+    return f"[`{text}`](#{'-'.join(['raftctl', *path.split()])})"
+
+
 def _overview() -> str:
-    paths = [path for group in ("", *registry.GROUPS) for path in _paths(group)]
-    rows = (
-        f"| [`raftctl {path}`](#{anchor}) | {registry.COMMANDS[path].summary} |"
-        for path, anchor in zip(paths, anchors([f"raftctl {path}" for path in paths]), strict=True)
-    )
-    return "\n".join(["| Command | Purpose |", "| --- | --- |", *rows])
+    rows = ["| Group | Commands |", "| --- | --- |"]
+    for group in ("", *registry.GROUPS):
+        links = ", ".join(_link(path.rpartition(" ")[2], path) for path in _paths(group))
+        rows.append(f"| {f'`{group}`' if group else 'Top level'} | {links} |")
+    return "\n".join(rows)
 
 
-def _command(command: Command) -> Iterator[str]:
+def _command(command: Command, earlier: Sequence[Command]) -> Iterator[str]:
     yield f"### raftctl {command.path}"
     yield fenced("text", usage(command))
     for text in paragraphs(command):
         items = list_items(text)
         yield "\n".join(_prose(f"`{term}`: {meaning}", "- ") for term, meaning in items) if items else _prose(text)
-    options = [option(param) for param in command.own_params]
-    if command.connects or command.timed:
-        options.append(f"- `--timeout DURATION`: Default: {format_duration(command.timeout)}.")
-    if options:
-        yield from ("Arguments and options:", "\n".join(options))
+    if listed := options(command, earlier):
+        # Without a label, the options would continue a list that ends the description.
+        if list_items(paragraphs(command)[-1]):
+            yield "Arguments and options:"
+        yield "\n".join(listed)
     yield from ("Example:", fenced("sh", "\n".join(examples(command))))
 
 

@@ -214,6 +214,8 @@ def _link(page: Path, link: SyntaxTreeNode, text: str) -> str:
         if anchor and anchor not in known:
             raise ValueError(f"{page}: {href} names no heading")
         title = _title(known[anchor or next(iter(known))])
+        if target == page and title.startswith(f"{manual.name} ") and title.endswith(f" {plain(link)}"):
+            return text  # The text names the command whose section this is.
         if title == manual.name.upper() or plain(link) == str(manual):
             title, place = manual.name, str(manual)
         else:

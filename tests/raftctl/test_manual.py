@@ -1,9 +1,14 @@
 """The reference of raftctl is generated from the command table."""
 
+import re
+
 import pytest
 
 from docs.tools import commands
+from raftctl.cli import registry
 from raftctl.cli.command import Opt, Param
+from raftctl.cli.help_screen import spellings
+from tests.support.reference import reference
 
 
 def test_the_page_is_what_the_generator_writes() -> None:
@@ -30,3 +35,17 @@ def test_an_option_has_one_default_with_its_unit(default: object, described: str
     """A description of the default replaces its value."""
     param = Param("it", Opt("-i/--it", "As --other, for <n> *.", "N", default_text=described), str, default=default)
     assert commands.option(param) == rf"- `-i, --it N`: As `--other`, for \<n> \*.{shown}"
+
+
+def test_each_section_names_every_option_of_its_command() -> None:
+    """An option that is only named has the same description in the section that the link leads to."""
+
+    def section(path: str) -> str:
+        return " ".join(reference("raftctl", f"raftctl {path}").split())
+
+    for path in registry.COMMANDS:
+        links = re.findall(r"- (`-[^:]*`): As in \[`(.*?)`\]", section(path))
+        for param in registry.load(path).own_params:
+            place = next((other for names, other in links if f"`{spellings(param)}`" in names), path)
+            assert " ".join(commands.option(param).split()) in section(place), f"{path}: {param.name}"
+    assert "`--ttl DURATION`, `--grace DURATION`" in section("elect")
