@@ -118,7 +118,8 @@ def _overview() -> str:
 
 def _command(command: Command, earlier: Sequence[Command]) -> Iterator[str]:
     yield f"### raftctl {command.path}"
-    yield fenced("text", usage(command))
+    if usage(command) != f"raftctl {command.path} [OPTIONS]":
+        yield fenced("text", usage(command))
     for text in paragraphs(command):
         items = list_items(text)
         yield "\n".join(_prose(f"`{term}`: {meaning}", "- ") for term, meaning in items) if items else _prose(text)

@@ -213,11 +213,7 @@ def _read_params(function: Callable[..., None]) -> list[Param]:
     return params
 
 
-CREDENTIALS: Final = Opt(
-    "--credentials",
-    "The directory with your TLS files. It has ca.crt, and either client.crt and client.key or node.crt and node.key.",
-    "DIR",
-)
+CREDENTIALS: Final = Opt("--credentials", "The directory with your TLS files.", "DIR")
 
 CONNECT_PARAMS: Final = (
     Param(
@@ -228,16 +224,7 @@ CONNECT_PARAMS: Final = (
         default=(),
     ),
     Param("context", Opt("--context", "The saved context to use.", "CONTEXT"), str),
-    Param(
-        "cluster_id",
-        Opt(
-            "--cluster-id",
-            "Talk to this cluster only. By default, this is the context's cluster, or else that of the first node to "
-            "answer.",
-            "ID",
-        ),
-        str,
-    ),
+    Param("cluster_id", Opt("--cluster-id", "Talk to this cluster only.", "ID"), str),
     Param("credentials", CREDENTIALS, str),
 )
 

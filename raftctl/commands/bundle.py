@@ -47,8 +47,8 @@ def create(
     a checksum for comparing nodes. Private keys, tokens and snapshots are never included. Paths, and the names and
     addresses of nodes and clients, always are.
 
-    If something is missing, the file and standard error say what and why. The exit code is 0 if any node answers. FILE
-    appears only when it is complete and on disk, and only its owner can read it.
+    If something is missing, the file and standard error say what and why. The exit code is 0 if any node answers. Only
+    its owner can read FILE. With TLS, only the roles backup and admin get log entries. A modified bundle is refused.
 
     Example: raftctl bundle create fault.zip
     """

@@ -24,9 +24,8 @@ def completion(
 ) -> None:
     """Print the script that completes command lines in your shell.
 
-    It offers commands, options, and existing names: members and keys of the cluster on the command line, saved
-    contexts, nodes of the cluster file, snapshot files and event types. If no node answers within 200ms, it offers no
-    members or keys; RAFTCTL_COMPLETION_TIMEOUT raises that limit.
+    It completes commands, options, members, keys, contexts, nodes of the cluster file, snapshot files and event types.
+    Members and keys need an answer within RAFTCTL_COMPLETION_TIMEOUT.
 
     To load the script when the shell starts:
 

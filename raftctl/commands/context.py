@@ -76,9 +76,8 @@ def set_(
 ) -> None:
     """Save a context: a name for a cluster's endpoints. The first saved context becomes the current one.
 
-    Only the paths of credentials and tokens are saved. If the context exists already, an omitted option keeps its
-    value. An empty value removes it: for example, --credentials "" when the nodes no longer use TLS. A command that
-    changes the members also saves the cluster's id if the context has none.
+    Only the paths of credentials and tokens are saved. In an existing context, an omitted option keeps its value, and
+    an empty one, such as --credentials "", removes it.
 
     Example: raftctl context set prod --endpoint 10.0.0.1:7001 --endpoint 10.0.0.2:7001
     """
@@ -214,9 +213,7 @@ def explain(
 ) -> None:
     """Show every source of endpoints, in order of precedence, and which one is used.
 
-    The same precedence applies to credentials: see CHOOSING A CLUSTER in raftctl(1).
-
-    If a source is unusable, the reason is shown. Other commands fail with that reason if that source takes precedence.
+    It also says why a source is unusable. See CHOOSING A CLUSTER in raftctl(1).
 
     Example: RAFTCTL_ENDPOINTS=10.0.0.1:7001 raftctl config explain
     """

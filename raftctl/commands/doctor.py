@@ -43,8 +43,8 @@ def doctor(
 ) -> None:
     """Find what is wrong with a cluster, and say what to do next.
 
-    The most urgent finding comes first, and causes come before their effects. Follow the first finding's advice, then
-    run the command again. If nothing is wrong, it prints nothing to standard output. The kinds of findings are:
+    Findings are sorted by urgency, with causes before their effects: see FIND THE CAUSE in raft-operations(7). Their
+    kinds are:
 
     - critical: Something does not work, or the next failure may stop the cluster.
     - warning: It works, but needs attention soon.
@@ -53,24 +53,12 @@ def doctor(
     It checks the members and their votes, the leader and the latest elections, disks, damaged files, clocks,
     connections, certificates, versions, settings and backups.
 
-    With --data-dir it checks one node, without asking other machines; run it on that node's machine. It checks the
-    data, the settings, the certificate and the disk. If the node has exited, it says why, and whether anything prevents
-    a restart, such as a port that another process uses. If the node runs, it says whether there is a leader, and
-    whether the node and the other members can reach each other.
+    With --data-dir, run it on a node's machine. It checks that node's data, settings, certificate and disk, and asks no
+    other machine. It says why a stopped node exited and what prevents a restart, or whether a running node has a leader
+    and is connected to the members in both directions.
 
-    The exit codes are those of `cluster health`:
-
-    - 0: There are at most notes.
-    - 3: There are warnings or critical findings.
-    - 4: No node answers.
-    - 5: There is no quorum, or no reachable leader.
-
-    With --check, the output is one line with performance data, and the exit codes are those of monitoring plugins:
-
-    - 0: OK.
-    - 1: There are warnings.
-    - 2: There are critical findings, or no node answers.
-    - 3: Unknown, for example because of a wrong option.
+    The exit codes are those of `cluster health`, with 3 for any warning or critical finding. With --check, the code is
+    1 for warnings, and 2 for critical findings or if no node answers.
 
     Example: raftctl doctor
     """

@@ -14,7 +14,7 @@ from raftnode.metrics import NodeFigures, NodeMetrics, metrics_text
 def metrics(ctx: CommandContext, node: Annotated[str | None, Arg("MEMBER", "Show only this member.")] = None) -> None:
     """Print the metrics of all nodes, in the Prometheus text format.
 
-    A node also serves its metrics at /metrics if [http] in its node.toml enables that. See METRICS in raftnode(8).
+    See METRICS in raftnode(8).
 
     Example: raftctl metrics n1
     """

@@ -49,20 +49,14 @@ def recover(
 ) -> None:
     """Print the commands that save the data if a majority is lost.
 
-    Use it only if a majority of the voters cannot come back. Do not restart the remaining nodes before their data is
-    saved. This command changes nothing in any DIR, and takes no lock there.
+    Use it only if a majority of the voters cannot come back, and do not restart the survivors first: see THE MAJORITY
+    IS LOST in raft-operations(7). It changes nothing in any DIR, and takes no lock there.
 
-    The best directory is the one whose log ends with the highest term, and among those with the highest index.
-    COMMITTED is the last entry that the directory proves to be committed; later entries may have been acknowledged or
-    not. The last acknowledged writes may have been on the lost nodes only.
+    The best directory is the one whose log ends with the highest term, then the highest index. COMMITTED is the last
+    entry that a directory proves to be committed.
 
-    The commands build a snapshot from the best directory, including its whole log. From the snapshot they form a new
-    cluster with the same names and addresses, the same use of TLS, and a new id. Run them on the machine where you ran
-    this command. If nodes are on other machines, the commands use ssh(1) and scp(1): they stop the remaining nodes
-    there, copy the files for the new nodes, and start them.
-
-    If the cluster had locks, the commands wait for the longest TTL before the new cluster starts, because a holder
-    whose lock was not saved may be running until then. Lost nodes that still run must be stopped before that.
+    The commands form a new cluster from the best directory's whole log, with the same names, addresses and use of TLS.
+    Run them on this machine. If the cluster had locks, first stop any lost node that still runs.
 
     Standard output has only the commands, so that a shell can run them from a pipe or a file. If the directories make
     up a quorum, the commands are printed as comments. The states of a directory are:

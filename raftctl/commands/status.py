@@ -31,15 +31,14 @@ def status(
 ) -> None:
     """Show the cluster's health, its leader, and each member's lag.
 
-    All nodes are asked at the same time. A member counts as up only if it answered the leader after this command began,
-    and can store an entry now. If a node does not answer, its numbers come from the leader: COMMIT is then the last
-    entry that the leader knows to be in its log. SEEN is how long ago the leader last heard from it. An unknown number
-    is `-`.
+    A member is up only if it answered the leader after this command began, and can store an entry now. For a silent
+    node, COMMIT is the last entry that the leader knows to be in its log. SEEN is the time since its last contact with
+    the leader. An unknown number is `-`.
 
     Once the leader and a majority have answered, the command waits only briefly for silent nodes. It succeeds if any
-    node answers; a script that needs a verdict uses `cluster health` or `wait`.
+    node answers; for a verdict, use `cluster health` or `wait`.
 
-    With --watch, a terminal shows the screen of `raftctl top`; in a pipe, each line is a JSON object.
+    --watch shows the screen of `raftctl top`, or JSON lines in a pipe.
 
     The states of a member that counts as up are:
 
@@ -48,9 +47,8 @@ def status(
     - electing: It is looking for a leader.
     - unreachable: It answers the other members, but not this command.
 
-    A healthy member that is drained is shown as drained: see raftctl member drain. In JSON it has `drained`.
-    A member with damaged files is shown as damaged until it has healed them. Do not restart it before then.
-    While no leader is known, a member without another problem is shown as no-leader. In JSON it is `healthy`.
+    For a member that is `healthy` in JSON, the table may show drained (JSON has `drained`) or no-leader. A member is
+    shown as damaged until it has healed its files: do not restart it before then.
 
     The states of a member that does not count as up are:
 
@@ -64,28 +62,15 @@ def status(
     - rejected: The other members refuse it, because it was wiped or replaced. Remove it, and let it join again.
     - foreign: Another cluster answers at its address.
 
-    With -o wide, LEVEL is the feature level: 2 once a command was used that version 0.1.0 does not know. After that, no
-    member can be downgraded to that version.
+    With -o wide, LEVEL is the cluster's feature level, which limits downgrades: see UPGRADE in raft-operations(7).
 
-    Problems are reported on standard error. Even if all nodes are up, the cluster is degraded if a node's certificate
-    expires within 14 days, or its CA's within 30 days. It is also degraded if a node has damaged files, or cannot use
-    its new settings or TLS files and continues with the old ones. If a client's certificate expires soon, that is only
-    a warning.
+    Problems go to standard error. The cluster is also degraded if a node has damaged files, has rejected new settings
+    or TLS files, or has a certificate that expires within 14 days (30 for its CA). An expiring client certificate is
+    only a warning.
 
     In JSON, a member that answers has `damaged_files` (the reason for each path), `reload_failures` (why it still uses
-    old settings or files), and `tls` with:
-
-    - mode: required, optional or off, as in node.toml(5).
-    - until: When its certificate expires, or its CA's if that is earlier.
-    - access: The SHA-256 of its access.toml, which should be the same on all nodes.
-    - clients: How many clients are connected with TLS.
-    - plain_clients: How many clients are connected without TLS.
-    - last_plain: When and from where a client last connected without TLS.
-    - plain_peers: The ids of the members that are connected to it without TLS.
-    - authority_until: When its CA's certificate expires.
-    - inherited: Whether it accepts unauthenticated connections from other machines, only because version 0.1.0 did.
-    - ending_certificates: The recent clients that need a new certificate soon, with each certificate's expiry date.
-    - ending_tokens: The same for clients with a token.
+    old settings or files), and `tls`, which has the fields of TlsStatus except `renew_at`, with null for an empty
+    string. See STATUS REQUESTS in raftnode-protocol(7).
 
     Example: raftctl status --watch=5s
     """

@@ -34,8 +34,7 @@ def top(
 
     The last events are below the table, newest first, as in `events tail`. Only -o wide shows the routine ones.
 
-    A narrow terminal shows the most important columns. An unknown figure is `-`. In addition to the columns of `raftctl
-    status`, there are:
+    A narrow terminal omits some columns. Besides those of `raftctl status`, there are:
 
     - COMMITS/S: Log entries that the member commits per second.
     - READS/S: Reads that it answers per second.
@@ -48,9 +47,8 @@ def top(
     - MEMORY: How much memory the node uses.
     - AGE: How long ago the member reported these figures.
 
-    While no node answers, the last figures stay on the screen, and the command keeps trying. In a pipe, each line is a
-    JSON object: that of `raftctl status` with these figures and the time `ts`. The first line comes after one interval
-    of --every. --timeout limits how long the nodes may take for each answer.
+    While no node answers, the last figures stay on the screen. In a pipe, it prints the JSON of `raftctl status` with
+    these figures and the time `ts`, after each interval. --timeout applies to each answer.
 
     Example: raftctl top --every 1s
       raftctl top --count 1 -o json

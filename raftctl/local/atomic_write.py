@@ -39,7 +39,7 @@ NAME_MAX: Final = 50
 """How many characters of a file's name its temporary name keeps, so that it is never too long."""
 
 STANDARD_OUTPUT: Final = "-"
-FORCE: Final = Opt("--force", "Replace FILE if it exists. A link stays; a device or a FIFO is written to.")
+FORCE: Final = Opt("--force", "Replace FILE if it exists.")
 
 Write = Callable[[bytes], object]
 

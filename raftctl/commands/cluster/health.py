@@ -23,13 +23,8 @@ def health(ctx: CommandContext, *, check: Annotated[bool, CHECK] = False) -> Non
     - 4: No node answers.
     - 5: There is no quorum, or no reachable leader.
 
-    With --check, the output is one line with performance data, and the exit codes are those of monitoring plugins.
-    `doctor --check` runs more checks.
-
-    - 0: OK.
-    - 1: There are warnings.
-    - 2: A voter is down, a node has damaged files, the cluster does not work, or no node answers.
-    - 3: Unknown, for example because of a wrong option.
+    With --check, the code is 2 if a voter is down, a node has damaged files, the cluster does not work, or no node
+    answers. It is 1 for other problems. `doctor --check` runs more checks.
 
     Example: raftctl cluster health || notify-the-operator
     """

@@ -51,10 +51,9 @@ def init(
 
     If DIR/cluster.toml already exists, the exit code is 6, or 0 with --if-not-exists.
 
-    With --tls, nodes and clients authenticate each other and encrypt their connections. DIR/pki then holds the CA that
-    signs their certificates (see raftctl tls), and the credentials of a client named admin, which has full access. A
-    context with the cluster's name is saved, so that raftctl uses these credentials. With --no-tls, each node.toml
-    turns TLS off.
+    With --tls, DIR/pki holds the CA (see raftctl tls), and the credentials of a client named admin, which has full
+    access. A context with the cluster's name and these credentials is saved. With --no-tls, each node.toml turns TLS
+    off.
 
     Example: raftctl cluster init demo --nodes 3 --base-port 7001
     """

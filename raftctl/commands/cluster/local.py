@@ -80,16 +80,16 @@ def up(
 
     Learners and observers that have not joined yet are not started; the output has the command to join them.
 
-    The nodes run in the background, each in a new session, and keep running after this command. Their output goes to
-    raftnode.log in the data directory. A node that exits immediately is reported with the last lines of its log.
+    The nodes run in the background, each in a new session. Their output goes to raftnode.log in the data directory. A
+    node that exits immediately is reported with the last lines of its log.
 
     The last line on standard error is a shell command that points later commands at this cluster. If no node leads in
     time, the exit code is 7, and the nodes keep running. If the nodes use TLS, the credentials come from the first of:
     --credentials, RAFTCTL_CREDENTIALS, pki/admin next to the cluster file, a node's data directory.
 
-    With --no-wait, it returns as soon as the nodes answer, or after three seconds if they are still reading their logs.
-    If the nodes are on several machines, only those that were formatted on this one are started. If the
-    directories of several machines are here, the addresses decide. A copy of a running node's directory is refused.
+    With --no-wait, it returns when the nodes answer, or after three seconds if they are still reading their logs. It
+    starts only nodes that were formatted on this machine; if directories of several machines are here, the addresses
+    decide. It refuses a copy of a running node's directory.
 
     Example: raftctl cluster up -f demo/cluster.toml
     """
@@ -297,8 +297,8 @@ def down(
 ) -> None:
     """Stop the nodes of a cluster file that run on this machine, and wait until they have exited.
 
-    A node is found by the lock on its data directory and stopped with SIGTERM; a leader first transfers leadership. If
-    the process of a running node is not visible from here, for example in another container, no node is stopped.
+    It finds each node by the lock on its data directory, and sends SIGTERM. If a running node's process is not visible,
+    for example in another container, it stops no node.
 
     Example: raftctl cluster down -f demo/cluster.toml
     """

@@ -18,21 +18,18 @@ from raftnode.cli_common.errors import ConditionFalse, NoLeaderError, Unreachabl
 def verify(ctx: CommandContext) -> None:
     """Check that all members have the same configuration, log and keys.
 
-    It first compares the members' cluster, configuration, term and instance. Then it compares every log entry that all
-    members still have and that was committed at the start. Last, it compares every key with its value and revisions,
-    which also covers entries that are no longer in the logs. Sessions are not compared, because nodes do not show them.
-    Embedded nodes have no keys: it compares digests of their state machines.
+    It compares the members' cluster, configuration, term and instance, then the committed entries that all members
+    still have, then every key with its value and revisions, which covers compacted entries too. Sessions are not
+    compared, because nodes do not expose them. For embedded nodes, it compares digests of their state machines.
 
     Equal members may show different configuration indexes, because a node that was started from a snapshot shows that
     snapshot's index. A member that has not caught up with an election or a membership change is unchecked, not
     different.
 
-    The command only reads, and clients may continue to write: committed entries never change, and the members' keys are
-    compared as of the same entry. If constant writes prevent that, each member's keys are compared with the leader's
-    keys, read before and after them, ignoring TTLs.
+    Clients may continue to write, because the keys are compared as of the same entry. If constant writes prevent that,
+    each member's keys are compared with the leader's keys, read before and after them, ignoring TTLs.
 
-    --timeout limits how long the members may take to reach the same state, and then how long a member may take for each
-    page. The exit codes are:
+    --timeout applies to the wait for the same state, and then to each page. The exit codes are:
 
     - 0: All are equal.
     - 3: Something differs. The output names the members, and the first log entry or key that differs.
@@ -43,8 +40,7 @@ def verify(ctx: CommandContext) -> None:
 
     - verdict: One of equal, different and unchecked.
     - differences: A list of objects with what (cluster_id, configuration, term, instance_id, log or keys), members,
-      undecided, index, key and text. If undecided is true, the members differ from each other and it is unknown which
-      one is correct.
+      undecided, index, key and text. If undecided is true, it is unknown which member is correct.
     - log: The SHA-256 of the entries that were compared, if all are equal.
     - keys: The SHA-256 of the keys if all are equal, and the index at which they were read. Both are null if writes
       prevented reading all members at the same index.

@@ -36,13 +36,12 @@ def list_events(
 ) -> None:
     """List what happened on the nodes, oldest first.
 
-    The events of all nodes are merged in order. Clock skew is estimated from elections and corrected. Each node keeps
-    its own events, even across restarts. With --data-dir, they are read from the files of a node, which need not run.
-    An event's cursor is its position in the merged stream: --since CURSOR lists the events after it.
+    The events of all nodes are merged in order, corrected for the clock skew that elections show. An event's cursor is
+    its position in the merged stream: --since CURSOR lists the events after it.
 
-    A time without a zone is local. If a node no longer has all events since then, the command says so.
+    A time without a zone is local. The command warns if a node no longer has all events since then.
 
-    A terminal shows a sentence for each event and folds the routine ones, as in `events tail`.
+    The output is that of `events tail`.
 
     Example: raftctl events list --since 10m --type 'leader.*'
     """
@@ -85,15 +84,13 @@ def tail(
     """Show the last events of the nodes, and with -f new ones as they arrive.
 
     Members that join or come back later are included. To resume a stream, pass the cursor of its last event to --since.
-    A time without a zone is local.
 
     A terminal shows each event as a sentence with its level: info, warn or error. Routine events are folded into a line
     that counts them, and -n does not count them. They are connections between members, the steps of an election,
     snapshots, background checks, and news that another node has already reported. Warnings and errors are never folded,
     and --type turns folding off. -o wide shows every event with its type and all its fields.
 
-    In a pipe, each line is a JSON object. If a node no longer has some of the events, a record with the schema
-    raftctl.gap/1 says so.
+    If a node no longer has some of the events, a record with the schema raftctl.gap/1 says so.
 
     Example: raftctl events tail -f --type 'member.*'
     """

@@ -46,9 +46,8 @@ def export(
     - op, revision: Only if the key was changed during the export: put or delete. A key's last line counts.
     - crc: The CRC-32 of the line up to this field.
 
-    Clients may write during the export, and the leader may change. If the nodes discard changes before the export has
-    read them, the exit code is 3 and the last line is missing, so that the file cannot be imported. --timeout is for
-    each request.
+    Clients may write during the export, and the leader may change. If the nodes discard changes that the export still
+    needs, it exits with 3 and omits the last line, so that the file cannot be imported. --timeout is for each request.
 
     To follow the keys from there, pass the last line's revision to `kv watch --after`.
 

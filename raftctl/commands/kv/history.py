@@ -18,9 +18,9 @@ def history(
 ) -> None:
     """Show the recent changes of a key, oldest first. If none is known, the exit code is 3.
 
-    A node keeps the newest 32,768 changes of all keys, or 32 MiB; after a restart, those since its last snapshot. The
-    write of the current value is always available. In JSON, `lost_before` is the revision up to which changes may be
-    missing, or 0. The log may still have them: see `raftctl log tail --key KEY`.
+    Nodes keep only recent changes: see WATCHES AND HISTORY in raftnode-protocol(7). The write of the current value is
+    always available. In JSON, `lost_before` is the revision up to which changes may be missing, or 0. The log may still
+    have them: see `raftctl log tail --key KEY`.
 
     Example: raftctl kv history greeting
     """

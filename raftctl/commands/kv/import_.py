@@ -52,10 +52,9 @@ def import_(
 ) -> None:
     """Import keys from an export, or from a file of Consul, etcd or another program. Other keys are not changed.
 
-    The whole file is validated first; a pipe is buffered in TMPDIR for that. If the file is invalid, or is an export
-    that was truncated, modified or written by a later version, the exit code is 3, and nothing is written. Nothing is
-    written either if your certificate or token does not allow one of the keys. Files must be UTF-8, and may have CRLF
-    line endings.
+    The whole file is validated first; a pipe is buffered in TMPDIR. Nothing is written if your credentials do not allow
+    one of the keys, or if the file is invalid (exit code 3). That includes an export that was truncated, modified or
+    written by a later version. Files must be UTF-8, and may have CRLF line endings.
 
     Only an export has checksums. In the other formats, a duplicate key is an error:
 
@@ -69,9 +68,8 @@ def import_(
       ttl_ms. This reads an export that you have edited, and `kv list -o jsonl`. A list has no TTLs, so its keys become
       permanent, even locks.
 
-    The keys are written in many batches, so other clients can see a partial import. Keys that already have their value
-    are not written, unless the export has a TTL for them. So if an import stops, run it again. --timeout is for each
-    batch.
+    The keys are written in batches, so other clients can see a partial import. Keys that already have their value are
+    not written, unless the export has a TTL for them. So if an import stops, run it again. --timeout is for each batch.
 
     A key that has a TTL in the cluster is skipped, because it may be a lock. So is a lock that is acquired during the
     import. Such keys count as unchanged, and in JSON also as unchanged_expiring.

@@ -29,8 +29,8 @@ def list_keys(
 
     A table shows at most the first 256 bytes of a value, then its length; JSON has all of it.
 
-    More than a thousand keys are read in pages, and --timeout applies to each page. All pages show the state of one
-    revision. If the nodes no longer have that state, because of too many changes or a new leader, the command says so.
+    Keys are read in pages of 1,000, and --timeout applies to each page. All pages show one revision, or the command
+    warns: see READS in raft-operations(7).
 
     Example: raftctl kv list users/ --limit 20
     """

@@ -49,10 +49,9 @@ def watch(
 ) -> None:
     """Show changes of keys as they happen, or run COMMAND for each, until interrupted.
 
-    In a pipe, each line is a JSON object. If changes are missing because the nodes no longer have them, a record with
-    the schema raftctl.gap/1 says so; then read the keys again. If its node falls behind, the watch moves to another.
-    The first answer must come within --timeout. Later, while no current node answers, the command says so and keeps
-    trying. It exits when its pipe is closed.
+    If the nodes no longer have some changes, a record with the schema raftctl.gap/1 says so; then read the keys again.
+    The first answer must come within --timeout. Later, the watch moves away from a lagging node; during an outage it
+    warns and keeps trying. It exits when its pipe is closed.
 
     COMMAND runs for one change at a time, in order; to watch all keys, pass '' as PREFIX. Processes that it leaves
     behind are terminated. It gets the new value on standard input, which it need not read, and these variables:
@@ -62,7 +61,7 @@ def watch(
       of `kv list`, which `kv get` accepts.
     - RAFT_REVISION: The revision of the change. The changes of one transaction share a revision.
 
-    With --latest, these describe the last change, or a gap if there was one. In COMMAND, raftctl asks the same cluster.
+    With --latest, these describe the last change, or a gap if there was one.
 
     --state saves a revision when all its changes were handled. So after a restart none is missed, but COMMAND may run
     again for the changes of one revision. The file is refused for another cluster or another prefix.

@@ -76,8 +76,8 @@ def lock(
 ) -> None:
     """Run COMMAND on one host at a time, and exit with its exit code. Without COMMAND, show who holds the lock.
 
-    Put -- before COMMAND. See LOCKS in raftctl(1) for what a lock guarantees, and ENVIRONMENT in raftctl(1) for the
-    variables that COMMAND gets. Standard input and output belong to COMMAND.
+    Put -- before COMMAND, which inherits standard input and output. See LOCKS in raftctl(1) for the guarantees, and
+    ENVIRONMENT in raftctl(1) for its variables.
 
     raftctl forwards these signals to COMMAND: SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2. While raftctl
     waits for the lock, they terminate raftctl. If raftctl gets SIGINT and COMMAND exits with 130, raftctl releases the
@@ -127,15 +127,13 @@ def elect(
     When COMMAND exits or the lock is lost, this host becomes a candidate again after a second. SIGTERM, SIGINT and
     SIGQUIT stop both COMMAND and raftctl. SIGHUP stops raftctl only if it terminates COMMAND.
 
-    A candidate waits through outages and full disks of any length, even if it starts before the cluster. It prints once
-    why it waits, and once when that is over. For systemd with Type=notify, it counts as started. Only --wait limits
-    each wait, with the exit codes of `raftctl lock`.
+    A candidate waits through any outage or full disk, even at startup, and reports when that begins and ends. Only
+    --wait limits each wait, with the exit codes of `raftctl lock`.
 
     Permanent errors, such as wrong credentials, are fatal only before the cluster has accepted its first request.
     Likewise, a COMMAND that cannot be run is fatal only if it has never started.
 
-    If processes of COMMAND cannot be stopped, raftctl prints their ids. Until they have exited, it keeps the lock and
-    does not run COMMAND again.
+    It does not run COMMAND again while processes of the last run survive.
 
     Example: raftctl elect svc/billing -- sh -c 'echo elected; exec sleep 1h'
     """

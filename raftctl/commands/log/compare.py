@@ -259,7 +259,7 @@ def diff(ctx: CommandContext, a: Annotated[str, PLACE], b: Annotated[str, OTHER]
     """Show the first entry in which two logs differ, and explain the difference.
 
     It compares every byte of the entries that both logs still have. A member shows only its committed entries, a data
-    directory all of them. --timeout limits how long each page of the logs may take.
+    directory all of them. --timeout applies to each page.
 
     The verdict is one of:
 
@@ -304,10 +304,8 @@ def bisect(ctx: CommandContext, a: Annotated[str, PLACE], b: Annotated[str, OTHE
     This is a binary search: of a million entries, at most 21 are read from each log. It relies on Raft's Log Matching
     property: if an entry is the same in both logs, so are all entries before it.
 
-    The output and the exit codes are those of raftctl log diff.
-
-    A broken disk or program may have changed an entry in the middle of a log. That breaks the property, and this
-    command may miss the entry or report a later one. Only raftctl log diff compares every entry.
+    The output and the exit codes are those of raftctl log diff, which compares every entry. If a broken disk or program
+    has changed an entry in the middle of a log, only that command is sure to find it.
 
     Example: raftctl log bisect n1 n2
     """

@@ -69,10 +69,10 @@ def range_(
     """Show the committed log entries LO to HI, both included.
 
     If entry LO was replaced by a snapshot, the exit code is 3. If it does not exist yet, the result is empty and the
-    exit code is 0, so that a script can poll. --timeout limits how long each page of the log may take.
+    exit code is 0, so that a script can poll. --timeout applies to each page.
 
-    With --where, --term, --key and --session, only entries that meet all of these conditions are shown. A conditional
-    write has an entry even if its condition was false. With --raw, the exit code is 3 if there is no value.
+    An entry must meet all conditions, such as --key and --term. A conditional write has an entry even if its condition
+    was false. With --raw, the exit code is 3 if there is no value.
 
     On a terminal, the summary of a conditional write or an increment begins with its outcome:
 
@@ -83,19 +83,17 @@ def range_(
     - changed nothing: A transaction changed no key, which is also possible if its conditions were true.
     - outcome unknown: The leader no longer has the changes of that time, or cannot be asked.
 
-    The log has no results, so the outcomes come from the leader's recent changes. That needs permission to read keys,
-    and does not work with --data-dir or --bundle. A table in a pipe and JSON have no outcomes. On a terminal, only -o
-    wide shows the session of a write.
+    Outcomes come from the leader's recent changes, so they need permission to read keys, and are missing with
+    --data-dir or --bundle. On a terminal, only -o wide shows the session of a write.
 
     A membership change is shown as `+n4 learner`, `n4 learner -> voter` or `-n2`. If the members before the change are
     not known, as at the beginning of a log, all members are listed.
 
-    On a cluster with TLS the summary also says who wrote an entry: `delete "orders/17" by alice`. In JSON, `by` is that
-    name, or null if the client did not use TLS.
+    With TLS, the summary names the writer: `delete "orders/17" by alice`. In JSON, `by` is that name, or null if the
+    client did not use TLS.
 
-    With --data-dir, no node is asked and every entry of the log is shown. COMMITTED shows which entries are known to be
-    committed (in JSON, `committed` is true, or null if unknown). The others may still be replaced. If the directory is
-    damaged, the entries before the damage are shown, and the exit code is 3.
+    With --data-dir, every entry is shown. Those not marked COMMITTED (in JSON, `committed` is null instead of true) may
+    still be replaced. If the directory is damaged, the entries before the damage are shown, and the exit code is 3.
 
     Example: raftctl log range 1 20 -o jsonl
       raftctl log range 1 1000 --where kind=configuration
@@ -160,13 +158,12 @@ def tail(
 ) -> None:
     """Show the last committed log entries, and with -f new ones as they arrive.
 
-    In a pipe, each line is a JSON object. If entries were discarded before they could be read, a record with the schema
-    raftctl.gap/1 says so. If entry INDEX does not exist yet, the result is empty, unless -f waits for it. While no node
-    answers, -f says so and keeps trying. With --data-dir, the last entries of the log are shown, committed or not, and
-    -f is not possible.
+    If entries were discarded before they could be read, a record with the schema raftctl.gap/1 says so. If entry INDEX
+    does not exist yet, the result is empty, unless -f waits for it. While no node answers, -f says so and keeps trying.
+    With --data-dir, the last entries of the log are shown, committed or not, and -f is not possible.
 
-    With --where, --term, --key, --session and --raw, the last N entries that meet all conditions are shown. `log range`
-    explains the conditions, and how a terminal shows whether a conditional write was applied.
+    With conditions such as --key, the last N matching entries are shown. `log range` explains the conditions and the
+    output.
 
     Example: raftctl log tail -f --from 1042 -o jsonl
       raftctl log tail -n 3 --key greeting
@@ -292,15 +289,14 @@ def export(
       "raftctl.log.export.end/1").
 
     If two members have the same entries, their exports differ in the last line at most. To check an export, compare the
-    last line with the output of `head -n -1 FILE | sha256sum`. --timeout limits how long each page of the log may take.
-    FILE appears only when it is complete and on disk.
+    last line with the output of `head -n -1 FILE | sha256sum`. --timeout applies to each page.
 
     A member exports committed entries only. With --data-dir, the last ones may not be committed. If entry LO was
     compacted or does not exist yet, the exit code is 3. It is also 3 if the data directory is damaged; entries before
     that are exported.
 
-    With --where, --term, --key and --session, only entries that meet all of these conditions are exported. The first
-    line then has the conditions as `filter`, and the count is only in the last line. With --raw, no JSON is written.
+    The first line has conditions such as --key as `filter`, and the count is then only in the last line. With --raw, no
+    JSON is written.
 
     Example: raftctl log export 1 1000 --file entries.jsonl
     """

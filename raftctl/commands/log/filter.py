@@ -48,9 +48,7 @@ def parse_terms(text: str) -> TermRange:
     return terms
 
 
-WHERE: Final = Opt(
-    "--where", "Kind. Only entries of this kind are included.", "KIND", choices=tuple(KIND + kind for kind in KINDS)
-)
+WHERE: Final = Opt("--where", "Only this kind of entry.", "KIND", choices=tuple(KIND + kind for kind in KINDS))
 TERM: Final = Opt("--term", "Only this term, or a range such as 5-7.", "TERM", convert=parse_terms)
 KEY: Final = Opt("--key", "Only entries that write or delete this key.", "KEY")
 SESSION: Final = Opt(

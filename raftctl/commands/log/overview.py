@@ -96,9 +96,9 @@ def stats(
 ) -> None:
     """Count the log's entries and their bytes by kind, operation and term, and show the biggest entries.
 
-    It reads the whole log; --timeout limits how long each page may take. BYTES is the size of the entries' data. A
-    member counts only committed entries; with --data-dir, all entries and the log's files are counted. Entries have no
-    timestamps, so the rate is derived from those of the retained snapshots.
+    It reads the whole log; --timeout applies to each page. BYTES is the size of the entries' data. A member counts only
+    committed entries; with --data-dir, all entries and the log's files are counted. Entries have no timestamps, so the
+    rate is derived from those of the retained snapshots.
 
     Example: raftctl log stats --node n2
       raftctl log stats --data-dir demo/data/n1
@@ -206,12 +206,10 @@ def verify(
     """Read all of a data directory (identity, log, snapshots) and check that it is intact. It changes nothing.
 
     If there is damage, the exit code is 3, and the output has the file, the offset, the log index and what to do. An
-    incomplete last entry, from a crash or a write in progress, is not damage: it was never acknowledged, and the next
-    start removes it.
+    incomplete last entry is not damage, because it was never acknowledged.
 
-    The node of the directory may be running. If there is damage then, do not restart the node: the advice says how it
-    heals its files. In JSON, `damage` is a list of file, offset, index, reason and advice.
-    raftnode-files(5) describes the files.
+    Do not restart a running node that has damage: the advice says how it heals its files. In JSON, `damage` is a list
+    of file, offset, index, reason and advice. raftnode-files(5) describes the files.
 
     Example: raftctl log verify --data-dir demo/data/n1
     """

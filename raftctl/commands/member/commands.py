@@ -70,7 +70,7 @@ def promote(
     accept_quorum_loss: Annotated[str, ACCEPT] = "",
     wait: Annotated[bool, WAIT] = True,
 ) -> None:
-    """Promote a caught-up learner to voter. If it is a voter already, it reports `changed: false`.
+    """Promote a caught-up learner to voter.
 
     Example: raftctl member promote n4
     """
@@ -88,7 +88,7 @@ def demote(
     accept_quorum_loss: Annotated[str, ACCEPT] = "",
     wait: Annotated[bool, WAIT] = True,
 ) -> None:
-    """Demote a voter to learner. If it is a learner already, it reports `changed: false`.
+    """Demote a voter to learner.
 
     Example: raftctl member demote n3 --dry-run
     """
@@ -143,9 +143,8 @@ def remove(
 ) -> None:
     """Remove a member. Its id is never used again; its data stays on its disk.
 
-    On a terminal, it first shows the effect on quorum and fault tolerance, and asks for confirmation; without a
-    terminal it needs --yes. If fewer voters than a quorum would answer afterward, it is refused (exit code 6), even
-    with --force.
+    It shows the effect on quorum and fault tolerance, and needs confirmation on a terminal, or --yes. If fewer voters
+    than a quorum would answer afterward, the exit code is 6, even with --force.
 
     Example: raftctl member remove n4 --yes
     """
@@ -179,7 +178,7 @@ def transfer(
     dry_run: Annotated[bool, DRY_RUN] = False,
     wait: Annotated[bool, WAIT] = True,
 ) -> None:
-    """Transfer leadership to a voter. If it leads already, it reports `changed: false`.
+    """Transfer leadership to a voter.
 
     Example: raftctl member transfer n2
     """
@@ -228,9 +227,8 @@ def drain(
 ) -> None:
     """Prepare a member to be stopped: check that the others can work without it, and transfer leadership away from it.
 
-    A drained member still votes and stores entries, but leads only if no other voter can. It stays drained, even after
-    a restart, until raftctl member undrain. If the others that are up would not be a quorum, the command is refused
-    (exit code 6). If the member is drained already, it reports `changed: false`.
+    The member then leads only if no other voter can. If the others would not be a quorum, the exit code is 6. See STOP
+    A NODE FOR MAINTENANCE in raft-operations(7).
 
     Example: raftctl member drain n2
     """
@@ -278,7 +276,7 @@ def undrain(
     dry_run: Annotated[bool, DRY_RUN] = False,
     wait: Annotated[bool, WAIT] = True,
 ) -> None:
-    """Let a drained member lead again like any other. If it is not drained, it reports `changed: false`.
+    """Let a drained member lead again like any other.
 
     Example: raftctl member undrain n2
     """
@@ -298,9 +296,8 @@ def undrain(
 def can_stop(ctx: CommandContext, member: Annotated[str, MEMBER]) -> None:
     """Check whether the cluster keeps working while a member is stopped. The exit code is the verdict.
 
-    It counts only voters that have answered since the command began, have caught up and are not drained. A learner or
-    an observer does not count toward the quorum. No member can be stopped while it has damaged files, because it would
-    not start again.
+    It counts only voters that have answered since the command began, have caught up and are not drained. A member with
+    damaged files cannot be stopped, because it would not start again.
 
     - 0: It can be stopped now.
     - 3: There is no such member.

@@ -54,8 +54,7 @@ def add(
     """Add a member as a learner, and make it a voter when it has caught up.
 
     A learner does not count toward the quorum, so adding one never risks the cluster. Start the new node with raftnode
-    join, before or after this command. Repeating the command continues where it stopped; if there is nothing left to
-    do, it reports `changed: false`.
+    join, before or after this command. Repeating the command continues where it stopped.
 
     Example: raftctl member add n4 --address 10.0.0.4:7001
     """
@@ -141,10 +140,9 @@ def replace(
 ) -> None:
     """Replace a voter with a new member: add it as a learner, let it catch up, then swap the two.
 
-    The old voter keeps its vote until the swap, which is one change (joint consensus): the number of voters stays the
-    same throughout. After a timeout (exit code 7) or with --no-wait, the command prints how to follow the progress;
-    repeat it to continue. Start the new node with raftnode join, before or after this command. The command needs
-    confirmation on a terminal, or --yes.
+    The swap is one change (joint consensus), so the number of voters never varies. Start the new node with raftnode
+    join, before or after this command. After a timeout (exit code 7) or with --no-wait, repeat the command to continue.
+    It needs confirmation on a terminal, or --yes.
 
     In JSON, `done` says whether the swap was made; if it was not, `next` is the command that continues.
 

@@ -108,17 +108,11 @@ def update(
     wait: Annotated[bool, WAIT] = True,
     data_dir: Annotated[tuple[str, ...], DATA_DIRS] = (),
 ) -> None:
-    """Change a member's address. If it has that address already, it reports `changed: false`.
+    """Change a member's address.
 
-    This changes the address to which the others connect. A running node also starts to listen there, if its machine has
-    that address and its node.toml does not set `node.listen`. If the node does not answer at its new address, the
-    command says what to do next; in JSON, `answers` is false, and `next` has that advice. See MOVE A NODE TO ANOTHER
-    ADDRESS in raft-operations(7).
-
-    If so many members moved at once that there is no leader, stop the nodes. Then run this command with --data-dir on
-    each node's machine, once for every member that moved. The node then uses the new addresses, and listens on its own
-    address unless node.toml names another one. Ids, log and cluster id do not change. The next leader informs all other
-    nodes.
+    See MOVE A NODE TO ANOTHER ADDRESS in raft-operations(7), which also explains --data-dir. If the node does not
+    answer at its new address, the command says what to do next; in JSON, `answers` is false, and `next` has that
+    advice.
 
     Example: raftctl member update n3 --address 10.0.0.7:7001 --dry-run
     """

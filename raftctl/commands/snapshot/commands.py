@@ -103,12 +103,9 @@ def trigger(
 ) -> None:
     """Take a snapshot now, and return when it is durable. If the last one is up to date, it reports `changed: false`.
 
-    The snapshot has every write that was acknowledged before the command began, so a member that is behind must catch
-    up first. Without a leader, it has what the member has applied, and a warning says what may be missing.
-
-    If there is no leader, or it cannot take one, the most up-to-date other member does, and the command says so. With
-    --all or --node, the output has the members that took one. An error names the members that did not, or that stayed
-    behind; the exit code is 7 if one of them may still take one.
+    As in `snapshot save`, the snapshot has every acknowledged write, or a warning says what may be missing. If the
+    leader cannot take one, the most up-to-date other member does. With --all or --node, an error names the members that
+    failed or stayed behind; the exit code is 7 if one of them may still take a snapshot.
 
     Example: raftctl snapshot trigger --node n2
     """
@@ -336,7 +333,7 @@ def _weight_row(weight: Weight) -> list[str]:
 def verify(ctx: CommandContext, file: Annotated[str, FILE]) -> None:
     """Read all of a snapshot file and check that it is intact. If it is damaged, the exit code is 3.
 
-    An error gives the offset of the damage. The SHA-256 is that of the file, as sha256sum(1) prints it.
+    An error gives the offset of the damage. The SHA-256 matches sha256sum(1).
 
     Example: raftctl snapshot verify backup.snap
       ssh backup1 cat demo.snap | raftctl snapshot verify -

@@ -156,24 +156,21 @@ def rehearse(
 ) -> None:
     """Test a backup: restore it into a temporary cluster on this machine, read all keys, and report how long that took.
 
-    The cluster has one node, on a port of the loopback interface that the system chooses. Its data is in a temporary
-    directory (in TMPDIR, else /tmp), which needs as much space as SNAPSHOT. The command removes both when it exits,
-    even if it fails or is interrupted. The node uses TLS if the extra raftctl[tls] is installed.
+    The cluster has one node, on a free loopback port, with TLS if the extra raftctl[tls] is installed. Its data needs
+    as much space as SNAPSHOT in TMPDIR or /tmp. The command removes both, even if it fails or is interrupted.
 
     If --endpoint, the environment or a context names the live cluster, the command also says how many entries the
-    backup is behind, and compares the keys. A key that was not written since the backup must be the same in both. Keys
-    that expire during the rehearsal are left out. The live cluster is only read. --timeout limits how long the new node
-    may take to become the leader, and then applies to each page of keys.
+    backup is behind. It compares the keys that were not written since the backup and do not expire during the
+    rehearsal. --timeout applies to the new node's election, and then to each page of keys.
 
     The exit codes are:
 
     - 0: The backup can be restored, and agrees with the live cluster if that was compared.
     - 3: SNAPSHOT is damaged, or a key that should be the same differs in the live cluster.
-    - 4: The live cluster does not answer. To skip the comparison, use --no-compare.
+    - 4: The live cluster does not answer.
     - 6: There is not enough free space in the temporary directory.
     - 8: SNAPSHOT is not a backup of the live cluster.
-    - 9: You lack permission to read the keys of the live cluster, for example with the role backup. To skip the
-      comparison, use --no-compare.
+    - 9: You lack permission to read the keys of the live cluster, for example with the role backup.
 
     Example: raftctl snapshot rehearse backup.snap
     """

@@ -45,28 +45,19 @@ def restore(
 ) -> None:
     """Create the data directory of one node of a new cluster from a snapshot file.
 
-    Give the new cluster a new id ([cluster] id in the cluster file), so that members of the old cluster cannot join it.
-    Run the command once for each node of the cluster file, with the same SNAPSHOT each time: compare the sha256. Like
-    raftnode format, it writes a node.toml(5) for you to edit. Then start the nodes.
+    Follow RESTORE A BACKUP in raft-operations(7). The nodes of the cluster file become the voters, and sessions are
+    kept, so a write in the snapshot is not applied again. If the command fails, it leaves nothing in the directory. It
+    refuses a node that lost its data after the new cluster's start.
 
-    If a node lost its data after the new cluster's start, this is refused: the error says how to add a new member.
-
-    The nodes of the cluster file are the new cluster's voters; those of the old cluster are dropped. The directory may
-    exist if it has only a node.toml or the lost+found of a mount point. If the command fails, it leaves nothing in the
-    directory.
-
-    End the id with @ and the current time in UTC, as date -u +prod@%Y%m%dT%H%M%SZ prints it, once the old cluster has
-    stopped. The new log then begins at that time in microseconds since 1970. So no revision, session or fencing token
-    is used again, even after earlier restores and recoveries. This needs a correct clock, and does not cover an earlier
-    cluster that --skip-indexes or an id without a time has put ahead of the clock.
+    If the new cluster's id ends with @ and a time, the new log begins at that time in microseconds since 1970, so no
+    revision, session or fencing token is used again. Take the time from a correct clock, after the old cluster has
+    stopped. This does not cover an earlier cluster that --skip-indexes or an id without a time has put ahead of the
+    clock.
 
     If the id has no time, the log continues the snapshot's, or begins 2^40 indexes later if the snapshot has feature
     level 2 (locks, keys that expire, transactions). A second restore then repeats the numbers of the first, so the
     command warns. A --skip-indexes above 0 replaces both rules. Give every node the same one, larger than the distance
     from the snapshot to the last index of any earlier cluster.
-
-    Sessions are kept, so a write in the snapshot is not applied again. After the old cluster's last node has stopped,
-    wait for the longest lock TTL before you start the new cluster: until then, a holder may still be running.
 
     Example: raftctl snapshot restore backup.snap -f new/cluster.toml --name n1
     """

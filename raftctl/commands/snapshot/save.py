@@ -124,31 +124,25 @@ def save(
 ) -> None:
     """Save a backup of the cluster's state, for snapshot restore.
 
-    It first takes a new snapshot, then copies it. The backup has every write that was acknowledged before the command
-    began. A member that is behind must catch up first; if the one named by --from does not, the exit code is 4. Without
-    a leader, the backup has what one member has applied, and a warning says what may be missing. With --existing, no
-    snapshot is taken, and the member that has the newest one serves it.
+    It takes a new snapshot with every write that was acknowledged before the command began, and copies it. A lagging
+    member must catch up first; if the one named by --from does not, the exit code is 4. Without a leader, the backup
+    has what one member has applied, and a warning says what may be missing. With --existing, the member with the newest
+    snapshot serves it.
 
-    If the connection breaks, the copy continues where it stopped. If there is no leader, or the leader cannot serve a
-    snapshot, another member serves it and the command says so, unless you chose a member with --from. The same happens
-    if a member makes no progress within --timeout, so the command may take that long for each member. A copy into a
-    pipe cannot start again from another member. Repeating the command is safe.
+    The copy resumes after a broken connection. Without --from, another member takes over if one cannot serve a snapshot
+    or makes no progress within --timeout, so the command may take that long for each member. A copy into a pipe cannot
+    switch members.
 
-    FILE appears only when the copy is complete, on disk, and verified by reading it again. The output has index, term,
-    size and SHA-256 of the file, and how many entries at the end of the member's log are not in it (entries_missing).
-    If the member does not lead after the copy, they are counted from the longest log of the members that answer, and
-    may not be committed; the command warns if more may be missing.
+    FILE appears only when it is on disk and verified. The output has its index, term, size and SHA-256, and goes to
+    standard error if FILE is -. `entries_missing` counts the later entries in the member's log. If that member no
+    longer leads, the count is from the longest log that answers, and may include uncommitted entries; the command warns
+    if more may be missing.
 
-    If FILE is -, the output goes to standard error. When FILE is on disk, the node records the event snapshot.saved;
-    for - it does not.
+    --keep counts and removes only regular files named CLUSTER-TIME.snap (in UTC) with an intact snapshot of this
+    cluster. It also keeps the backup with the most entries: see BACK UP EVERY NIGHT in raft-operations(7).
 
-    --to DIR is for cron(8): the file is called CLUSTER-TIME.snap, with the time in UTC. With --keep N, the oldest
-    backups are removed when the new one is complete. Only regular files with such a name and a snapshot of this cluster
-    are counted and removed; damaged files stay. The backup with the most entries also stays, in addition to the N
-    newest, because a newer one from a member that is behind may lack acknowledged writes. The command then says so.
-
-    With --data-dir, the backup is built from the snapshot and the log in the directory, without a node and without
-    changing anything there. The files do not always show whether an entry is committed, so --entries chooses:
+    With --data-dir, the backup is built from the directory's snapshot and log, which stay unchanged. The files do not
+    always show whether an entry is committed, so --entries chooses:
 
     - committed: Only entries that are certainly committed. Acknowledged writes from the last second may be missing.
     - all: The whole log: every acknowledged write in it, but perhaps also writes that were never acknowledged.
