@@ -91,6 +91,16 @@ class Definition(NamedTuple):
     node: ast.stmt
     doc: str
 
+    @property
+    def as_class(self) -> ast.ClassDef:
+        assert isinstance(self.node, ast.ClassDef), f"{ast.unparse(self.node)} is not a class"
+        return self.node
+
+    @property
+    def as_function(self) -> Function:
+        assert isinstance(self.node, Function), f"{ast.unparse(self.node)} is not a function"
+        return self.node
+
 
 def pages() -> Iterator[tuple[Path, str]]:
     """Yield the overview and the page of each package."""
@@ -208,7 +218,7 @@ def _entry(module: str, name: str) -> Iterator[str]:
 
 def _private_bases(found: Definition) -> list[Definition]:
     """Return a class and those of its bases that have no entry, in the order in which Python looks for a method."""
-    names = [ast.unparse(base).partition("[")[0] for base in found.node.bases]
+    names = [ast.unparse(base).partition("[")[0] for base in found.as_class.bases]
     bases = [base for name in names if (base := _find(found.module, name)) and base not in _public()]
     return [found, *(inherited for base in bases for inherited in _private_bases(base))]
 
@@ -217,7 +227,7 @@ def _members(found: Definition) -> dict[str, Definition]:
     """Return the fields and methods of a class, with those that it inherits from private classes."""
     members: dict[str, Definition] = {}
     for owner in _private_bases(found):
-        body = owner.node.body
+        body = owner.as_class.body
         for node, following in zip(body, [*body[1:], None], strict=True):
             match node:
                 case ast.FunctionDef() | ast.AsyncFunctionDef() if "@overload" not in _decorators(node):
@@ -237,10 +247,10 @@ def _class(name: str, found: Definition) -> Iterator[str]:
     bases = [
         text
         for owner in _private_bases(found)
-        for text in map(ast.unparse, owner.node.bases)
+        for text in map(ast.unparse, owner.as_class.bases)
         if _find(owner.module, text.partition("[")[0]) in (None, *_public())
     ]
-    head = _decorators(found.node) + (f"class {name}({', '.join(bases)}):" if bases else f"class {name}:")
+    head = _decorators(found.as_class) + (f"class {name}({', '.join(bases)}):" if bases else f"class {name}:")
     yield fenced("python", "\n".join([head, textwrap.indent("\n".join(body), "    ")]) if body else f"{head} ...")
     yield from markdown(found.doc)
     if documented := [paragraph(f"`{key}`: {field.doc}", "- ") for key, field in fields.items() if field.doc]:
@@ -254,7 +264,7 @@ def _class(name: str, found: Definition) -> Iterator[str]:
 
 def _takes_private_class(constructor: Definition) -> bool:
     """Whether only the library can call a constructor."""
-    names = (node.id for node in ast.walk(constructor.node.args) if isinstance(node, ast.Name))
+    names = (node.id for node in ast.walk(constructor.as_function.args) if isinstance(node, ast.Name))
     found = (_find(constructor.module, name) for name in names)
     return any(it is not None and isinstance(it.node, ast.ClassDef) and it not in _public() for it in found)
 
@@ -266,6 +276,7 @@ def _decorators(node: Function | ast.ClassDef) -> str:
 
 def _assignment(found: Definition) -> str:
     node = copy.copy(found.node)
+    assert isinstance(node, ast.Assign | ast.AnnAssign), f"{ast.unparse(node)} is not an assignment"
     node.value = node.value and _value(found.module, node.value)
     return ast.unparse(node)
 
@@ -280,7 +291,7 @@ def _value(module: str, node: ast.expr) -> ast.expr:
 
 
 def _signature(found: Definition) -> str:
-    node, args = found.node, found.node.args
+    node, args = found.as_function, found.as_function.args
 
     def shown(arg: ast.arg, default: ast.expr | None = None) -> str:
         return ast.unparse(arg) + (f" = {ast.unparse(_value(found.module, default))}" if default else "")
@@ -295,6 +306,7 @@ def _signature(found: Definition) -> str:
     if args.kwarg:
         parameters.append(f"**{shown(args.kwarg)}")
     start = f"{'async ' if isinstance(node, ast.AsyncFunctionDef) else ''}def {node.name}("
+    assert node.returns is not None, f"{node.name} has no return type"
     end = f") -> {ast.unparse(node.returns)}: ..."
     text = start + ", ".join(parameters) + end
     if len(text) > SIGNATURE_WIDTH:

@@ -151,6 +151,7 @@ def block(page: Path, node: SyntaxTreeNode) -> Iterator[str]:
         case "table":
             yield from _table(page, [row.children for part in node.children for row in part.children])
         case _:
+            assert node.map is not None, "a block has lines"
             raise ValueError(f"{page}:{node.map[0] + 1}: a manual page cannot show {node.type}")
 
 

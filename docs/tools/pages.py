@@ -74,8 +74,8 @@ def paragraph(text: str, marker: str = "") -> str:
     pieces[::2] = (re.sub(r"[*\\]|<(?=[\w/])|(?<!\w)_", r"\\\g<0>", piece) for piece in pieces[::2])
     # These words would begin a list, a quotation or a heading at the start of a line.
     joined = re.sub(r" (?=(?:[-+>]|#+|\d+[.)])(?: |$))", "\0", "".join(pieces))
-    indents = {"initial_indent": marker, "subsequent_indent": " " * len(marker)}
-    return textwrap.fill(joined, WIDTH, break_long_words=False, break_on_hyphens=False, **indents).replace("\0", " ")
+    wrapper = textwrap.TextWrapper(WIDTH, marker, " " * len(marker), break_long_words=False, break_on_hyphens=False)
+    return wrapper.fill(joined).replace("\0", " ")
 
 
 def fenced(language: str, code: str) -> str:
