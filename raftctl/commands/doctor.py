@@ -53,9 +53,8 @@ def doctor(
     It checks the members and their votes, the leader and the latest elections, disks, damaged files, clocks,
     connections, certificates, versions, settings and backups.
 
-    With --data-dir, run it on a node's machine. It checks that node's data, settings, certificate and disk, and asks no
-    other machine. It says why a stopped node exited and what prevents a restart, or whether a running node has a leader
-    and is connected to the members in both directions.
+    With --data-dir, run it on a node's machine. It checks that node's data, settings, certificate, disk and
+    connections, and asks no other machine. For a stopped node, it says why it exited and what prevents a restart.
 
     The exit codes are those of `cluster health`, with 3 for any warning or critical finding. With --check, the code is
     1 for warnings, and 2 for critical findings or if no node answers.

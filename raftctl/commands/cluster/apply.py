@@ -161,8 +161,8 @@ def step_commands(ctx: CommandContext, file: ClusterFile, view: View, step: Step
 def plan(ctx: CommandContext, *, cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml") -> None:
     """Show the steps that make the cluster's members match the cluster file.
 
-    Each step is shown with its command and its effect on voters, quorum and fault tolerance. New voters are added
-    before others are removed. `raftctl cluster apply` runs the steps.
+    Each step has its command and its effect on voters, quorum and fault tolerance. New voters are added before others
+    are removed.
 
     Nodes in the file are matched to members by name. The command asks the nodes in the file, unless an option, a
     variable or the current context names others. The exit code is 0 even if there are steps; in a script, -o name

@@ -27,10 +27,9 @@ def get(
 ) -> None:
     """Print a key's value. If the key does not exist, the exit code is 3.
 
-    The value is printed on one line, with escapes; --raw writes exactly its bytes. KEY may also be written as `raftctl
-    kv list` prints it.
+    The value is printed on one line, with escapes; --raw writes exactly its bytes.
 
-    With -o wide or json, the output also has the key's time to live (TTL), and how much of it remains:
+    -o wide and -o json add the key's time to live (TTL):
 
     - ttl_ms: The full TTL in milliseconds; 0 if the key has none.
     - ttl_remaining_ms: The time until the key expires; null if it has no TTL.

@@ -76,12 +76,10 @@ def delete(
 ) -> None:
     """Remove a key. If it does not exist, the exit code is 3.
 
-    KEY may also be written as `raftctl kv list` prints it.
-
-    With --prefix, it shows the number of keys and asks for confirmation; without a terminal it needs --yes. If no key
-    has the prefix, the exit code is 0. Keys are removed in byte order, in batches of 1,000 with one revision each;
-    --timeout is for each batch. If the command stops, run it again. The first use of --prefix raises the feature level,
-    which prevents a downgrade. --locked works only without --prefix.
+    With --prefix, it shows the number of keys, and needs confirmation on a terminal, or --yes. If no key has the
+    prefix, the exit code is 0. Keys are removed in byte order, in batches of 1,000 with one revision each; --timeout is
+    for each batch. If the command stops, run it again. The first use of --prefix raises the feature level, which
+    prevents a downgrade. --locked works only without --prefix.
 
     Example: raftctl kv delete greeting --if-exists
       raftctl kv delete --prefix tmp/ --yes

@@ -301,8 +301,8 @@ def diff(ctx: CommandContext, a: Annotated[str, PLACE], b: Annotated[str, OTHER]
 def bisect(ctx: CommandContext, a: Annotated[str, PLACE], b: Annotated[str, OTHER]) -> None:
     """Find the first entry in which two logs differ, with few requests.
 
-    This is a binary search: of a million entries, at most 21 are read from each log. It relies on Raft's Log Matching
-    property: if an entry is the same in both logs, so are all entries before it.
+    This is a binary search: of a million entries, at most 21 are read from each log. It relies on Log Matching: if an
+    entry is the same in both logs, so are all earlier ones.
 
     The output and the exit codes are those of raftctl log diff, which compares every entry. If a broken disk or program
     has changed an entry in the middle of a log, only that command is sure to find it.

@@ -205,11 +205,10 @@ def verify(
 ) -> None:
     """Read all of a data directory (identity, log, snapshots) and check that it is intact. It changes nothing.
 
-    If there is damage, the exit code is 3, and the output has the file, the offset, the log index and what to do. An
-    incomplete last entry is not damage, because it was never acknowledged.
+    If there is damage, the exit code is 3. An incomplete last entry is not damage, because it was never acknowledged.
 
     Do not restart a running node that has damage: the advice says how it heals its files. In JSON, `damage` is a list
-    of file, offset, index, reason and advice. raftnode-files(5) describes the files.
+    of file, offset, index, reason and advice.
 
     Example: raftctl log verify --data-dir demo/data/n1
     """
