@@ -99,11 +99,11 @@ class AsyncClient(Operations):
         slots: int = 1,
         on_lost: Callable[[LockLost], object] | None = None,
     ) -> AsyncLock:
-        """Return a lock for an `async with` block or `acquire()`. Only one client has it at a time.
+        """Return a lock for an `async with` block or `acquire()`. Only one client holds it at a time.
 
-        `wait` is how many seconds to wait for it; None: for ever. Raises LockTaken. `value` is what others can read at
-        the key, by default this host's name. If this process dies, the lock ends after `ttl` seconds. With `slots`, so
-        many clients can have it at a time: they use the keys KEY/1, KEY/2 and so on.
+        Raises LockTaken after `wait` seconds; None waits forever. `value` is what others can read at the key, by
+        default this host's name. If this process dies, the lock expires after `ttl` seconds. With `slots`, it is a
+        semaphore for that many clients, which use the keys KEY/1, KEY/2 and so on.
 
         The first answer may take the client's timeout, and raises as any write does. Later, an outage counts as
         waiting. The lock is not reentrant, and waiting clients get it in the order of their arrival.
@@ -117,7 +117,7 @@ class AsyncClient(Operations):
     def keep(self, key: Text, value: Text, *, ttl: Duration = TTL_S) -> AsyncKept:
         """Return an `async with` block in which a key exists, to register a service.
 
-        If the key exists before, it is replaced. If this process dies, the key ends after `ttl` seconds.
+        An existing key is replaced. If this process dies, the key expires after `ttl` seconds.
         """
         return AsyncKept(self._store, key, value, ttl=ttl)
 

@@ -43,17 +43,17 @@ class Client:
             client.put("greeting", "hello")
 
     `endpoints` are some of the cluster's addresses, as "host:port,..." or a list. `cluster_id` names the cluster: nodes
-    of other clusters are ignored, with a warning. Without it, the first node that answers decides; if other endpoints
-    are of another cluster, most voters of one cluster must answer. An operation may take `timeout` seconds. Within that
-    time, it finds and follows the leader. A write is applied once, even if it is sent several times.
+    of other clusters are ignored, with a warning. Without it, the first node that answers decides; if the endpoints
+    belong to several clusters, a majority of one cluster's voters must answer. An operation may take `timeout` seconds.
+    Within that time, it finds and follows the leader. A write is applied once, even if it is sent several times.
 
     `credentials` is a directory with ca.crt, client.crt and client.key. With it, the client uses TLS, and connects only
     to nodes of the cluster in its certificate. New connections use renewed files. With a `token`, only ca.crt is
     needed. Raises CredentialsError if the files cannot be used.
 
     Every operation raises NotDone (nothing happened: safe to repeat), OutcomeUnknown (it may have happened), Refused,
-    or ClientClosed after `close()`. Keys and values are bytes, or str as UTF-8. `timeout` is for one call; the default
-    is the client's. A call fails at once if no endpoint listens and no node has ever answered. The logger
+    or ClientClosed after `close()`. Keys and values are bytes, or str as UTF-8. `timeout` applies to one call and
+    defaults to the client's. A call fails at once if no endpoint listens and no node has ever answered. The logger
     `raftnode.client` reports lost connections, new leaders and repeated requests.
 
     Every duration is a number of seconds or a timedelta.
@@ -121,8 +121,8 @@ class Client:
 
         With `expected_revision`, only if the key is at that revision (0: it does not exist). Raises Conflict.
 
-        With `ttl`, the key is deleted so many seconds after its last write, or a little later; 0: never. Without it, a
-        write keeps the key's time to live. With `locked`, write only while this client has that lock. Raises LockLost.
+        With `ttl`, the key expires that many seconds after its last write, or a little later; 0 means never. Without
+        it, a write keeps the key's TTL. With `locked`, write only while this client has that lock. Raises LockLost.
         """
         return run(
             self._operations.put(
@@ -286,11 +286,11 @@ class Client:
         slots: int = 1,
         on_lost: Callable[[LockLost], object] | None = None,
     ) -> Lock:
-        """Return a lock for a `with` block or `acquire()`. Only one client has it at a time.
+        """Return a lock for a `with` block or `acquire()`. Only one client holds it at a time.
 
-        `wait` is how many seconds to wait for it; None: for ever. Raises LockTaken. `value` is what others can read at
-        the key, by default this host's name. If this process dies, the lock ends after `ttl` seconds. With `slots`, so
-        many clients can have it at a time: they use the keys KEY/1, KEY/2 and so on.
+        Raises LockTaken after `wait` seconds; None waits forever. `value` is what others can read at the key, by
+        default this host's name. If this process dies, the lock expires after `ttl` seconds. With `slots`, it is a
+        semaphore for that many clients, which use the keys KEY/1, KEY/2 and so on.
 
         The first answer may take the client's timeout, and raises as any write does. Later, an outage counts as
         waiting. The lock is not reentrant, and waiting clients get it in the order of their arrival.
@@ -304,7 +304,7 @@ class Client:
     def keep(self, key: Text, value: Text, *, ttl: Duration = TTL_S) -> Kept:
         """Return a `with` block in which a key exists, to register a service.
 
-        If the key exists before, it is replaced. If this process dies, the key ends after `ttl` seconds.
+        An existing key is replaced. If this process dies, the key expires after `ttl` seconds.
         """
         return Kept(self._store, key, value, ttl=ttl)
 

@@ -184,7 +184,7 @@ class Refused(ClientError):
 
 
 class Conflict(Refused):
-    """A condition of the write does not hold. `current` is the key's state (None: the key does not exist)."""
+    """A condition of the write is false. `current` is the key's state (None: the key does not exist)."""
 
     def __init__(self, reason: str, current: KeyValue | None) -> None:
         self.current = current
@@ -192,7 +192,7 @@ class Conflict(Refused):
 
 
 class LockTaken(Conflict):
-    """The lock was not free in time. `current` is its key; the value says who has it."""
+    """Timed out waiting for the lock. `current` is its key; the value says who has it."""
 
 
 class LockLost(Refused):

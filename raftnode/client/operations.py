@@ -59,8 +59,8 @@ class Operations:
 
         With `expected_revision`, only if the key is at that revision (0: it does not exist). Raises Conflict.
 
-        With `ttl`, the key is deleted so many seconds after its last write, or a little later; 0: never. Without it, a
-        write keeps the key's time to live. With `locked`, write only while this client has that lock. Raises LockLost.
+        With `ttl`, the key expires that many seconds after its last write, or a little later; 0 means never. Without
+        it, a write keeps the key's TTL. With `locked`, write only while this client has that lock. Raises LockLost.
         """
         check_integer("expected_revision", expected_revision, least=0)
         name, content = as_bytes("key", key), as_bytes("value", value)

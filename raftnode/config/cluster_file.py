@@ -156,7 +156,7 @@ class ClusterFile:
         """Raise RefusedError if `node` is not a voter, because the other nodes join the cluster later."""
         if node.kind != "voter":
             raise RefusedError(
-                f"{node.name} is no voter, and only voters form a cluster",
+                f"{node.name} is not a voter, and only voters form a cluster",
                 f"{self.path} has kind = {node.kind!r} for it",
                 f"start the voters first; then, on its machine: {self.join_command(node)}",
                 code="E_KIND",

@@ -4,7 +4,7 @@ import errno
 
 
 class RaftError(Exception):
-    """The root of every error that raftnode raises on purpose."""
+    """The base class of raftnode's errors."""
 
 
 class SerializationError(RaftError):

@@ -157,7 +157,7 @@ def log_failure(log: LogWriter, error: Exception, *, started: bool) -> None:
         "(LimitNOFILE= of systemd, ulimit -n; fs.file-max for the whole system), then start the node again",
         "storage": "nothing was acknowledged since; check the disk, then start the node again"
         if started
-        else "the node did not start, and promised nothing; look closer: raftctl log verify --data-dir DIR",
+        else "the node did not start, and acknowledged nothing; check its data: raftctl log verify --data-dir DIR",
         "machine": "the disk is fine, and nothing is lost; remove the cause, then start the program again",
         "full": "nothing was acknowledged since; free some space, then start the node again",
         "invariant": "the node stopped to protect its data; keep the data directory and report this",

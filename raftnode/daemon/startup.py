@@ -85,7 +85,7 @@ def open_storage(data_dir: DataDir, settings: NodeSettings) -> tuple[Wal, Snapsh
         raise InternalError(
             f"cannot open the log and the snapshots in {data_dir.path}",
             str(error),
-            f"the node did not start; look closer: raftctl log verify --data-dir {quote(data_dir.path)}",
+            f"the node did not start; check its data: raftctl log verify --data-dir {quote(data_dir.path)}",
             code="E_STORAGE",
         ) from error
 

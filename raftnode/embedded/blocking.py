@@ -203,7 +203,7 @@ class BlockingNode(Generic[M]):
         self._run(lambda: self._node.add_member(name, address, observer=observer, timeout=timeout))
 
     def remove_member(self, name: str) -> None:
-        """Remove a member for good. Raises Refused if there is none, or if the cluster would lose its quorum."""
+        """Remove a member permanently. Raises Refused if there is none, or if the cluster would lose its quorum."""
         self._run(lambda: self._node.remove_member(name))
 
     def transfer_leadership(self, name: str | None = None) -> None:
@@ -211,7 +211,7 @@ class BlockingNode(Generic[M]):
         self._run(lambda: self._node.transfer_leadership(name))
 
     def snapshot(self, *, timeout: Duration = ADMIN_TIMEOUT_S) -> SnapshotInfo:
-        """Save this node's state on its disk, and shorten its log. The node also does this regularly."""
+        """Save this node's state on its disk, and compact its log. The node also does this regularly."""
         return self._run(lambda: self._node.snapshot(timeout=timeout))
 
     def _run(self, call: Callable[[], Coroutine[Any, Any, T]]) -> T:

@@ -105,8 +105,8 @@ class Machine(msgspec.Struct):
     def upgrade(self) -> int:
         """Switch the cluster to this version: `await node.apply(Counters.upgrade)`. Return the cluster's version.
 
-        Call it when every node runs the new program, because an older program cannot go on afterwards. It is harmless
-        when repeated.
+        Call it when every node runs the new program, because an older program cannot continue afterwards. It is
+        idempotent.
         """
         raise TypeError(f"only a node can upgrade a machine: await node.apply({type(self).__name__}.upgrade)")
 
@@ -119,7 +119,7 @@ class Machine(msgspec.Struct):
             setattr(self, name, getattr(previous, name))
 
     def dump(self) -> Iterator[bytes]:
-        """Give the state in pieces. Override it together with `load()` for a large state, or for fields of any type.
+        """Yield the state in pieces. Override it together with `load()` for a large state, or for fields of any type.
 
         The pieces must depend only on the state. The program does other work between two pieces. Before a command
         runs, the node reads all remaining pieces into memory, unless `frozen_copy()` gave it a copy.
@@ -131,7 +131,7 @@ class Machine(msgspec.Struct):
         load_field(self, piece)
 
     def frozen_copy(self) -> Self | None:
-        """Return a copy that later commands do not change, so that your `dump()` can run while they go on."""
+        """Return a copy that later commands do not change, so that your `dump()` can run concurrently with them."""
         return None
 
 

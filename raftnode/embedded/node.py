@@ -200,7 +200,7 @@ class Node(Generic[M]):
     def failed(self) -> Coroutine[Any, Any, None]:
         """`await node.failed` raises NodeFailed when an error stops the node, such as a failed disk.
 
-        It returns if the node is stopped in order.
+        It returns after a clean shutdown.
         """
         return self._lifecycle.until_ended()
 
@@ -294,7 +294,7 @@ class Node(Generic[M]):
                     raise
 
     async def remove_member(self, name: str) -> None:
-        """Remove a member for good. Raises Refused if there is none, or if the cluster would lose its quorum."""
+        """Remove a member permanently. Raises Refused if there is none, or if the cluster would lose its quorum."""
         dispatcher, deadline = self._begin()
         member = await self._id_of(name, dispatcher, deadline)
         await self._change(MemberOperation(MemberAction.REMOVE, member), deadline)
@@ -309,7 +309,7 @@ class Node(Generic[M]):
         await self._follow(deadline)
 
     async def snapshot(self, *, timeout: Duration = ADMIN_TIMEOUT_S) -> SnapshotInfo:
-        """Save this node's state on its disk, and shorten its log. The node also does this regularly."""
+        """Save this node's state on its disk, and compact its log. The node also does this regularly."""
         deadline = Deadline(self._long_seconds(timeout))
         call = self._lifecycle.dispatcher().call_node(self.status().address, TriggerSnapshot(0), deadline)
         return (await self._lifecycle.ask(call)).snapshot

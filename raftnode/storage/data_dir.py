@@ -217,7 +217,7 @@ def read_boots(path: StrPath, fs: Filesystem | None = None) -> int:
     try:
         return _read_document(fs or RealFilesystem(), fspath(path), data_files.BOOTS, int, 0)
     except DataDirDamaged as error:
-        raise DataDirError(error.path, error.reason, "start the node: it writes this file anew") from error
+        raise DataDirError(error.path, error.reason, "start the node: it rewrites this file") from error
 
 
 def older_version_ran(path: StrPath, fs: Filesystem | None = None) -> bool:

@@ -100,7 +100,7 @@ class WalDamaged(FileDamaged):
         advice = (
             LATER_ADVICE
             if is_whole
-            else "the log before this entry is whole, but this node may have acknowledged what follows: do not "
+            else "the log before this entry is intact, but this node may have acknowledged what follows: do not "
             "cut it by hand; remove the node from the cluster and bring it back as a new member with an "
             "empty data directory"
         )
@@ -269,7 +269,7 @@ def read_batch(file: File, offset: int, size: int, head: SegmentHead, index: int
     header = decode_batch_header(data, salt_crc(head.salt))
     batch = None if header is None else decode_batch(data, header, head.salt)
     if batch is None:
-        raise WalDamaged(file.path, offset, index, "entries that were whole no longer match their checksum")
+        raise WalDamaged(file.path, offset, index, "entries that were intact no longer match their checksum")
     return batch
 
 

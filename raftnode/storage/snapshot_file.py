@@ -60,7 +60,7 @@ class SnapshotDamaged(FileDamaged):
 
 
 class StoredSnapshot(msgspec.Struct, frozen=True):
-    """A snapshot that is whole on the disk.
+    """A complete snapshot on disk.
 
     Attributes:
         index: The last entry that it covers.

@@ -52,7 +52,7 @@ class SnapshotLoader(Protocol):
 
 
 class SnapshotStore:
-    """The snapshots in one directory. A file is whole and durable, or it is not listed.
+    """The snapshots in one directory. Only complete, durable files are listed.
 
     To take a snapshot of what the machine has applied, and then discard the log that it covers:
 

@@ -126,7 +126,7 @@ class Wal(LogStorage):
 
     @classmethod
     def examine(cls, path: StrPath, fs: Filesystem | None = None) -> tuple["Wal", StorageError | None]:
-        """Read a log as far as it is whole, changing nothing; return it, and what stopped the reading.
+        """Read a log as far as it is intact, changing nothing; return it, and what stopped the reading.
 
         Use it to inspect a log that may be damaged, or that another process writes to.
         """
@@ -410,8 +410,8 @@ class Wal(LogStorage):
     def sync(self) -> None:
         """Make everything staged durable, in one write and one fsync. Does nothing if nothing is staged.
 
-        Raises LogFullError if the disk has no room: nothing was written, everything is still staged, and `sync()` may
-        be called again later. After any other error the log is unusable.
+        Raises LogFullError if the disk is full: nothing was written, everything is still staged, and `sync()` may be
+        called again later. After any other error the log is unusable.
         """
         self._check()
         if not self.has_unsynced:
@@ -468,7 +468,7 @@ class Wal(LogStorage):
         Call this only if you also call `check_snapshot()` at the start, which would refuse such a log. The log ends
         before a snapshot from a leader until it is cut to that snapshot: call this before `SnapshotReceiver.finish()`.
         If you apply entries before they are durable here, this node's own snapshot may cover entries that `sync()` had
-        no room for: then call this before `SnapshotWriter.finish()` too.
+        no free space for: then call this before `SnapshotWriter.finish()` too.
         """
         self._check()
         # A staged compaction counts its entries as stable, even if they were never written.

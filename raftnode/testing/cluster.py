@@ -146,7 +146,7 @@ class RaftCluster:
         return Fault(name, self._thaw)
 
     def cut(self, name: str | None = None) -> Fault:
-        """Cut a node off from the other nodes and from all clients; without a name, the leader.
+        """Partition a node from the other nodes and from all clients; without a name, the leader.
 
         Nothing is carried to or from it, but no connection breaks. What was sent arrives when the fault is undone.
         """

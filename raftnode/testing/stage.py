@@ -130,7 +130,7 @@ class Stage:
             self.settle()
 
     def until(self, holds: Callable[[], object], seconds: float = 20.0) -> None:
-        """Let time pass until `holds()`. Raises AssertionError after `seconds`."""
+        """Advance time until `holds()` is true. Raises AssertionError after `seconds`."""
         end = self.clock.now + seconds
         while not holds():
             assert self.clock.now < end, "the condition never held"

@@ -386,7 +386,7 @@ class TlsStream:
         if isinstance(error, ssl.SSLCertVerificationError):
             return TlsError(REJECT_TLS_CA, f"its certificate is not trusted here: {error.verify_message}")
         if reason == "TLSV1_UNRECOGNIZED_NAME":
-            return TlsError(REJECT_TLS_CA, "it belongs to another authority")
+            return TlsError(REJECT_TLS_CA, "it belongs to another CA")
         if reason in ("TLSV1_ALERT_UNKNOWN_CA", "SSLV3_ALERT_BAD_CERTIFICATE", "SSLV3_ALERT_CERTIFICATE_UNKNOWN"):
             return TlsError(REJECT_TLS_CA, "it does not trust this side's certificate", by_other=True)
         if reason == "SSLV3_ALERT_UNSUPPORTED_CERTIFICATE":

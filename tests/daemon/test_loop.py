@@ -960,7 +960,7 @@ def test_a_replica_that_raises_while_it_starts_stops_the_node(run: Run) -> None:
         with pytest.raises(StorageError):
             await node.runtime.run(node.replica)
         assert "damaged at 17" in node.log_text.getvalue()
-        assert "look closer: raftctl log verify" in node.log_text.getvalue()
+        assert "check its data: raftctl log verify" in node.log_text.getvalue()
         assert "start the node again" not in node.log_text.getvalue()
 
     run(main())

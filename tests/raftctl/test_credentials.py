@@ -290,7 +290,7 @@ def test_a_command_warns_before_its_own_certificate_ends(secured: FakeCluster, c
     got = cli("member list --credentials", str(backup))
     assert got.code == 0
     (warning,) = got.err.splitlines()
-    assert warning.startswith(f"the certificate of backup in {backup} ends on 20")
+    assert warning.startswith(f"the certificate of backup in {backup} expires on 20")
     assert warning.endswith(" in 9 days; renew it: raftctl tls renew backup")
     (tmp_path / "ca.key").touch()
     assert f"raftctl tls renew backup --pki {tmp_path}" in cli("status --credentials", str(backup)).err

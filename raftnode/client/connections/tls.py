@@ -76,7 +76,7 @@ class TlsConfig:
         self._warned.add(until)
         days = round((own.not_after - now) / 86400)
         self.on_expired(
-            f"the certificate of {self.owner} in {self.credentials.directory} ends on {until}, in {days} "
+            f"the certificate of {self.owner} in {self.credentials.directory} expires on {until}, in {days} "
             f"day{'s' * (days != 1)}; renew it: " + self.renew_command(self.owner)
         )
 

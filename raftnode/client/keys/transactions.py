@@ -17,7 +17,7 @@ class Condition(Struct, frozen=True):
     """A condition of a transaction: Value, Absent or Unchanged."""
 
     def encoded(self) -> kv.Condition:
-        """Return it as the nodes read it. Raises TypeError, ValueError, Refused."""
+        """Return the wire form. Raises TypeError, ValueError, Refused."""
         raise NotImplementedError
 
 
@@ -25,7 +25,7 @@ class Operation(Struct, frozen=True):
     """An operation of a transaction: Put, Delete, Increment or Get."""
 
     def encoded(self) -> kv.Operation:
-        """Return it as the nodes read it. Raises TypeError, ValueError, Refused."""
+        """Return the wire form. Raises TypeError, ValueError, Refused."""
         raise NotImplementedError
 
 
@@ -36,7 +36,7 @@ class Value(Condition, frozen=True):
     value: Text
 
     def encoded(self) -> kv.Condition:
-        """Return it as the nodes read it. Raises TypeError, ValueError, Refused."""
+        """Return the wire form. Raises TypeError, ValueError, Refused."""
         return kv.ValueIs(as_bytes("key", self.key), as_bytes("value", self.value))
 
 
@@ -46,7 +46,7 @@ class Absent(Condition, frozen=True):
     key: Text
 
     def encoded(self) -> kv.Condition:
-        """Return it as the nodes read it. Raises TypeError, ValueError, Refused."""
+        """Return the wire form. Raises TypeError, ValueError, Refused."""
         return kv.ValueIs(as_bytes("key", self.key), None)
 
 
@@ -57,7 +57,7 @@ class Unchanged(Condition, frozen=True):
     revision: int
 
     def encoded(self) -> kv.Condition:
-        """Return it as the nodes read it. Raises TypeError, ValueError, Refused."""
+        """Return the wire form. Raises TypeError, ValueError, Refused."""
         require_integer("revision", self.revision, least=0)
         return kv.ModRevisionIs(as_bytes("key", self.key), self.revision)
 
@@ -70,7 +70,7 @@ class Put(Operation, frozen=True):
     ttl: Duration | None = None
 
     def encoded(self) -> kv.Operation:
-        """Return it as the nodes read it. Raises TypeError, ValueError, Refused."""
+        """Return the wire form. Raises TypeError, ValueError, Refused."""
         key, value = as_bytes("key", self.key), as_bytes("value", self.value)
         return kv.Put(key, value) if self.ttl is None else kv.PutExpiring(key, value, as_ttl_ms(self.ttl))
 
@@ -81,7 +81,7 @@ class Delete(Operation, frozen=True):
     key: Text
 
     def encoded(self) -> kv.Operation:
-        """Return it as the nodes read it. Raises TypeError, ValueError, Refused."""
+        """Return the wire form. Raises TypeError, ValueError, Refused."""
         return kv.Delete(as_bytes("key", self.key))
 
 
@@ -92,7 +92,7 @@ class Increment(Operation, frozen=True):
     by: int = 1
 
     def encoded(self) -> kv.Operation:
-        """Return it as the nodes read it. Raises TypeError, ValueError, Refused."""
+        """Return the wire form. Raises TypeError, ValueError, Refused."""
         require_integer("by", self.by)
         return kv.Increment(as_bytes("key", self.key), self.by)
 
@@ -103,7 +103,7 @@ class Get(Operation, frozen=True):
     key: Text
 
     def encoded(self) -> kv.Operation:
-        """Return it as the nodes read it. Raises TypeError, ValueError, Refused."""
+        """Return the wire form. Raises TypeError, ValueError, Refused."""
         return kv.GetKey(as_bytes("key", self.key))
 
 

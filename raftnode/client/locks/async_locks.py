@@ -21,9 +21,9 @@ class AsyncLock(HeldLock):
         async with client.lock("svc/scheduler") as lock:
             await scheduler.run()
 
-    If no node renews the lock, the block is cancelled, and ends with LockLost. It has up to 5 seconds to clean up
-    before another client can have the lock; less if `ttl` is short. If somebody deletes the key, the block is cancelled
-    too, but the next holder does not wait for it. Code that blocks the event loop stops the renewals as well.
+    If no node renews the lock, the block is cancelled, and raises LockLost. It has up to 5 seconds to clean up before
+    another client can have the lock; less if `ttl` is short. If somebody deletes the key, the block is cancelled too,
+    but the next holder does not wait for it. Code that blocks the event loop stops the renewals as well.
     """
 
     _body: asyncio.Task[object] | None = None
@@ -81,7 +81,7 @@ class AsyncKept(KeptKey):
         async with client.keep("api/h1", "10.0.0.1:80", ttl=10):
             await server.serve_forever()
 
-    It is created again after an outage. If this process dies, the key ends after its time to live.
+    It is created again after an outage. If this process dies, the key expires after its TTL.
     """
 
     async def __aenter__(self) -> Self:

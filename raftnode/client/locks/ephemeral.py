@@ -186,7 +186,7 @@ class Kept(KeptKey):
         with client.keep("api/h1", "10.0.0.1:80", ttl=10):
             server.serve_forever()
 
-    A thread renews it, and creates it again after an outage. If this process dies, the key ends after its time to live.
+    A thread renews it, and creates it again after an outage. If this process dies, the key expires after its TTL.
     """
 
     def __enter__(self) -> Self:

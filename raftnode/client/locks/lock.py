@@ -199,7 +199,7 @@ class Lock(HeldLock):
 
     A thread renews it. If no node answers for too long, or the client is closed, the lock is lost, and another client
     may get it: pass `on_lost`, or call `check()` before each step that only the holder may do. If it was lost, the
-    block ends with LockLost. If the block raises another exception, that exception gets the loss as a note.
+    block raises LockLost. If the block raises another exception, that exception gets the loss as a note.
     """
 
     def acquire(self, blocking: bool = True, timeout: Duration | None = None) -> bool:

@@ -89,7 +89,7 @@ class AsyncWatcher(AsyncSteps[Change | Gap]):
         return event
 
     async def next(self, timeout: Duration | None = None) -> Change | Gap | None:
-        """Return the next change or gap, or None if there is none within `timeout` seconds. The watch goes on."""
+        """Return the next change or gap, or None if there is none within `timeout` seconds. The watch continues."""
         if (event := self._events.take()) is None:
             await self._find(None if timeout is None else check_seconds("timeout", timeout))
             event = self._events.take()

@@ -238,7 +238,7 @@ class Watcher(Steps[Change | Gap]):
         return event
 
     def next(self, timeout: Duration | None = None) -> Change | Gap | None:
-        """Return the next change or gap, or None if there is none within `timeout` seconds. The watch goes on.
+        """Return the next change or gap, or None if there is none within `timeout` seconds. The watch continues.
 
         `timeout` must be longer than a round trip to a node.
         """

@@ -89,7 +89,7 @@ class TlsFiles:
             return AccessList.load(self.directory / ACCESS_FILE)
         except (SettingsError, OSError) as error:
             reason = str(error)
-        raise self._unusable(reason, "correct it, or copy access.toml from the authority's directory again")
+        raise self._unusable(reason, "correct it, or copy access.toml from the CA's directory again")
 
     def record_directory(self, *, in_use: bool) -> None:
         """Write into the data directory where the files are, or remove that record. Raises StorageError."""

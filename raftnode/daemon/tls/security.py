@@ -123,7 +123,7 @@ class Security:
             raise TlsError(REJECT_TLS_NAME, reason)
         if caller.by == "certificate" and caller.trust != self.trust:
             # Not REJECT_DENIED: a caller with a certificate of a trusted authority is admitted when it connects again.
-            raise TlsError(REJECT_BUSY, "this node trusts other authorities now: connect again")
+            raise TlsError(REJECT_BUSY, "this node trusts other CAs now: connect again")
         if self.access.is_revoked(caller):
             cause = DENIED_NAME if self.access.revokes_name_of(identity) else DENIED_CERTIFICATE
             raise TlsError(REJECT_DENIED, f"the {caller.by} of {identity} was revoked", cause=cause)

@@ -161,7 +161,7 @@ class Replies(Component):
 
     def fail_no_space(self, client: Hashable, request_id: int) -> None:
         """Answer that this leader's disk is too full for an entry."""
-        message = f"the disk of {self._address_book.own_name}, which leads, is full: free some room"
+        message = f"the disk of {self._address_book.own_name}, which leads, is full: free some space"
         self.fail(client, request_id, ErrorCode.NO_SPACE, message)
 
     @property
