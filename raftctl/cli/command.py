@@ -90,11 +90,17 @@ class Param(NamedTuple):
         """What the parameter is for, and which values it takes."""
         text = self.declaration.help
         least, most = self.declaration.bounds
-        if self.declaration.choices:
-            text += f" One of: {', '.join(self.declaration.choices)}."
+        if self.unnamed_choices:
+            text += f" One of: {', '.join(self.unnamed_choices)}."
         elif self.kind is int and most < WHOLE_MAX:
             text += f" From {least} to {most}."
         return text
+
+    @property
+    def unnamed_choices(self) -> tuple[str, ...]:
+        """The choices to append to the help text; none if the text already lists them."""
+        choices = self.declaration.choices
+        return () if ", ".join(choices) in self.declaration.help else choices
 
     @property
     def is_program(self) -> bool:

@@ -136,7 +136,7 @@ def spellings(param: Param) -> str:
 def _text(param: Param) -> str:
     """Return the first sentence of a parameter's help, and its choices."""
     text = re.split(r"[.;](?: |$)", param.declaration.help, maxsplit=1)[0]
-    return text + (f": {', '.join(param.declaration.choices)}" if param.declaration.choices else "")
+    return text + (f": {', '.join(param.unnamed_choices)}" if param.unnamed_choices else "")
 
 
 def _default(command: Command, param: Param) -> str:

@@ -48,7 +48,10 @@ def parse_terms(text: str) -> TermRange:
     return terms
 
 
-WHERE: Final = Opt("--where", "Only this kind of entry.", "KIND", choices=tuple(KIND + kind for kind in KINDS))
+WHERE_CHOICES: Final = tuple(KIND + kind for kind in KINDS)
+WHERE: Final = Opt(
+    "--where", f"One of {', '.join(WHERE_CHOICES)}. Only such entries are included.", "KIND", WHERE_CHOICES
+)
 TERM: Final = Opt("--term", "Only this term, or a range such as 5-7.", "TERM", convert=parse_terms)
 KEY: Final = Opt("--key", "Only entries that write or delete this key.", "KEY")
 SESSION: Final = Opt(
