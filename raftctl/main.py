@@ -77,8 +77,8 @@ def _run(arguments: Sequence[str]) -> tuple[int, BaseException | None]:
     except UnicodeEncodeError as error:
         # Only keys, values and paths may have any bytes. Every other word is sent or saved as text.
         word = error.object[max(0, error.start - 20) : error.end]
-        why = "only keys, values and paths may hold other bytes"
-        failure = UsageError(f"{word!r} is not UTF-8", why, "give the name as UTF-8")
+        why = "only keys, values and paths may contain other bytes"
+        failure = UsageError(f"{word!r} is not UTF-8", why, "pass the name as UTF-8")
     except KeyboardInterrupt as interrupt:
         sys.stderr.write("interrupted\n")
         return EXIT_INTERRUPTED, interrupt
@@ -90,8 +90,8 @@ def _run(arguments: Sequence[str]) -> tuple[int, BaseException | None]:
             raise
         failure = InternalError(
             f"unexpected {type(error).__name__}: {error}",
-            "this program has a bug",
-            "RAFTCTL_DEBUG=1 shows where it comes from",
+            "this is a bug in raftctl",
+            "set RAFTCTL_DEBUG=1 to see the traceback",
         )
     return _fail(_not_run(failure) if runs_program else failure, arguments), failure
 
@@ -113,7 +113,7 @@ def dispatch(arguments: Sequence[str]) -> None:
         return
     for dropped in sort_words(command.params, fill_bare(command, given)).replaced:
         check_replaced(command, dropped)
-        note(f"{quote(dropped)} does not count: the same option is given again")
+        note(f"{quote(dropped)} is ignored: the same option is given again")
     if raw is None:
         _explain(command, words)
         return

@@ -85,7 +85,7 @@ def test_a_configuration_follows_its_keys(place: Place) -> None:
         assert file.read_text() == "listen 80; name a&b\\1;\n"
         file.chmod(0o600)
         place.old.put("web/port", "81")
-        says("the watch goes on")
+        says("the watch continues")
         (place.path / "repaired").touch()
         place.old.put("web/unused", "")
         says("was reloaded")

@@ -107,7 +107,7 @@ def test_a_standby_takes_over_when_the_service_is_stopped(site: Site, tmp_path: 
         systemd.settimeout(PATIENCE)
         systemd.bind(environment["NOTIFY_SOCKET"].replace("@", "\0"))
         with started(exec_start(unit), environment) as first:
-            assert systemd.recv(4096).startswith(b"READY=1\nSTATUS=has svc/billing")
+            assert systemd.recv(4096).startswith(b"READY=1\nSTATUS=holds svc/billing")
             assert first.stdout is not None
             assert first.stdout.readline() == "serves\n"
             with started(exec_start(unit), environment) as second:

@@ -140,13 +140,13 @@ class BundleReader:
             self._zip = ZipFile(BytesIO(content))
         except ZIP_ERRORS as error:
             if content.startswith(FIRST_BYTES):
-                end = f"at byte {len(content)}, where it ends"
-                raise self.damaged(end, "its end is missing, with the list of its files") from error
+                end = f"at byte {len(content)}, the end of the file"
+                raise self.damaged(end, "it is truncated: the list of its files is missing") from error
             if (packing := self._passage().packing) is not None:
                 raise compressed(path, packing) from error
             raise self._no_bundle("it is not a zip file") from error
         if MANIFEST not in self._zip.namelist():
-            raise self._packed_again() or self._no_bundle(f"there is no {MANIFEST} in it")
+            raise self._packed_again() or self._no_bundle(f"it contains no {MANIFEST}")
         data = self._read(MANIFEST)
         self._check_version(self.parsed(MANIFEST, data, _Head).schema)
         self.manifest = self.parsed(MANIFEST, data, Manifest)
@@ -166,7 +166,7 @@ class BundleReader:
                 raise self._unpacked("it is a directory, and a bundle is a zip file", self.path) from error
             raise cannot_read(self.path, error) from error
         if len(content) > CONTENT_BYTES_MAX:
-            raise self._no_bundle(f"it has more than {CONTENT_BYTES_MAX >> 20} MiB")
+            raise self._no_bundle(f"it is larger than {CONTENT_BYTES_MAX >> 20} MiB")
         if content.count(DIRECTORY_ENTRY) > FILES_MAX:
             raise self._no_bundle(f"it has more than {FILES_MAX} files")
         return content
@@ -178,8 +178,8 @@ class BundleReader:
         if version != str(VERSION):
             raise ConditionFalse(
                 f"{self.path} is a bundle of version {version[:20]}",
-                f"this program reads version {VERSION}, in {MANIFEST}",
-                "read it with the version that made it, or unpack it: it is a zip file of text and JSON",
+                f"this release reads version {VERSION}, in {MANIFEST}",
+                "read it with the version that created it, or unpack it: it is a zip file of text and JSON",
                 code="E_VERSION",
             )
 
@@ -191,7 +191,7 @@ class BundleReader:
         """Return a file of the manifest, after checking its SHA-256."""
         data = self._read(name)
         if hashlib.sha256(data).hexdigest() != self._sums[name]:
-            raise self.damaged(name, f"its SHA-256 is not the one in {MANIFEST}")
+            raise self.damaged(name, f"its SHA-256 does not match the one in {MANIFEST}")
         return data
 
     def _read(self, name: str) -> bytes:
@@ -208,7 +208,7 @@ class BundleReader:
         except ZIP_ERRORS as error:
             raise self.damaged(name, str(error) or type(error).__name__) from error
         if len(data) > room:
-            raise self.damaged(name, f"the files have more than {CONTENT_BYTES_MAX >> 20} MiB when they are unpacked")
+            raise self.damaged(name, f"the unpacked files are larger than {CONTENT_BYTES_MAX >> 20} MiB")
         self._sizes[name] = len(data)
         return data
 
@@ -254,8 +254,8 @@ class BundleReader:
         if any(name.endswith(".zip") for name in names):
             return ConditionFalse(
                 f"{self.path} was zipped again",
-                "it is a zip file with another one in it",
-                f"take that out, and give it instead: unzip {quote_path(self.path)}",
+                "it is a zip file that contains another zip file",
+                f"extract the inner file and use that: unzip {quote_path(self.path)}",
                 code="E_COMPRESSED",
             )
         return None
@@ -266,7 +266,7 @@ class BundleReader:
         return ConditionFalse(
             f"{self.path} was unpacked",
             why,
-            f"pack it, and give {whole} instead: {before}python3 -m zipfile -c {whole} {quote_path(f'{directory}/.')}",
+            f"zip it, and use {whole} instead: {before}python3 -m zipfile -c {whole} {quote_path(f'{directory}/.')}",
             code="E_UNPACKED",
         )
 

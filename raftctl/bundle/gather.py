@@ -90,7 +90,7 @@ class Gatherer:
     def _save(self, source: "_Source", name: str, data: bytes) -> None:
         if len(data) > self._writer.room:
             source.miss(
-                name, f"it has {counted(len(data), 'byte')}, and the bundle has room for {self._writer.room} more"
+                name, f"it has {counted(len(data), 'byte')}, but only {self._writer.room} more fit in the bundle"
             )
         else:
             self._writer.add(node_file(source.node.id, name), data)
@@ -125,7 +125,9 @@ class Gatherer:
             if answer is None:
                 return
             if not answer.entries:
-                source.miss("log", f"it gave no entry {index}, and had said that {last} entries are committed")
+                source.miss(
+                    "log", f"it did not return entry {index}, although it reported that {last} entries are committed"
+                )
                 return
             for found in answer.entries:
                 view = found if self._values else leave_out(found, self._key)
@@ -133,7 +135,7 @@ class Gatherer:
                 lines.add(str(view.entry.index), log_line(view))
             index = answer.entries[-1].entry.index + 1
         if lines.cut:
-            source.miss("log", f"the bundle has no room for the entries before {lines.first or last + 1}")
+            source.miss("log", f"the bundle is too full for the entries before {lines.first or last + 1}")
         self._save(source, LOG, lines.joined())
         self._save(source, STATISTICS, msgspec.json.format(msgspec.json.encode(statistics.record())) + b"\n")
 

@@ -101,14 +101,14 @@ class RecordedNode:
         if not self._bundle.has(path):
             missing = self._bundle.manifest.missing
             reasons = [m.reason for m in missing if (m.address, m.what) == (self._node.address, what)]
-            raise self._missing(what, "; ".join(reasons) or f"there is no {path} in it")
+            raise self._missing(what, "; ".join(reasons) or f"it contains no {path}")
         return path
 
     def _missing(self, what: str, reason: str) -> NotFound:
         return NotFound(
             f"the bundle has no {what} of {self._node.name}",
             reason,
-            advise("name another member with --node, or make a new bundle", "bundle create FILE"),
+            advise("choose another member with --node, or make a new bundle", "bundle create FILE"),
         )
 
     # Events.
@@ -157,7 +157,7 @@ class RecordedNode:
         entries = [log_entry(line, self._bundle.manifest.created_at) for line in self._bundle.lines(path, LogLine)]
         first = entries[0].entry.index if entries else 1
         if first < 1 or any(view.entry.index != index for index, view in enumerate(entries, first)):
-            raise self._bundle.damaged(path, "its entries do not follow each other")
+            raise self._bundle.damaged(path, "its entries are not consecutive")
         return entries
 
     def _entries_in(self, request: wire.GetLog) -> wire.LogResult | Failed:

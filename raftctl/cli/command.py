@@ -123,7 +123,7 @@ class Param(NamedTuple):
             raise UsageError(
                 f"{label} cannot be {text!r}",
                 "it is not one of the choices",
-                f"give one of {', '.join(declaration.choices)}",
+                f"use one of {', '.join(declaration.choices)}",
             )
         if isinstance(declaration, Opt) and declaration.convert is not None:
             return declaration.convert(text)
@@ -134,7 +134,7 @@ class Param(NamedTuple):
                 return parse_whole(text, *declaration.bounds)
             except ValueError as error:
                 shown = text if len(text) <= SHOWN_MAX else f"{text[:SHOWN_MAX]}..."
-                raise UsageError(f"{label} cannot be {shown!r}", f"it {error}", "write digits only") from None
+                raise UsageError(f"{label} cannot be {shown!r}", f"it {error}", "use digits only") from None
         return text
 
 
@@ -258,9 +258,9 @@ PRINT_PARAMS: Final = (
 COMMON_PARAMS: Final = (*CONNECT_PARAMS, BUNDLE_PARAM, TIMEOUT_PARAM, *PRINT_PARAMS)
 
 
-_NO_NODE: Final = "a bundle has the answers of its nodes, and no other node is asked"
+_NO_NODE: Final = "a bundle contains recorded responses, so no node is contacted"
 _NO_NEWS: Final = "nothing in a bundle changes"
-_OTHER_FILES: Final = "a command reads one or the other"
+_OTHER_FILES: Final = "a command reads only one source"
 
 EXCLUDED: Final = {
     "endpoint": _NO_NODE,
@@ -282,7 +282,9 @@ def check_bundle_option(command: Command, values: Mapping[str, Any]) -> None:
     for param in command.params:
         if param.name in EXCLUDED and values[param.name] != param.default:
             name = param.declaration.names[-1]  # type: ignore[union-attr]  # all of them are options
-            raise UsageError(f"--bundle and {name} exclude each other", EXCLUDED[param.name], "leave one of them out")
+            raise UsageError(
+                f"--bundle and {name} cannot be used together", EXCLUDED[param.name], "use only one of them"
+            )
 
 
 def explain_bundle_option(command: Command, words: Sequence[str], error: UsageError) -> None:
@@ -290,4 +292,4 @@ def explain_bundle_option(command: Command, words: Sequence[str], error: UsageEr
     options = words[: words.index("--")] if "--" in words else words
     if command.connects and not command.from_bundle and any(w.partition("=")[0] == "--bundle" for w in options):
         error.what = f"{command.path} does not take --bundle"
-        error.why = "it needs the running cluster, and a bundle can only be read"
+        error.why = "it needs the running cluster, and a bundle is read-only"

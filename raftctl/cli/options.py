@@ -32,9 +32,9 @@ def confirm(question: str) -> None:
     try:
         answer = sys.stdin.readline()
     except KeyboardInterrupt:
-        raise Interrupted("interrupted", "nothing was changed", "answer y or n, or give --yes") from None
+        raise Interrupted("interrupted", "nothing was changed", "answer y or n, or pass --yes") from None
     finally:
         if not answer.endswith("\n"):
             sys.stderr.write("\n")
     if answer.strip().lower() not in ("y", "yes"):
-        raise UsageError("not confirmed", "nothing was changed", "answer y, or give --yes")
+        raise UsageError("not confirmed", "nothing was changed", "answer y, or pass --yes")

@@ -92,7 +92,7 @@ def check_replaced(command: Command, dropped: str) -> None:
         raise UsageError(
             f"{name} is given twice, with different values",
             "it takes one value",
-            f"leave one out; see: raftctl {command.path} --help",
+            f"use only one of them; see: raftctl {command.path} --help",
         )
 
 
@@ -115,7 +115,7 @@ def check_program_words(command: Command, words: list[str]) -> None:
     name = first.declaration.metavar
     given = sort_words(command.params, words).positional
     before = sort_words(command.params, words[: words.index("--")]).positional if "--" in words else given
-    why, form = "a script's variable may be unset", f"write: raftctl {command.path} {name} -- COMMAND"
+    why, form = "a shell variable may be unset", f"write: raftctl {command.path} {name} -- COMMAND"
     if first.required:
         if not before and not given[0].startswith("-"):
             raise UsageError(f"{command.path} needs {name} before --", why, form)

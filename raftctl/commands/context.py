@@ -146,7 +146,7 @@ def delete(
                 contexts.current = ""
     _emit(ctx, "context.delete", name, changes=changed)
     if was_current and contexts.saved and not dry_run:
-        ctx.note(advise("no context is current now; choose one", "context use NAME"))
+        ctx.note(advise("no context is selected now; choose one", "context use NAME"))
 
 
 @command("context show")
@@ -163,7 +163,7 @@ def show(
     contexts = load_contexts(path)
     chosen = name or contexts.current
     if not chosen:
-        raise NotFound("no context is current", f"{path} names none", advise("choose one", "context use NAME"))
+        raise NotFound("no context is selected", f"{path} names none", advise("choose one", "context use NAME"))
     saved = find_context(contexts, chosen, path)
     ctx.output.emit(
         Report(
@@ -302,7 +302,7 @@ def effective(
         elif chosen.id not in details:
             late = chosen.name
             chosen = next(m for m in answering if m.id in details)
-            ctx.note(f"{late} does not say how it runs: these are the settings of {chosen.name}")
+            ctx.note(f"{late} did not report its settings: these are the settings of {chosen.name}")
     own = details[chosen.id]
     settings: list[dict[str, Any]] = [
         {
@@ -327,4 +327,6 @@ def effective(
         )
     )
     if own.settings_problem:
-        ctx.note(f"the file would be refused now: {own.settings_problem}", "the node goes on with what is shown above")
+        ctx.note(
+            f"the node would reject the file now: {own.settings_problem}", "the node keeps the settings shown above"
+        )

@@ -65,7 +65,9 @@ def doctor(
     if data_dir:
         if check:
             raise UsageError(
-                "--check and --data-dir exclude each other", "a monitor watches the cluster", "leave one out"
+                "--check and --data-dir cannot be used together",
+                "--check monitors the cluster, not a data directory",
+                "use only one of them",
             )
         directories = [read_node_directory(path) for path in dict.fromkeys(data_dir)]
         running = {d.content.data_dir: node for d in directories if (node := ask_running_node(d)) is not None}
@@ -116,14 +118,14 @@ def _end(ctx: CommandContext, findings: Sequence[Finding], where: str, view: Vie
     if worst(findings) in (None, Severity.NOTE):
         return
     what = f"the check did not pass: {count_findings(findings)}"
-    advice = "do what the first one says, then look again: " + ctx.command_line()
+    advice = "follow the advice of the first finding, then check again: " + ctx.command_line()
     if view is None or (view.leader is not None and view.voters_up >= view.quorum):
         if view is not None and view.health == HEALTHY:
             where = "all members are up, but something else needs attention"
         raise ConditionFalse(what, where, advice)
     # The code is E_NO_LEADER also if a node leads.
     if view.leader is not None:
-        what += f"; {view.leader.node_name} leads, but has no quorum"
+        what += f"; {view.leader.node_name} is the leader, but has no quorum"
     elif view.unreachable_leader:
         what += f"; {view.without_leader}"
     raise NoLeaderError(what, where, advice)

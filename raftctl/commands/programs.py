@@ -30,7 +30,7 @@ def explained(program: str, *, exists: bool = False) -> Iterator[None]:
         if exists:
             advice = "check its first line"
             if _first_line(program).endswith(b"\r\n"):
-                why, advice = "its first line ends as on Windows, with CR LF", "save it with the line ends of Unix"
+                why, advice = "its first line has a Windows line ending (CRLF)", "save it with Unix line endings"
             raise NoProgramError(f"there is no interpreter for {name}", why, advice) from error
         if "/" not in program:
             # cron and systemd have a short PATH.

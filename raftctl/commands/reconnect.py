@@ -39,15 +39,15 @@ class Reconnector:
             except CommandError as error:
                 if not isinstance(error, OUTAGE_ERRORS):
                     first = error.next_step + "; then " if isinstance(error, NotAllowedError) else ""
-                    error.next_step = first + "go on from there: " + self._ctx.command_line(**position)
+                    error.next_step = first + "resume from there: " + self._ctx.command_line(**position)
                     raise
                 if not away:
-                    note(self._ctx.render(advise(f"{error.what}; still trying. See who is up", "status")))
+                    note(self._ctx.render(advise(f"{error.what}; still trying. Check which nodes are up", "status")))
                 away = True
                 self._cluster.pause(RETRY_S)
             else:
                 if away:
-                    note("the cluster answers again: going on where it stopped")
+                    note("the cluster answers again: resuming")
                 return answer
 
 

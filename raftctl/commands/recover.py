@@ -90,7 +90,7 @@ def recover(
             ctx.note(escape_text(f"{record['data_dir']}: {remark}"))
     if voters is None:
         raise NotFound(
-            "no directory has anything to save",
+            "no directory has recoverable data",
             "; ".join(f"{s.data_dir}: {', '.join(s.reasons)}" for s in survivors),
             "look for other data directories of the cluster, or restore a backup: "
             + raftctl("snapshot restore BACKUP -f cluster.toml --name NODE"),
@@ -189,10 +189,13 @@ def _steps(ordered: list[Survivor], voters: Voters, records: list[dict[str, Any]
     if voters.quorum:
         # This may be a healthy cluster, so the script must not stop any node.
         here = ", ".join(voters.here)
-        start = f"A quorum is here: {here}. Start them. Only if they cannot start, use what follows, without the #."
+        start = (
+            f"These directories form a quorum: {here}. Start them. Only if they cannot start, uncomment and run the "
+            "commands below."
+        )
         moved = (
-            "If they find no leader because their addresses have changed, stop them, tell each directory every new "
-            "address, and start them again: " + raftctl("member update NAME --address HOST:PORT --data-dir DIR")
+            "If they find no leader because their addresses have changed, stop them, record every new address in each "
+            "directory, and start them again: " + raftctl("member update NAME --address HOST:PORT --data-dir DIR")
         )
         return [RescueStep(start, ()), RescueStep(moved, ()), *steps]
     return steps

@@ -92,7 +92,9 @@ def fetch(ctx: CommandContext) -> tuple[View, Report]:
     members = {m.id for m in view.members}
     for status in statuses:
         if view.leader is not None and status.node_id not in members:
-            ctx.note(advise(f"warning: {status.node_name} was removed from the cluster, and still runs; see", "doctor"))
+            ctx.note(
+                advise(f"warning: {status.node_name} was removed from the cluster, but is still running; see", "doctor")
+            )
     return view, status_report(view, asked.reasons)
 
 

@@ -19,7 +19,7 @@ from raftnode.config.values import parse_whole
 from raftnode.wire.counted import counted
 
 POLL_S: Final = 0.1
-UNKNOWN_UP: Final = "no node leads, so it is not known who is up"
+UNKNOWN_UP: Final = "there is no leader, so it is not known which members are up"
 
 Condition = Callable[[View], str]
 """Returns what is missing in a view; empty if the condition holds."""
@@ -151,7 +151,9 @@ def build_conditions(
     if health is not None:
         conditions.append(lambda view: _health_differs(view, health))
     if not conditions:
-        raise UsageError("wait for what?", "no condition was given", advise("give one", "wait --leader"))
+        raise UsageError(
+            "no condition to wait for", "wait needs at least one condition", advise("for example", "wait --leader")
+        )
     return conditions
 
 

@@ -21,7 +21,7 @@ def whoami(ctx: CommandContext) -> None:
     with ctx.cluster() as cluster:
         if ctx.trust is None:
             name = cluster.call_any(GetStatus(0)).status.cluster_name
-            text = f"nobody: the connection to {escape_text(name)} does not use TLS, so every client may do everything"
+            text = f"anonymous: the connection to {escape_text(name)} does not use TLS, so every client has full access"
             ctx.output.emit(Report("whoami", {"name": None, "cluster": name, "tls": False}, text))
             return
         caller = cluster.call_any(GetCaller(0))

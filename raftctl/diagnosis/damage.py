@@ -48,7 +48,7 @@ def find_recorded_damage(facts: Facts) -> Iterator[Finding]:
         elif snapshots:
             text = f"{name} has a damaged snapshot, and has not replaced it yet: {snapshots[-1].reason}"
             again = raftctl("snapshot trigger --node", name)
-            evidence = (f"if it is the newest snapshot, {name} cannot start again until it has taken another one",)
+            evidence = (f"if it is the newest snapshot, {name} cannot start again until it takes a new one",)
             yield Finding(Severity.WARNING, DAMAGED, name, text, again, evidence=evidence)
         else:
             yield from _healed(facts, name, own)
@@ -59,8 +59,8 @@ def _healing(name: str, reasons: Sequence[str]) -> Finding:
     text = f"{name} has {counted(len(reasons), 'damaged file')}: do not restart it, because it would not start again"
     evidence = (
         *_listed(reasons),
-        f"{name} heals itself with a new snapshot; it first needs room on its disk, and a leader to commit its entries",
-        f"if that does not end although {name} has both, {REPLACE}",
+        f"{name} heals itself with a new snapshot; it first needs free disk space, and a leader to commit its entries",
+        f"if the damage remains although {name} has both, {REPLACE}",
     )
     wait = raftctl("wait --health healthy --timeout 5m")
     return Finding(Severity.CRITICAL, DAMAGED, name, text, wait, evidence=evidence)
@@ -72,7 +72,7 @@ def _not_healing(facts: Facts, name: str, logs: Sequence[Damage]) -> Finding:
     evidence = (
         *_listed([f"{damage.found.ts}: {damage.reason}" for damage in logs]),
         f"its version does not heal a log; if the next command still finds damage, {REPLACE}",
-        f"if it finds none, {name} has compacted its log since; a restart is then safe, and ends this finding",
+        f"if it finds none, {name} has compacted its log since; a restart is then safe, and clears this finding",
     )
     verify = raftctl("log verify --data-dir", facts.data_dir(name))
     return Finding(Severity.CRITICAL, DAMAGED, name, text, verify, facts.machine_of(name), evidence)
@@ -94,7 +94,7 @@ def _healed(facts: Facts, name: str, own: Sequence[Damage]) -> Iterator[Finding]
     severity = Severity.NOTE
     if age < WARNING_S:
         severity = Severity.WARNING
-        evidence += ("this warning becomes a note a day after the healing",)
+        evidence += ("this warning becomes a note one day after the repair",)
     look = "journalctl --dmesg --priority warning"
     yield Finding(severity, "storage.healed", name, text, look, facts.machine_of(name), evidence)
 

@@ -74,7 +74,7 @@ def _explain_unknown(finding: Finding) -> Finding:
         UNKNOWN_TLS_DIR: "the program's credentials= (by default, tls in the data directory)",
     }
     notes = [
-        f"{meaning} is not known: write it in place of {word}"
+        f"{meaning} is not known: replace {word} with it"
         for word, meaning in unknown.items()
         if any(word in text for text in (finding.next, *finding.evidence))
     ]
@@ -164,7 +164,7 @@ def run_check(ctx: CommandContext, examine: Callable[["Cluster"], Facts], checks
     try:
         if ctx.output.format != "table":
             raise UsageError(
-                "--check prints one line of text", f"-o {ctx.output.format} is something else", "leave -o out"
+                "--check prints one line of text", f"it does not support -o {ctx.output.format}", "omit -o"
             )
         facts = ask_cluster(ctx, examine)
     except CommandError as error:

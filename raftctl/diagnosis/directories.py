@@ -85,7 +85,7 @@ def _copies(directories: Sequence[NodeDirectory]) -> Iterator[Finding]:
         content = directory.content
         key, path = (content.cluster_id, content.id), content.data_dir
         if content.id is not None and key in seen:
-            text = f"{seen[key]} and {path} are both of {content.node}: never run both"
+            text = f"{seen[key]} and {path} both belong to {content.node}: never run both"
             step = recover_step((seen[key], path), is_embedded=content.is_embedded)
             yield Finding(Severity.CRITICAL, "identity.twice", _name(directory), text).with_step(step)
         seen.setdefault(key, path)
@@ -104,7 +104,7 @@ def _data(directory: NodeDirectory) -> Iterator[Finding]:
         if os.path.isdir(Path(content.data_dir, data_files.TLS)):
             advice.append(f"a new member gets its data with raftnode join: see ADD A NODE in {MANUAL_PAGE}")
         text = f"{content.data_dir} {state}: its disk may be new or not mounted, or the path is wrong"
-        evidence: tuple[str, ...] = (*advice, "see which disks there are, and where they are mounted")
+        evidence: tuple[str, ...] = (*advice, "list the disks and their mount points")
         yield Finding(Severity.CRITICAL, "directory.unusable", name, text, "lsblk -f", evidence=evidence)
         return
     if content.state == UNUSABLE:
@@ -121,7 +121,7 @@ def _data(directory: NodeDirectory) -> Iterator[Finding]:
         verify = raftctl("log verify --data-dir", content.data_dir)
         yield Finding(Severity.CRITICAL, "directory.damaged", name, text, verify, evidence=content.reasons[1:])
     if directory.settings_problem:
-        text = f"{name} does not start with these settings: {directory.settings_problem}"
+        text = f"{name} cannot start with these settings: {directory.settings_problem}"
         # If access.toml is refused, it must be copied again, not edited here.
         check = f"raftnode config check --data-dir {quote(content.data_dir)}"
         command = check if directory.is_access_refused else edit_settings(content.data_dir)
@@ -158,9 +158,9 @@ def _obstacle(directory: NodeDirectory) -> Iterator[Finding]:
         command = "ss -ltnp"
     elif error.code in LISTEN_ERRORS:
         command = edit_settings(path)
-    severity, verb = Severity.WARNING, "runs, but would not start again"
+    severity, verb = Severity.WARNING, "is running, but would fail to restart"
     if directory.process is None or directory.process.process is None:
-        severity, verb = Severity.CRITICAL, "does not start"
+        severity, verb = Severity.CRITICAL, "cannot start"
         is_embedded = directory.process is not None and directory.process.is_embedded
         evidence.append(advise_shell("then start the node", start_node(path, is_embedded=is_embedded)))
     text = f"{name} {verb}: {error.what}: {error.why}"
@@ -179,7 +179,7 @@ def _certificate(directory: NodeDirectory, now: float) -> Iterator[Finding]:
         until = certificate.not_after
         ended = until < now
         severity, code = (Severity.CRITICAL, "certificate.ended") if ended else (Severity.WARNING, "certificate.ends")
-        text = f"{name}'s certificate {'ended' if ended else 'ends'} on {rfc3339(until)[:10]}"
+        text = f"{name}'s certificate {'expired' if ended else 'expires'} on {rfc3339(until)[:10]}"
         yield Finding(severity, code, name, text, renew, evidence=(AT_AUTHORITY,))
 
 
@@ -211,10 +211,10 @@ def _run(directory: NodeDirectory) -> Iterator[Finding]:
         text = f"the process {process.process} of {name} is stopped (SIGSTOP, Ctrl-Z or a debugger)"
         yield Finding(Severity.CRITICAL, "process.stopped", name, text, f"kill -CONT {process.process}")
     elif process.process is None and directory.failure:
-        text = f"{name} does not run, because it failed: {directory.failure}"
+        text = f"{name} is not running because it failed: {directory.failure}"
         yield Finding(Severity.CRITICAL, "process.failed", name, text).with_step(run)
     elif process.process is None and can_start:
-        yield Finding(Severity.WARNING, "process.none", name, f"{name} does not run").with_step(run)
+        yield Finding(Severity.WARNING, "process.none", name, f"{name} is not running").with_step(run)
     if directory.content.state == EMPTY:
         text = f"the log of {name} is empty: no leader has reached it yet, or its data was deleted"
         step = run if process.process is None else Step(raftctl("status"))

@@ -143,7 +143,9 @@ def find_failed_snapshots(facts: Facts) -> Iterator[Finding]:
     latest = {event.node: event for event in facts.events if event.type in types}
     for name, event in latest.items():
         if event.type == "snapshot.failed" and facts.member(name) is not None:
-            text = f"{name} could not save its latest snapshot, which shortens the log: {event.data.get('reason')}"
+            text = (
+                f"{name} could not save its latest snapshot, so it cannot compact its log: {event.data.get('reason')}"
+            )
             again = raftctl("snapshot trigger --node", name)
             yield Finding(Severity.WARNING, "snapshot.failed", name, text, again, evidence=(event.ts,))
 
@@ -159,11 +161,11 @@ def find_old_backups(facts: Facts) -> Iterator[Finding]:
     save = raftctl("snapshot save backup.snap")
     if not saved:
         text = (
-            "the nodes that answer know of no backup: a cluster survives machines that fail, not a mistake that "
-            "deletes data"
+            "no reachable node has recorded a backup: replication protects against machine failures, not against "
+            "accidental deletion"
         )
         yield Finding(Severity.NOTE, "backup.none", "", text, save)
     elif max(saved) < rfc3339(facts.now - BACKUP_AGE_MAX_S):
         made = f"it was made at {max(saved)}"
-        text = f"the last backup that the nodes know of is older than {human_duration(BACKUP_AGE_MAX_S)}: {made}"
+        text = f"the last recorded backup is older than {human_duration(BACKUP_AGE_MAX_S)}: {made}"
         yield Finding(Severity.NOTE, "backup.old", "", text, save)

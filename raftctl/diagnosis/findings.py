@@ -26,28 +26,26 @@ MANUAL: Final = "man raft-operations"
 
 LOST_DIRECTORY: Final = "A LOST DIRECTORY in raftnode-embedded(7)"
 
-AT_AUTHORITY: Final = (
-    "run the next command on the machine that has the authority, beside its directory pki or with --pki DIR"
-)
+AT_AUTHORITY: Final = "run the next command on the machine that has the CA, next to its pki directory or with --pki DIR"
 """The place where certificates are made, which is seldom a node's machine."""
 
 
 def renew_before_joining(name: str) -> str:
     """Return the advice for a removed node with a certificate, which `member remove` advises to revoke."""
     return (
-        "if somebody revoked its certificate, that was on purpose: first ask why; if its machine can be "
-        "trusted, make a new one on the machine that has the authority: " + raftctl("tls renew", name)
+        "if its certificate was revoked, first find out why; if its machine can be trusted, issue a new one on the "
+        "machine that has the CA: " + raftctl("tls renew", name)
     )
 
 
 def about_revocation(name: str) -> tuple[str, tuple[str, ...]]:
     """Return the next command and the evidence for a revoked node. A new certificate would undo the revocation."""
     return raftctl("member list"), (
-        f"somebody revoked the certificate on purpose: ask why, and see whether {name} is still a member; run the next "
-        "command on an administrator's machine",
+        f"the certificate was revoked deliberately: find out why, and check whether {name} is still a member; run the "
+        "next command on an administrator's machine",
         f"if {name} was removed, stop it, and do not start it again",
-        "only if it is a member and its machine can be trusted, give it full access again, on the machine that "
-        "has the authority: " + raftctl("tls renew", name),
+        "only if it is a member and its machine can be trusted, restore its full access, on the machine that has the "
+        "CA: " + raftctl("tls renew", name),
     )
 
 

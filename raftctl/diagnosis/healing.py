@@ -29,7 +29,7 @@ def advise_healing(data_dir: str, files: Iterable[str], *, is_embedded: bool) ->
     healed = {os.path.abspath(os.path.join(data_dir, name)) for name in (data_files.WAL, data_files.SNAPSHOTS)}
     if not any(os.path.dirname(os.path.abspath(file)) in healed for file in files):
         return Healing("a node heals only log segments and snapshots", "", f"while it still runs, {_REPLACE}")
-    stays = f"only if the damage stays (as before version 0.3.0, or with storage.scrub_interval = 0), {_REPLACE}"
+    stays = f"only if the damage remains (as before version 0.3.0, or with storage.scrub_interval = 0), {_REPLACE}"
     if is_embedded:
         return Healing("it finds and heals the damage in its daily check", "", stays)
     return Healing("make it check and heal its files", reload_command(data_dir), stays)

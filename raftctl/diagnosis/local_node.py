@@ -274,7 +274,7 @@ def diagnose_running(directory: NodeDirectory, node: RunningNode) -> Iterator[Fi
         yield _silent(directory, process, node)
         return
     if status.storage_state != "ok":
-        text = f"the disk of {status.node_name} is full: it takes no entries"
+        text = f"the disk of {status.node_name} is full: it cannot store new entries"
         large = find_large_files(process.data_dir)
         yield Finding(Severity.CRITICAL, "disk.full", status.node_name, text, large, status.node_name)
     for damaged in find_damaged_files(Facts(time.time(), build_view([status]))):
@@ -311,7 +311,7 @@ def address_taken(directory: NodeDirectory, occupant: RunningNode) -> Finding:
     name, whose = content.node or content.data_dir, "this cluster"
     if status.cluster_id != content.cluster_id:
         whose = f"another cluster ({status.cluster_name}, {status.cluster_id})"
-    text = f"{name} does not start: {status.node_name} of {whose} runs at {occupant.address}"
+    text = f"{name} cannot start: {status.node_name} of {whose} runs at {occupant.address}"
     evidence = (
         f"if that node has replaced this one, as after a recovery, never start a node on {content.data_dir} again",
         f"otherwise stop that node, or set node.listen in {data_files.SETTINGS}",
@@ -323,7 +323,7 @@ def address_taken(directory: NodeDirectory, occupant: RunningNode) -> Finding:
 def _silent(directory: NodeDirectory, process: NodeProcess, node: RunningNode) -> Finding:
     """The node runs but does not give its status: say what was checked, and what was not."""
     name = directory.content.node or process.data_dir
-    text = f"{name} runs as process {process.process}, but could not be asked how it is: {node.failure}"
+    text = f"{name} runs as process {process.process}, but its status could not be read: {node.failure}"
     looked = "its data, settings and certificate were examined; its connections and its leader were not"
     if process.is_embedded and directory.certificate is None and not directory.certificate_problem:
         looked = (
@@ -334,10 +334,10 @@ def _silent(directory: NodeDirectory, process: NodeProcess, node: RunningNode) -
         others = _other_voters(directory, process)
         port = parse_address(node.address)[1]
         new, reach = own_address(others, port) or f"HOST:{port}", _at(others) + _with(node)
-        text = f"{name} listens at {node.address}, and this machine does not have that address any more"
+        text = f"{name} listens at {node.address}, but this machine no longer has that address"
         evidence = (
             _listen_at(new),
-            advise("then tell the others", "member update", name, "--address", new, *reach),
+            advise("then update its address in the cluster", "member update", name, "--address", new, *reach),
             f"full procedure: MOVE A NODE TO ANOTHER ADDRESS in {MANUAL_PAGE}",
         )
         edit = edit_settings(process.data_dir)
@@ -364,7 +364,7 @@ def _refusals(process: NodeProcess, node: RunningNode, status: NodeStatus) -> It
     name, others = status.node_name, [m.address for m in node.others]
     for (code, reason), members in found.items():
         names = ", ".join(m.name or str(m.id) for m in members)
-        text, evidence = f"{name} and {names} do not accept each other: {reason}", tuple[str, ...]()
+        text, evidence = f"{name} and {names} reject each other: {reason}", tuple[str, ...]()
         if code == REJECT_INSTANCE and status.last_log_index:
             # If the others were wiped, this may be the last copy of the data.
             evidence = (f"the log of {name} ends at entry {status.last_log_index}: keep its data",)
@@ -381,7 +381,7 @@ def _refusals(process: NodeProcess, node: RunningNode, status: NodeStatus) -> It
             if code == REJECT_REMOVED:
                 command = f"kill {process.process}"
         elif code in (REJECT_TLS_EXPIRED, REJECT_TLS_NOT_YET):
-            command, evidence = nodes.SET_CLOCK, ("if the clocks are right, renew the certificate that has ended",)
+            command, evidence = nodes.SET_CLOCK, ("if the clocks are right, renew the expired certificate",)
         elif code == REJECT_DENIED:
             # Either side may be the revoked one, and only the reason names it.
             command, evidence = about_revocation(names if legacy.names_node(reason, names) else name)
@@ -389,7 +389,7 @@ def _refusals(process: NodeProcess, node: RunningNode, status: NodeStatus) -> It
             suspects, evidence = [name], (AT_AUTHORITY,)
             if sum(dial_refusal(status, m.id) in DISTRUST for m in node.others) == 1:
                 suspects.append(names)
-                evidence = (f"the wrong certificate may be that of {name} or of {names}", AT_AUTHORITY)
+                evidence = (f"the invalid certificate may belong to {name} or to {names}", AT_AUTHORITY)
             command = raftctl("tls renew", *suspects)
         else:
             command = raftctl("status -e", members[0].address, *_with(node))
@@ -422,7 +422,7 @@ def _moved(process: NodeProcess, node: RunningNode, status: NodeStatus) -> Findi
     """The node does not answer at the address that the other members use."""
     name, new = status.node_name, _right_address(process, node)
     is_alone = bool(node.others) and len(node.silent) == len(node.others)
-    whose = f"{name} is listed" if is_alone else f"the other members look for {name}"
+    whose = f"{name} is listed" if is_alone else f"the other members expect {name}"
     text = f"{whose} at {node.known_address}, where it does not answer: {node.unreachable}"
     evidence = [f"it listens at {process.listen or node.address}", *_cannot_dial(node, status)]
     if not new or same_address(new, node.known_address):
@@ -433,14 +433,14 @@ def _moved(process: NodeProcess, node: RunningNode, status: NodeStatus) -> Findi
     if is_of_this_machine(node.known_address):
         listen = _listen_at(node.known_address)
         if node.is_announced:
-            evidence += [listen, "or let the others look for it where it is: " + command]
+            evidence += [listen, "or update its address in the cluster: " + command]
             edit = edit_settings(process.data_dir)
             return Finding(Severity.CRITICAL, "address.unreachable", name, text, edit, name, tuple(evidence))
         evidence.append(f"if it should answer at {node.known_address}: in its {data_files.SETTINGS}, {listen}")
     if is_alone:
-        evidence.append("no other member answers; when one of them leads: " + command)
+        evidence.append("no other member answers; when one of them is the leader: " + command)
         command = _ask_all_command(node)
-    evidence.append(f"if no node leads, see MOVE A NODE TO ANOTHER ADDRESS in {MANUAL_PAGE}")
+    evidence.append(f"if there is no leader, see MOVE A NODE TO ANOTHER ADDRESS in {MANUAL_PAGE}")
     return Finding(Severity.CRITICAL, "address.unreachable", name, text, command, evidence=tuple(evidence))
 
 
@@ -477,10 +477,10 @@ def _without_leader(node: RunningNode, status: NodeStatus) -> Finding:
     evidence += [problem.text for problem in problems if problem.code == "election.state"]
     if node.is_cut_off:
         host = parse_address(node.others[0].address)[0]
-        text = f"{name} reaches no other member: check the network of this machine first"
+        text = f"{name} cannot reach any other member: check the network of this machine first"
         look = f"ip -brief address; ping -c 3 {quote(host)}"
         return Finding(Severity.CRITICAL, "node.cut-off", name, text, look, name, tuple(evidence))
-    text = f"{name} runs, and has no contact with a leader"
+    text = f"{name} is running, but has no contact with a leader"
     return Finding(Severity.CRITICAL, "leader.none", name, text, _ask_all_command(node), evidence=tuple(evidence))
 
 

@@ -103,7 +103,7 @@ def find_moved_members(facts: Facts) -> Iterator[Finding]:
     directories = dict.fromkeys(facts.data_dir(m.name) for m in facts.view.members)
     told = [word for directory in directories for word in ("--data-dir", directory)]
     commands = (raftctl("member update", m.name, "--address", facts.elsewhere[m.name], *told) for m in found)
-    where = "here" if facts.is_on_one_machine else "on the machine of each, with its own data directory"
+    where = "here" if facts.is_on_one_machine else "on each node's machine, with that node's data directory"
     yield Finding(
         Severity.CRITICAL,
         "members.moved",
@@ -174,7 +174,7 @@ def _file_finding(facts: Facts, problem: Problem) -> Finding:
         check = f"raftnode config check --data-dir {quote(facts.data_dir(name))}"
         return Finding(severity, problem.code, name, problem.text, check, facts.machine_of(name))
     there = f"{quote(facts.tls_dir(name))} on the machine of {name}" if name else "all nodes and clients"
-    evidence = (f"then copy the new files, whose place it prints, to {there}; no restart is needed",)
+    evidence = (f"then copy the new files that the command lists to {there}; no restart is needed",)
     return Finding(severity, problem.code, name, problem.fact, problem.command or ROTATE, evidence=evidence)
 
 
@@ -221,10 +221,10 @@ def _not_joined(facts: Facts, member: Member) -> Iterator[str]:
     """Give the steps for a member that has never answered. `raftnode join` leaves no trace on the members."""
     leader = facts.view.leader
     if leader is not None and leader.tls is not None and leader.tls.until:
-        yield advise("its certificate must be there first", "tls node", member.name)
+        yield advise("it needs a certificate first", "tls node", member.name)
     yield advise_shell("if it has not joined yet, first run on its machine", _join(facts, member))
     if member.address not in facts.not_listening:
-        reason = "if it runs already, it may be partitioned; check on its machine"
+        reason = "if it is already running, it may be partitioned; check on its machine"
         yield advise(reason, "doctor --data-dir", facts.data_dir(member.name))
 
 
@@ -244,7 +244,7 @@ def _local_process(facts: Facts, member: Member, word: str) -> Iterator[str]:
         return
     if process.process is None:
         if word == "refused" or _is_taken(facts, member):
-            yield f"{member.name} does not run: another program has its address"
+            yield f"{member.name} is not running: another program is using its address"
     elif word in ("failed", DOWN) and not process.is_stopped:
         where = process.listen or process.address
         yield f"{member.name} runs as process {process.process}, which should listen at {where}"
@@ -256,7 +256,9 @@ def _down_elsewhere(facts: Facts, member: Member) -> Iterator[str]:
         return
     if member.address in facts.not_listening:
         start = start_node(facts.data_dir(member.name), is_embedded=facts.view.is_embedded)
-        yield advise_shell(f"nothing listens at {member.address}; if {member.name} does not run, on its machine", start)
+        yield advise_shell(
+            f"nothing listens at {member.address}; if {member.name} is not running, start it on its machine", start
+        )
     yield from _if_it_is_gone(facts, member)
 
 
@@ -267,7 +269,7 @@ def _silent_members(facts: Facts, member: Member) -> Iterator[str]:
 def _foreign_node(facts: Facts, member: Member) -> Iterator[str]:
     """Give the steps for a member at whose address a node of another cluster answers."""
     name, own, other = member.name, facts.data_dir(member.name), facts.foreign_directories.get(member.address)
-    yield advise("the node there has data of another cluster; see whose", "status", *foreign_options([member]))
+    yield advise("the node there has data of another cluster; see which one", "status", *foreign_options([member]))
     if _is_displaced(facts, member):
         start = start_node(own, is_embedded=facts.view.is_embedded)
         yield advise_shell(
@@ -275,7 +277,7 @@ def _foreign_node(facts: Facts, member: Member) -> Iterator[str]:
         )
     elif facts.view.voters_up >= facts.view.quorum:
         if other != own:
-            yield f"if it does not run on {own}, only stop it, and start {name}: its data may be intact"
+            yield f"if it is not running on {own}, just stop it, and start {name}: its data may be intact"
         away = move_away(Path(own))
         yield advise_shell(f"to bring {name} back, first stop that node and move its data away, on its machine", away)
         yield from _join_again(facts, member)
@@ -314,7 +316,7 @@ def _if_it_is_gone(facts: Facts, member: Member) -> Iterator[str]:
     view = facts.view
     if view.leader is None or view.voters_up < view.quorum:
         return
-    gone = f"if the machine of {member.name} is gone for good"
+    gone = f"if the machine of {member.name} is permanently lost"
     if member.kind != "voter":
         yield advise(f"{gone}, remove the member", "member remove", member.name)
         return
@@ -324,7 +326,7 @@ def _if_it_is_gone(facts: Facts, member: Member) -> Iterator[str]:
         f"{gone}, replace the member, with the new machine's address in place of HOST:PORT: "
         + raftctl("member replace", member.name, new, "--address", "HOST:PORT")
     )
-    yield f"that command says how to start {new}; see also REPLACE A NODE in {MANUAL_PAGE}"
+    yield f"that command explains how to start {new}; see also REPLACE A NODE in {MANUAL_PAGE}"
 
 
 def _known_state(facts: Facts, member: Member) -> str:
@@ -333,7 +335,7 @@ def _known_state(facts: Facts, member: Member) -> str:
     if process is None or member.state != DOWN or not member.has_run:
         return ""
     runs = process.process is not None and not process.is_stopped
-    return f"{member.name} runs, but does not answer" if runs else f"{member.name} is down"
+    return f"{member.name} is running, but does not answer" if runs else f"{member.name} is down"
 
 
 def _is_displaced(facts: Facts, member: Member) -> bool:
@@ -363,7 +365,9 @@ def _why_down(facts: Facts, member: Member) -> str:
     if process is not None and process.is_stopped:
         return f"its process {process.process} is stopped (SIGSTOP, Ctrl-Z or a debugger)"
     if process is not None and process.process is None:
-        return f"it does not run, and its data is damaged: {process.damage}" if process.damage else "it does not run"
+        return (
+            f"it is not running, and its data is damaged: {process.damage}" if process.damage else "it is not running"
+        )
     return facts.failures.get(member.address) or "it does not answer"
 
 

@@ -29,7 +29,7 @@ FIND_WRITERS: Final = "grep -s ^write_bytes /proc/[0-9]*/io | sort -t ' ' -k 2 -
 """A command that shows the processes that have written most."""
 
 SET_CLOCK: Final = "timedatectl set-ntp true"
-SET_BY_HAND: Final = "if it stays wrong, no time server can be reached: set it by hand with date -s"
+SET_BY_HAND: Final = "if it is still wrong, no time server is reachable: set it manually with date -s"
 
 ROUND_TRIPS: Final = 10
 """How many round trips should fit into the shortest election timeout."""
@@ -124,7 +124,7 @@ def find_slow_links(facts: Facts) -> Iterator[Finding]:
                     Severity.WARNING,
                     "link.slow",
                     name,
-                    f"a packet from {name} to {names[peer]} and back takes {us / 1000:.0f} ms: too long for "
+                    f"the round trip from {name} to {names[peer]} takes {us / 1000:.0f} ms: too long for "
                     f"raft.election_timeout_min = {timeout:g}s, which should be {ROUND_TRIPS} times as long",
                     f'"${{EDITOR:-vi}}" {quote(node.details.settings_file)}',
                     facts.machine_of(name),
@@ -145,7 +145,7 @@ def find_wrong_clocks(facts: Facts) -> Iterator[Finding]:
     If a node's clock is far off, it refuses every certificate, so it cannot be asked for its time.
     """
     for name, reason in facts.refusing_clocks.items():
-        text = f"the clock of {name} is wrong: it refuses certificates that are valid"
+        text = f"the clock of {name} is wrong: it rejects valid certificates"
         yield Finding(
             _urgency(facts, [name]), "clock.wrong", name, text, SET_CLOCK, facts.machine_of(name), (reason, SET_BY_HAND)
         )

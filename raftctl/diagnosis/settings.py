@@ -34,7 +34,7 @@ def find_different_settings(facts: Facts) -> Iterator[Finding]:
                 Severity.WARNING,
                 "settings.differ",
                 name,
-                f"{name} has other settings than the others: "
+                f"{name} has settings that differ from the other nodes: "
                 + ", ".join(f"{key} = {will_have[key]} instead of {usual[key]}" for key in odd),
                 f'"${{EDITOR:-vi}}" {quote(node.details.settings_file)}',
                 facts.machine_of(name),
@@ -86,7 +86,7 @@ def find_long_times(facts: Facts) -> Iterator[Finding]:
         settings = _settings_to_come(node.details)
         times = {key: _seconds(text) for key, text in settings.items() if key in TIMES_MAX}
         if found := dict(long_times(times)):
-            text = f"{name} waits very long: " + ", ".join(f"{key} = {settings[key]}" for key in found)
+            text = f"{name} has unusually long time settings: " + ", ".join(f"{key} = {settings[key]}" for key in found)
             edit = f'"${{EDITOR:-vi}}" {quote(node.details.settings_file)}'
             reasons = tuple(dict.fromkeys(found.values()))
             yield Finding(Severity.WARNING, "settings.long-time", name, text, edit, facts.machine_of(name), reasons)
@@ -120,7 +120,7 @@ def find_unused_files(facts: Facts) -> Iterator[Finding]:
             changed = ", ".join(
                 f"{key} = {details.settings.get(key, '?')} instead of {value}" for key, value in sorted(waiting.items())
             )
-            text = f"{name} runs with other settings than its file: {changed}"
+            text = f"{name} is running with settings that differ from its file: {changed}"
             step = Step(f"kill -HUP {details.process}", on) if waiting.keys() <= live else _restart(facts, name)
             files = (details.settings_file,)
             yield Finding(Severity.WARNING, "settings.waiting", name, text, evidence=files).with_step(step)
@@ -148,7 +148,7 @@ def find_plain_connections(facts: Facts) -> Iterator[Finding]:
     ]
     if plain:
         verb = "admits" if len(plain) == 1 else "admit"
-        text = f"{', '.join(plain)} {verb} clients without TLS: anybody who reaches the port can do everything"
+        text = f"{', '.join(plain)} {verb} clients without TLS: anyone who can reach the port has full access"
         yield Finding(Severity.NOTE, "tls.plain", "", text, raftctl("tls status"))
     if (problem := access_problem(statuses, facts.access)) is not None:
         yield Finding(Severity.WARNING, "tls.access-differs", "", problem.fact, problem.command)
@@ -174,7 +174,7 @@ def find_wrong_cluster_file(facts: Facts) -> Iterator[Finding]:
         return
     path = str(file.path)
     if file.given_id and file.given_id != facts.view.cluster_id:
-        text = f"{path} is of cluster {file.given_id}, and this is {facts.view.cluster_id}"
+        text = f"{path} describes cluster {file.given_id}, but this cluster is {facts.view.cluster_id}"
         yield Finding(Severity.WARNING, "cluster-file.foreign", "", text, raftctl("config explain"))
         return
     try:
@@ -182,7 +182,7 @@ def find_wrong_cluster_file(facts: Facts) -> Iterator[Finding]:
     except ConflictError as error:
         steps = [error.what]
     if steps:
-        text = f"{path} has other members than the cluster; the steps to those in the file: {', '.join(steps)}"
+        text = f"{path} does not match the cluster's members; the steps to match the file: {', '.join(steps)}"
         look = raftctl("cluster plan -f", path)
-        right = "if the members are as they should be, correct the file instead"
+        right = "if the current members are correct, update the file instead"
         yield Finding(Severity.WARNING, "cluster-file.differs", "", text, look, evidence=(right,))

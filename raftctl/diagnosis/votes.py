@@ -42,7 +42,7 @@ def find_shared_machines(facts: Facts) -> Iterator[Finding]:
         hosts = list(dict.fromkeys(facts.nodes[name].details.host for name in names if name in facts.nodes))
         host = f"with the host names {', '.join(hosts)}" if len(hosts) > 1 else next(iter(hosts), "this one")
         severity = Severity.NOTE if len(places) == 1 else Severity.WARNING
-        text = f"{', '.join(names)} run on one machine ({host}): if it fails, so does the cluster"
+        text = f"{', '.join(names)} are on the same machine ({host}): if it fails, the cluster stops"
         yield Finding(severity, "voters.one-machine", "", text, MANUAL)
 
 
@@ -71,7 +71,7 @@ def find_drained_members(facts: Facts) -> Iterator[Finding]:
     """Members that are up and still drained, for example after work on their machines."""
     for member in facts.view.members:
         if member.drained and member.up:
-            text = f"{member.name} is drained: it leads only if no other voter can"
+            text = f"{member.name} is drained: it becomes the leader only if no other voter can"
             yield Finding(Severity.NOTE, "member.drained", member.name, text, raftctl("member undrain", member.name))
 
 
@@ -106,7 +106,7 @@ def find_removed_nodes(facts: Facts) -> Iterator[Finding]:
         if described is not None and facts.is_on_one_machine:
             stop = Step(f"kill {described.details.process}", on)
         join = join_command([m.address for m in facts.view.members if m.up], name, status.address, directory)
-        text = f"{name} still runs at {address}, although it was removed from the cluster"
+        text = f"{name} is still running at {address}, although it was removed from the cluster"
         moved = "move its data away" if directory is None else advise_shell("move its data away", move_away(directory))
         evidence: list[str] = [
             "to let it join again as a new member, stop it, and on its machine " + moved + advise_shell("; then", join)

@@ -25,7 +25,7 @@ _TRANSFERS: Final = {
     "shutdown": ("it was stopping", "{leader} was stopped"),
     "drain": ("it was drained", "{leader} was drained"),
     "disk": ("its disk was full", "the disk of {leader} was full"),
-    "connections": ("it was unreachable: {reason}", "nobody could connect to {leader}"),
+    "connections": ("it was unreachable: {reason}", "no node could connect to {leader}"),
 }
 """Why a leader began a transfer, by the field `by`: as a clause, and as the cause of the incident."""
 
@@ -84,7 +84,7 @@ def _reason(old: Leadership | None, new: Leadership | None, near: Sequence[Event
     if old.quorum_lost or (old.end and role_cause(old.end) == RoleCause.CHECK_QUORUM):
         cause = f"{leader} had no answer from a majority of the voters"
         why = f": {text_of(old.quorum_lost, 'reason')}" if old.quorum_lost else ""
-        return "quorum.lost", f"{cause} while it led{why}", cause
+        return "quorum.lost", f"{cause} while it was the leader{why}", cause
     if new is None:
         return "quorum.lost", f"the leader, {leader}, was lost, and no successor has been elected", ""
     if old.end and old.end.type == "role.changed":
@@ -117,4 +117,4 @@ def _sign_of_loss(event: EventRecord, leader: str) -> str:
     if event.type == "peer.disconnected" and event.data.get("peer") == leader:
         return "its connections broke"
     is_silent = event.data.get("from") == leader and (duration_of(event, "silent_seconds") or 0.0) >= SILENT_S
-    return "it fell silent" if is_silent else ""
+    return "it stopped responding" if is_silent else ""

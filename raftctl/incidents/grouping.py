@@ -152,7 +152,7 @@ class _Groups:
 
     def add_stall(self, outage: Outage) -> None:
         """Join an outage under one leader to the fault that began with it, or else add it."""
-        cause, events = f"{outage.leader} led, but could not commit", [outage.event] if outage.event else []
+        cause, events = f"{outage.leader} was the leader, but could not commit", [outage.event] if outage.event else []
         incident = Incident("writes.stopped", outage.leader, cause, outage.begun, outage.ended, events, cause)
         incident.outages.append(outage)
         faults = self._during(outage.begun, outage.ended, (*_FAULTS, "transfer.failed"))

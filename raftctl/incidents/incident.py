@@ -73,9 +73,9 @@ class Incident:
         if self.outages:
             clauses.append(describe_outages(self.outages))
         if not self.is_over:
-            clauses.append("this may still last")
+            clauses.append("this may still be ongoing")
         elif self.away_seconds and self.node:
-            clauses.append(f"{self.node} was away for {lasting(self.away_seconds)}")
+            clauses.append(f"{self.node} was unavailable for {lasting(self.away_seconds)}")
         return "; ".join(clauses)
 
     def overlaps(self, begun: float, ended: float, slack: float = 0.0) -> bool:

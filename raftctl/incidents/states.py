@@ -17,7 +17,7 @@ _FAILURES: Final = {
     "data-lost": "its data was gone",
     "storage": "its disk failed",
     "machine": "its program could not apply an entry",
-    "invariant": "a safety property did not hold",
+    "invariant": "a safety property was violated",
     "open-files": "it could not open more files",
     "bug": "it hit a bug",
 }
@@ -199,7 +199,7 @@ def _stall(event: EventRecord) -> Incident:
     """Return the incident of a pause or a slow fsync. A node records these when they are over."""
     node, at = event.node, seconds_of(event)
     if event.type == "node.paused":
-        seconds, cause = duration_of(event, "seconds") or 0.0, f"the process of {node} did not run"
+        seconds, cause = duration_of(event, "seconds") or 0.0, f"the process of {node} was paused"
         summary = f"{cause} (a signal, or a suspended or busy machine)"
         return Incident(event.type, node, summary, at - seconds, at, [event], cause, away_seconds=seconds)
     seconds, cause = duration_of(event, "fsync_seconds") or 0.0, f"the disk of {node} was slow"

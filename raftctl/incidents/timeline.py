@@ -114,7 +114,7 @@ def _legend(rows: Sequence[str], *, has_outages: bool) -> list[str]:
     if _BLIND in rows[-1]:
         notes.append(f"{_BLIND} these events do not show whether writes were possible")
     elif not has_outages:
-        notes.append("no event shows a time without writes")
+        notes.append("no event shows a write outage")
     if any(" " in row.lstrip() for row in rows[:-1]):
         notes.append("a blank in a node's row: no event shows what it did")
     return notes
@@ -165,5 +165,5 @@ def _listed(outages: Sequence[Outage], clock: Callable[[str], str]) -> list[str]
         is_timed = outage.ended < INF and not outage.since_unknown
         lines.append((f"{clock(rfc3339(outage.begun))}: " if is_timed else "") + describe_outages([outage], clock))
     if len(outages) > len(lines):
-        lines.append(f"and {len(outages) - len(lines)} shorter times; -o json lists them all")
+        lines.append(f"and {len(outages) - len(lines)} shorter outages; -o json lists them all")
     return lines

@@ -87,7 +87,7 @@ def check_target(path: str, *, replace: bool) -> None:
         return
     with _errors_of(path):
         if os.path.isdir(path) or not os.path.basename(path):
-            raise IsADirectoryError(errno.EISDIR, "this is a directory's name")
+            raise IsADirectoryError(errno.EISDIR, "this is a directory")
         if os.path.lexists(path) and not replace:
             raise FileExistsError
         directory = os.path.dirname(os.path.realpath(path))
@@ -110,7 +110,7 @@ def _is_missing(path: str) -> bool:
 def refuse_terminal(path: str, what: str) -> None:
     """Raise UsageError if `what`, which is not text, would be written to a terminal."""
     if path == STANDARD_OUTPUT and sys.stdout.isatty():
-        raise UsageError(f"{what} is not text", "standard output is a terminal", "redirect it, or name a file")
+        raise UsageError(f"{what} is not text", "standard output is a terminal", "redirect it, or specify a file")
 
 
 @contextmanager
@@ -214,19 +214,19 @@ def cannot_write(path: str, error: OSError) -> CommandError:
         return RefusedError(
             f"{path} exists already",
             "an existing file is not overwritten",
-            "give another name, or --force; - is standard output",
+            "choose another name, or --force; - is standard output",
             code="E_EXISTS",
         )
     reason = error.strerror or str(error)
     if error.errno in (errno.ENOSPC, errno.EDQUOT):
         return RefusedError(
-            f"cannot write {path}: there is no room",
+            f"cannot write {path}: not enough free space",
             reason,
             "free some space, or write to another disk",
             code="E_NO_SPACE",
         )
     if error.errno == errno.EISDIR:
-        return UsageError(f"cannot write {path}", reason, "give the name of a file", code="E_FILE")
+        return UsageError(f"cannot write {path}", reason, "specify a file name", code="E_FILE")
     # Do not suggest creating the directory: that could hide that a disk is not mounted.
     directory = os.path.dirname(path)
     missing = directory and not os.path.exists(directory)

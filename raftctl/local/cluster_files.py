@@ -217,7 +217,7 @@ def _usable_credentials(file: ClusterFile) -> TlsConfig | None:
         except CommandError as error:
             problem = problem or error.why
     if problem:
-        note(f"warning: nodes with TLS are not asked, because the credentials cannot be used: {problem}")
+        note(f"warning: nodes with TLS are skipped, because the credentials cannot be used: {problem}")
     return None
 
 

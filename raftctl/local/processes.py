@@ -274,7 +274,7 @@ def _no_answer(silent: Sequence[ClusterNode], children: Sequence[Child], deadlin
     ended = [n for n in silent if n.name not in started and not lock_held(n.data_path)]
     why, then = "the processes still run", "keep waiting"
     if ended:
-        why, then = f"{', '.join(n.name for n in ended)} ran at the start, and ended since", "start what has ended"
+        why, then = f"{', '.join(n.name for n in ended)} started, but then exited", "restart the stopped nodes"
     return UnknownOutcomeError(
         f"{', '.join(f'{n.name} at {n.address}' for n in silent)} did not answer within {deadline.seconds:g} s",
         why,
@@ -340,19 +340,23 @@ def wait_for_leader(cluster: Cluster, children: Sequence[Child], reach: Argument
             s.leader_id == view.leader.node_id for s in statuses if s.node_id in members
         ):
             for refused in (s for s in statuses if s.node_id not in members):
-                note(advise(f"{refused.node_name} runs, but the others refuse it; see what to do", "doctor", *reach))
+                note(
+                    advise(
+                        f"{refused.node_name} is running, but the others refuse it; see what to do", "doctor", *reach
+                    )
+                )
             return report
         if not required and view.voters_up < view.quorum:
             note(f"no leader can be elected: {count_up(view.voters_up)}, {view.quorum} are needed")
             return report
-        known = "; ".join(view.reasons) or "the members do not agree yet on who leads"
+        known = "; ".join(view.reasons) or "the members do not agree on a leader yet"
         _pause(cluster.deadline, known, reach)
 
 
 def _pause(deadline: Deadline, known: str, reach: Arguments) -> None:
     if not deadline.pause(POLL_S):
         raise UnknownOutcomeError(
-            f"no node was seen to lead within {deadline.seconds:g} s",
+            f"no leader was found within {deadline.seconds:g} s",
             f"last known: {known}",
             advise("wait for a leader", "wait --leader", *reach),
             code="E_TIMEOUT",
@@ -369,7 +373,7 @@ def check_alive(children: Sequence[Child]) -> None:
         if code is not None and not lock_held(os.path.dirname(child.log_path)):
             first, *more = child.log_tail() or ["it logged nothing"]
             error = InternalError(
-                f"{child.name} ended with exit code {code} when it was started",
+                f"{child.name} exited with code {code} during startup",
                 first,
                 f"its log: {quote(child.log_path)}",
                 code="E_NODE_EXITED",

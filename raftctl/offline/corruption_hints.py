@@ -94,7 +94,8 @@ def explained(
     if passage.newlines and not passage.pairs and lacks_bytes():
         return ConditionFalse(
             error.what,
-            f"its parts have moved, and no CR LF is in it: a copy as text turns each into LF ({error.why})",
+            "its offsets are shifted and it contains no CR LF: a text-mode copy turns each CR LF into LF "
+            f"({error.why})",
             "copy it again as binary data",
             code=error.code,
         )
@@ -114,14 +115,14 @@ def copied_as_text(error: ConditionFalse, path: str) -> ConditionFalse:
 
 def compressed(path: str, packing: Packing) -> ConditionFalse:
     """Return the error for a compressed file, with the command that unpacks it. `path`: empty for standard input."""
-    next_step = f"unpack it on the way, with {packing.unpack}"
+    next_step = f"pipe it through {packing.unpack}"
     if path:
         whole = quote_path(unused(path.removesuffix(packing.suffix)))
-        next_step = f"unpack it, and give {whole} instead: {packing.unpack} {quote_path(path)} >{whole}"
+        next_step = f"decompress it, and use {whole} instead: {packing.unpack} {quote_path(path)} >{whole}"
     name = path or "standard input"
     return ConditionFalse(
         f"{name} is compressed with {packing.name}",
-        "it is read only as it was written",
+        "only uncompressed files can be read",
         next_step,
         code="E_COMPRESSED",
     )

@@ -66,7 +66,7 @@ class OfflineLog:
         if self.is_whole:
             return of_later_version(f"the data directory {self.data_dir}", reasons)
         return ConditionFalse(
-            f"the data directory {self.data_dir} is damaged: there is more than could be shown",
+            f"the data directory {self.data_dir} is damaged: not all damage could be shown",
             reasons,
             advise("see all of it", "log verify --data-dir", self.data_dir),
             code="E_DAMAGED",
@@ -166,7 +166,7 @@ def of_later_version(what: str, reason: str) -> ConditionFalse:
     Nothing is lost in that case, and the advice for damage would delete good data.
     """
     return ConditionFalse(
-        f"{what} was written by a later version than {__version__}",
+        f"{what} was written by a version newer than {__version__}",
         reason,
         "nothing is damaged: use the version that wrote it, or a newer one",
         code="E_VERSION",
@@ -260,17 +260,17 @@ def _rebuild(data_dir: str, uncommitted: bool, damaged: bool, progress: Callable
         extent = find_extent(reader, found)
         if extent is None or not extent.last.index:
             raise NotFound(
-                f"{data_dir} holds no state",
+                f"{data_dir} contains no state",
                 "its log is empty"
                 if extent
-                else "the log does not begin at entry 1, and no whole snapshot covers the rest",
+                else "the log does not begin at entry 1, and no intact snapshot covers the rest",
                 advise("use another node's directory; compare them", "recover DIR..."),
                 code="E_EMPTY",
             )
         to = extent.last.index if uncommitted else extent.committed_index
         if not to:
             raise NotFound(
-                f"{data_dir} does not prove any entry to be committed",
+                f"no entry in {data_dir} is known to be committed",
                 f"its log has the entries 1 to {extent.last.index}",
                 "include them: --entries all",
                 code="E_EMPTY",
@@ -304,6 +304,6 @@ def _check_has_keys(reader: DataDirReader, identity: NodeIdentity | None, base: 
         raise RefusedError(
             f"cannot build a snapshot from {reader.path}",
             "it belongs to an embedded machine, and only its own program can run the commands in the log",
-            f"start the program and leave out --data-dir{newest}",
+            f"start the program and omit --data-dir{newest}",
             code="E_MACHINE",
         )

@@ -131,7 +131,7 @@ def data_of(view: LogEntryView) -> bytes:
         raise ConditionFalse(
             f"the data of entry {view.entry.index} is not in the bundle",
             "the bundle was made without values",
-            advise("make one with them", "bundle create FILE --values"),
+            advise("create one with values", "bundle create FILE --values"),
             code="E_LEFT_OUT",
         )
     return view.entry.data

@@ -100,9 +100,9 @@ def read_contents(
                 raise FrameError(f"a {type(part).__name__} appears in the wrong place")
     if not ended or contents.sessions != header.session_count:
         raise FrameError(
-            f"{contents.sessions} of {header.session_count} sessions, and no end"
+            f"{contents.sessions} of {header.session_count} sessions, and no end marker"
             if not ended
-            else f"{contents.sessions} sessions, where {header.session_count} belong"
+            else f"{contents.sessions} sessions, expected {header.session_count}"
         )
     store.finish()
     return contents
@@ -176,7 +176,7 @@ def _parts(chunks: Iterable[bytes], progress: Callable[[int], None] = lambda siz
 def _check_format(what: str, found: int, *known: int) -> None:
     if found not in known:
         raise UnknownPartFormat(
-            f"its {what} have format {found}, and this program reads {' and '.join(map(str, known))}"
+            f"its {what} have format {found}, but this version reads {' and '.join(map(str, known))}"
         )
 
 
@@ -242,6 +242,6 @@ class _StoreReader:
 
     def finish(self) -> None:
         if self._decoder.pending_bytes or self._count != self._contents.total.keys:
-            raise FrameError(f"{self._contents.total.keys} keys, where {max(self._count, 0)} belong")
+            raise FrameError(f"{self._contents.total.keys} keys, expected {max(self._count, 0)}")
         if self._contents.expiring != self._expiring:
-            raise FrameError(f"{self._contents.expiring} keys with a TTL, where {self._expiring} belong")
+            raise FrameError(f"{self._contents.expiring} keys with a TTL, expected {self._expiring}")

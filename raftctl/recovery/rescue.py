@@ -159,7 +159,7 @@ def rescue_steps(
     # A wrong clock, or indexes that an earlier restore skipped, can put the old log ahead of the clock.
     is_ahead = max(survivor.last_index for survivor in survivors) + SKIP_INDEXES > int(now) * INDEXES_PER_S
     gap = f"--skip-indexes {skip} " if is_ahead else ""
-    make = "Make its data directories." if is_here else "Make its data directories, all of them here."
+    make = "Create its data directories." if is_here else "Create its data directories, all of them here."
     if is_ahead:
         make += " The old log is ahead of this clock. If these directories were recovered before, skip more."
     return [
@@ -192,8 +192,8 @@ def _outwait_locks(survivors: Sequence[Survivor]) -> list[RescueStep]:
     if not seconds:
         return []
     purpose = (
-        f"The longest TTL that a lock can have had is {seconds} s, as far as these directories show. Start the new "
-        "cluster no earlier than that after the old one's last node stopped: until then, a holder may still be running."
+        f"According to these directories, the longest lock TTL is {seconds} s. After the last node of the old cluster "
+        "has stopped, wait that long before you start the new cluster: until then, a holder may still be running."
     )
     return [RescueStep(purpose, (f"sleep {seconds}",))]
 
@@ -212,10 +212,10 @@ def _stop(places: OldNodes, snapshot: str) -> list[RescueStep]:
         commands.append(_at(host, f"while fuser -k -TERM {sockets} >/dev/null 2>&1; do sleep 1; done"))
     if len(commands) == 1:
         return []
-    purpose = "Stop the old cluster for good."
+    purpose = "Stop the old cluster permanently."
     if places.ports:
         purpose += (
-            " This ends every program that listens at these ports. Disable the nodes' units too, if they have any."
+            " This stops every program that listens on these ports. Disable the nodes' units too, if they have any."
         )
     return [RescueStep(purpose, (" && ".join(commands),))]
 
@@ -239,7 +239,7 @@ def _start(places: OldNodes, folder: str, names: Sequence[str]) -> list[RescueSt
             f"scp -rp {directories} {quote(f'{target}:{folder}/data/')}",
         ]
     *first, last = [(host, name) for host in by_host for name in by_host[host]]
-    purpose = "Bring each machine its part, as the user that its node runs as."
+    purpose = "Copy each node's files to its machine, as the user that runs the node."
     if HOST in by_host:
         purpose += f" Replace {HOST} with the machine."
     start = [_at(host, f"{up} --node {quote(name)} --no-wait") for host, name in first]
@@ -260,7 +260,7 @@ def _at(host: str, command: str) -> str:
 def _protect(protection: Protection, folder: str, nodes: Sequence[ClusterNode]) -> list[RescueStep]:
     """Return the step that copies settings and TLS files to the new nodes, if they need any."""
     commands = [c for node in nodes for c in protection.commands(node.name, f"{folder}/{node.data_dir}")]
-    purpose = "Give the nodes their settings and certificates."
+    purpose = "Install the nodes' settings and certificates."
     if any(f" {PKI}/" in command for command in commands):
-        purpose += f" Replace {PKI} with the directory of the authority."
+        purpose += f" Replace {PKI} with the CA directory."
     return [RescueStep(purpose, tuple(commands))] if commands else []

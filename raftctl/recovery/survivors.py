@@ -154,10 +154,7 @@ def _judge_format(survivor: Survivor, others: Sequence[Survivor]) -> Survivor:
     older = next((s for s in others if s.cluster_id == survivor.cluster_id and _is_reformatted(survivor, s)), None)
     if older is None:
         return survivor
-    reason = (
-        f"it was formatted again at {survivor.formatted_at} and has nothing of the cluster to which {older.data_dir} "
-        "belongs"
-    )
+    reason = f"it was formatted again at {survivor.formatted_at} and has no data from the cluster of {older.data_dir}"
     return replace(survivor, state=REFORMATTED, reasons=(reason,))
 
 
@@ -213,7 +210,7 @@ def _check_equal(what: str, labeled: Sequence[tuple[str, Survivor]]) -> None:
         raise UsageError(
             what,
             "; ".join(f"{label}: {', '.join(paths)}" for label, paths in groups.items()),
-            "their logs cannot be compared: name the directories of one cluster only",
+            "their logs cannot be compared: pass the directories of only one cluster",
         )
 
 
@@ -270,8 +267,8 @@ def remarks(survivor: Survivor, ranked: Sequence[Survivor]) -> list[str]:
     said.append(f"entries 1 to {committed} are committed" if committed else "no entry is known to be committed")
     if committed < last:
         said.append(
-            f"the entries after {committed}, up to {last}, may be committed or not: acknowledged writes may be among "
-            "them, and writes that were never acknowledged"
+            f"the entries after {committed}, up to {last}, may or may not be committed: they may contain both "
+            "acknowledged and unacknowledged writes"
         )
     if survivor is not best:
         same = (survivor.last_term, last) == (best.last_term, best.last_index)
@@ -279,8 +276,8 @@ def remarks(survivor: Survivor, ranked: Sequence[Survivor]) -> list[str]:
     voters = count_voters(ranked)
     if voters.quorum:
         said.append(
-            f"a quorum is here ({', '.join(voters.here)}): no acknowledged write is lost; start its nodes, and form no "
-            "new cluster"
+            f"a quorum is here ({', '.join(voters.here)}): no acknowledged write is lost; start its nodes, and do not "
+            "form a new cluster"
         )
     else:
         # Without identity.json the members may not be known.

@@ -37,18 +37,19 @@ def certificate_problems(statuses: Iterable[NodeStatus], now: float | None = Non
             authorities.setdefault(escape_text(tls.authority_until), []).append(name)
         is_due = tls.renew_at <= today if tls.renew_at else until <= soon
         if until and is_due and tls.until != tls.authority_until:
-            verb = _verb(until, today)
+            code, verb = _expiry(until, today)
             fact, renew = f"{name}'s certificate {verb} on {until[:10]}", raftctl("tls renew", status.node_name)
-            yield Problem(f"certificate.{verb}", status.node_name, fact, "make a new one", renew)
+            yield Problem(f"certificate.{code}", status.node_name, fact, "issue a new one", renew)
     for until, names in authorities.items():
-        verb = _verb(until, today)
-        fact = f"the authority of {', '.join(names)} {verb} on {until[:10]}"
+        code, verb = _expiry(until, today)
+        fact = f"the CA certificate of {', '.join(names)} {verb} on {until[:10]}"
         advice = "replace it: " + ROTATE + " (see REPLACE THE AUTHORITY in raft-operations(7))"
-        yield Problem(f"authority.{verb}", "", fact, advice)
+        yield Problem(f"authority.{code}", "", fact, advice)
 
 
-def _verb(until: str, today: str) -> str:
-    return "ended" if until <= today else "ends"
+def _expiry(until: str, today: str) -> tuple[str, str]:
+    """Return the last word of the problem's code, and the verb of its text."""
+    return ("ended", "expired") if until <= today else ("ends", "expires")
 
 
 def reload_problems(statuses: Iterable[NodeStatus]) -> Iterator[Problem]:
@@ -56,7 +57,7 @@ def reload_problems(statuses: Iterable[NodeStatus]) -> Iterator[Problem]:
     for status in statuses:
         for failure in status.reload_failures:
             name = escape_text(status.node_name)
-            text = f"{name} goes on with former settings or TLS files: {escape_text(failure)}"
+            text = f"{name} still uses its previous settings or TLS files: {escape_text(failure)}"
             yield Problem("reload.failed", status.node_name, text)
 
 
@@ -67,8 +68,8 @@ def inherited_problem(statuses: Iterable[NodeStatus]) -> str:
     """
     names = ", ".join(escape_text(s.node_name) for s in statuses if s.tls is not None and s.tls.inherited)
     return names and (
-        f"{names}: everybody who reaches the port can read and change all data, as with version 0.1.0; "
-        "to end that, see MOVE A RUNNING CLUSTER TO TLS in raft-operations(7)"
+        f"{names}: anyone who can reach the port can read and change all data, as with version 0.1.0; to fix that, see "
+        "MOVE A RUNNING CLUSTER TO TLS in raft-operations(7)"
     )
 
 
@@ -87,11 +88,11 @@ def client_problems(statuses: Iterable[NodeStatus], now: float | None = None) ->
                 found |= {name: max(until, found.get(name, "")) for name, until in said.items()}
     for kind, ending in (("certificate", certificates), ("token", tokens)):
         for name, until in sorted(ending.items(), key=lambda item: item[1]):
-            verb, shown = _verb(until, today), escape_text(name)
+            (code, verb), shown = _expiry(until, today), escape_text(name)
             token = raftctl("tls token", name, "--role", "ROLE", "--file", "FILE")
             make = raftctl("tls renew", name) if kind == "certificate" else token
             fact = f"the {kind} of client {shown} {verb} on {escape_text(until[:10])}"
-            yield Problem(f"client.{kind}-{verb}", name, fact, "make a new one", make)
+            yield Problem(f"client.{kind}-{code}", name, fact, "issue a new one", make)
 
 
 def present_access(authority: str) -> str:
@@ -119,7 +120,7 @@ def access_problem(statuses: Iterable[NodeStatus], present: str = "") -> Problem
     late = [name for name, digest in found.items() if digest != present] if present else []
     missing = [name for name, digest in found.items() if not digest]
     if late:
-        text = f"{', '.join(late)} {'has' if len(late) == 1 else 'have'} not loaded the authority's present access.toml"
+        text = f"{', '.join(late)} {'has' if len(late) == 1 else 'have'} not loaded the CA's current access.toml"
     elif present or len(set(found.values())) < 2:
         return None
     elif missing:
@@ -128,7 +129,9 @@ def access_problem(statuses: Iterable[NodeStatus], present: str = "") -> Problem
     else:
         late = list(found)
         text = f"the copies of access.toml differ on {', '.join(late)}"
-    text += ": revoked clients may get in there, and tokens may be refused (a node loads a new copy within 10 s)"
+    text += (
+        ": revoked clients may still be accepted there, and tokens may be refused (a node loads a new copy within 10 s)"
+    )
     return Problem("access.differs", "", text, "see how to copy it there", raftctl("tls node", *late))
 
 

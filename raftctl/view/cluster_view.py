@@ -42,15 +42,15 @@ CUT_OFF: Final = "node.cut-off"
 OTHER_CLUSTER: Final = "node.other-cluster"
 """The code of the problem that more members of a node's list belong to another cluster than to its own."""
 
-SAVE_FIRST: Final = "if voters are gone for good, do not restart the others before you have saved"
+SAVE_FIRST: Final = "if voters are permanently lost, do not restart the others until you have saved their data"
 
 _MAYBE_LOST: Final = (DOWN, FOREIGN, REJECTED, MemberState.LOST_LOG.value)
 """States of a voter whose data may be gone for good."""
 
 _EXPLAINED: Final = {
     REJECTED: "the others refuse it, because it was wiped or replaced",
-    ISOLATED: "it runs, but does not answer the leader",
-    STARTING: "it runs, but has not answered the leader since it started",
+    ISOLATED: "it is running, but does not answer the leader",
+    STARTING: "it is running, but has not answered the leader since it started",
 }
 """Explains the states whose names do not explain themselves."""
 
@@ -98,9 +98,9 @@ class Member(NamedTuple):
     def condition(self) -> str:
         """Its state for a sentence. A node may still run if its address is closed or its machine does not answer."""
         if self.state == DOWN and self.is_closed:
-            return "down or listens at another address"
+            return "down or listening on another address"
         if self.state == DOWN and self.is_unreached:
-            return "down or cut off"
+            return "down or partitioned"
         return "out of disk space" if self.state == FULL else self.state
 
     @property
@@ -121,7 +121,7 @@ class Member(NamedTuple):
     def absence(self) -> str:
         """Why it has no `status`, in a few words."""
         if self.state == FOREIGN:
-            return f"{self.name} does not answer at its address, but another cluster"
+            return f"another cluster answers at the address of {self.name}"
         return f"{self.name} does not answer"
 
     def record(self) -> dict[str, Any]:
@@ -184,7 +184,7 @@ class View(NamedTuple):
         # Leave out nodes of another cluster, because starting them would not help.
         missing = " or ".join(m.name for m in voters if not m.up and m.state != FOREIGN)
         silent = [problem.text for problem in self.problems if problem.code == "election.silent"]
-        begins = f"a new cluster elects its first leader when {self.quorum} of its {self.voters} voters run"
+        begins = f"a new cluster elects its first leader when {self.quorum} of its {self.voters} voters are running"
         return (f"{begins}{': start ' * bool(missing)}{missing}", *(["; ".join(silent)] if silent else []))
 
     @property
@@ -210,8 +210,10 @@ class View(NamedTuple):
     def without_leader(self) -> str:
         """The text for a cluster whose `leader` is None."""
         if name := self.unreachable_leader:
-            return f"{name} leads, but cannot be reached"
-        return "no node that answers leads" if _may_work_unseen(self.members, self.quorum) else "no node leads"
+            return f"{name} is the leader, but is unreachable"
+        return (
+            "no reachable node is the leader" if _may_work_unseen(self.members, self.quorum) else "there is no leader"
+        )
 
     def record(self) -> dict[str, Any]:
         """Return the view as JSON, without its schema."""
@@ -501,7 +503,7 @@ def _judge(
             text += "; the voters that cannot be reached from here may have a quorum"
         return "no-quorum", (Problem("quorum.lost", "", text), *problems, *lost)
     if leader is None:
-        return "no-leader", (Problem("leader.none", "", "no node leads"), *problems)
+        return "no-leader", (Problem("leader.none", "", "there is no leader"), *problems)
     return ("degraded", problems) if problems else (HEALTHY, ())
 
 
@@ -525,7 +527,7 @@ def _cut_off_problems(
     alone: str, members: Sequence[Member], quorum: int, silent: FailedProbes, found: Sequence[Problem]
 ) -> Iterator[Problem]:
     """If only one node answers and cannot reach the others, give the reason: its own network, not the other members."""
-    yield Problem(CUT_OFF, alone, f"{alone}: this node reaches no other member: check its network first")
+    yield Problem(CUT_OFF, alone, f"{alone}: this node cannot reach any other member: check its network first")
     yield Problem("quorum.lost", "", f"only {alone} answers, and {quorum} voters are needed")
     yield from found
     yield from (
@@ -544,7 +546,7 @@ def _other_cluster_problems(
     asked = foreign_options(foreign)
     for member in members:
         if member.status is not None:
-            text = advise(f"{member.name} has data of another cluster than {others}; ask those", "status", *asked)
+            text = advise(f"{member.name} belongs to a different cluster than {others}; query them", "status", *asked)
             yield Problem(OTHER_CLUSTER, member.name, text)
     yield Problem("quorum.lost", "", f"{count_up(up)} and {quorum} are needed")
 
@@ -577,7 +579,7 @@ def _member_problem(member: Member, silent: FailedProbes, found: Sequence[Proble
     if member.state == FOREIGN:
         text = f"{member.name} is not at {member.address}: {silent.foreign[member.address]}"
     elif member.status is None and member.address in silent.denied:
-        text = f"{member.name} does not let this client in: {silent.failures[member.address]}"
+        text = f"{member.name} rejects this client: {silent.failures[member.address]}"
     elif member.reason and not explained and member.state != DOWN:
         text = member.reason
     elif not member.has_run:
@@ -713,5 +715,7 @@ def find_one_member(view: View, which: str) -> Member:
             did_you_mean(nearest(which, names)) + advise("see", "member list"),
         )
     if len(found) > 1:
-        raise UsageError(f"{which!r} names {len(found)} members", ", ".join(f"id {m.id}" for m in found), "give the id")
+        raise UsageError(
+            f"{which!r} matches {len(found)} members", ", ".join(f"id {m.id}" for m in found), "use the id"
+        )
     return found[0]

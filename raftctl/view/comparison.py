@@ -180,7 +180,7 @@ class Comparison:
         for side in self.active:
             answer = answers[side.name]
             if not isinstance(answer, StatusResult):
-                side.unchecked = f"it did not say who it is at {side.address}"
+                side.unchecked = f"it did not identify itself at {side.address}"
             elif answer.status.node_id != side.node_id:
                 side.unchecked = f"node {answer.status.node_id} answers at its address {side.address}"
 
@@ -228,7 +228,7 @@ class Comparison:
             if isinstance(answer, LogResult):
                 indexes = [v.entry.index for v in answer.entries]
                 if not indexes or indexes != list(range(position, position + len(indexes))):
-                    side.unchecked = f"it gave entries that do not begin at {position}, as asked"
+                    side.unchecked = f"it returned entries that do not begin at {position}, the requested index"
             elif isinstance(answer, Failed) and (answer.code is not ErrorCode.COMPACTED or answer.detail <= position):
                 side.unchecked = answer.message
         left = {s.name for s in self.active}
@@ -294,7 +294,7 @@ class Comparison:
             # If a member has dropped out, the others are asked again.
             if self.active == asked:
                 for side in asked:
-                    side.unchecked = "the members gave no digests of their machines after the same entry"
+                    side.unchecked = "the members did not return digests of their machines for the same entry"
 
     def _compare_states(self, digests: Answers[KeysDigest]) -> None:
         for side in self.active:
@@ -342,7 +342,7 @@ class Comparison:
             text = "; ".join(f"{', '.join(group.names)}: sha256 {shown[group.names[0]]}" for group in groups)
             wrong = wrong_members(groups)
             members = tuple(sorted(wrong or known))
-            self._note(Difference("keys", members, f"the times to live of the keys: {text}", undecided=not wrong))
+            self._note(Difference("keys", members, f"the TTLs of the keys: {text}", undecided=not wrong))
 
     def _compare_page(self, found: KeysFound, start: bytes) -> bytes | None:
         """Compare the keys from `start` on, and return where the next page begins; None after the last."""
@@ -486,7 +486,7 @@ def read_page(answer: ReadResult, known: Iterable[KeyPage] = ()) -> KeyPage:
             return page._replace(applied=answer.applied_index)
     result = kv.decode_result(answer.result)
     if not isinstance(result, kv.ListResult) or (result.more and not result.items):
-        raise FrameError("it gave no list of its keys")
+        raise FrameError("it did not return its keys")
     items = {item.key: item for item in result.items}
     return KeyPage(answer.applied_index, items, result.items[-1].key if result.more else None, answer.result)
 

@@ -114,9 +114,9 @@ def take_details(cluster: Cluster, members: Sequence[Member]) -> dict[int, NodeD
         raise command_error(failed_error(denial))
     if not found:
         raise Unreachable(
-            f"{members[0].name} does not say how it runs" if len(members) == 1 else "no node says how it runs",
+            f"{members[0].name} did not report its settings" if len(members) == 1 else "no node reported its settings",
             "; ".join(f"{address}: {reason}" for address, reason in failures.items()) or "it returns no status either",
-            advise("see who is up, and the versions", "status -o wide"),
+            advise("check which nodes are up, and their versions", "status -o wide"),
         )
     return {m.id: found[m.address].details for m in members if m.address in found}
 
@@ -160,7 +160,7 @@ def view_with_leader(cluster: Cluster) -> View:
         raise NoLeaderError(
             f"{view.without_leader} {waited}" if view.unreachable_leader else f"no leader {waited}",
             "; ".join(view.reasons),
-            advise("see who is up", "status") + advise("; wait for one", "wait --leader"),
+            advise("check which nodes are up", "status") + advise("; wait for a leader", "wait --leader"),
         )
     return view
 

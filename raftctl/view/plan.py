@@ -97,8 +97,8 @@ def plan_steps(nodes: Sequence[ClusterNode], view: View) -> list[Step]:
         members = after
     if blocked := [m.name for m in members.values() if not same_address(m.address, wanted[m.name].address)]:
         raise ConflictError(
-            f"{' and '.join(blocked)} exchange their addresses",
-            "two members never have the same address, not even for a moment",
+            f"{' and '.join(blocked)} swap their addresses",
+            "two members cannot have the same address, even briefly",
             "give one of them a third address first",
         )
     return steps
@@ -130,7 +130,7 @@ def wrong_names_and_ids(file: ClusterFile, view: View) -> list[str]:
     if not file.given_id and (wrong or file.id != view.cluster_id):
         # Without an id, it is derived from the nodes in the file, and changes with each correction.
         missing = f'write id = "{view.cluster_id}" under [cluster] in the file'
-        wrong.insert(0, f"{missing}; without it, a node that is formatted from the file is of another cluster")
+        wrong.insert(0, f"{missing}; without it, a node that is formatted from the file belongs to another cluster")
     return wrong
 
 

@@ -234,8 +234,8 @@ def replaced_problems(statuses: Sequence[NodeStatus]) -> list[Problem]:
     # A silent voter may have the old data too.
     only = "only" if voters <= {status.node_id for status in statuses} else "still"
     text = (
-        f"{name_list(new)} lost {its} data, {again}: the old data is {only} on {name_list(old)}; remove no member, "
-        "stop all writes, and save that data: see THE MAJORITY IS LOST in raft-operations(7)"
+        f"{name_list(new)} lost {its} data, {again}: the old data is {only} on {name_list(old)}; do not remove any "
+        "member, stop all writes, and save that data: see THE MAJORITY IS LOST in raft-operations(7)"
     )
     return [Problem(REPLACED, "", text)]
 
@@ -255,5 +255,5 @@ def damage_problems(statuses: Iterable[NodeStatus]) -> Iterator[Problem]:
         if files := status.damaged_files:
             first = describe_damage(*next(iter(files.items())))
             fact = f"{status.node_name} has {counted(len(files), 'damaged file')} ({first})"
-            advice = "do not restart it before it has healed itself; if this lasts, see"
+            advice = "do not restart it before it has healed itself; if this persists, see"
             yield Problem(DAMAGED, status.node_name, escape_text(fact), advice, raftctl("doctor"))

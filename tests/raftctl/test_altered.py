@@ -86,10 +86,10 @@ def test_a_snapshot_that_lost_its_carriage_returns_is_told_from_a_flipped_bit(tm
     whole = path.read_bytes()
     assert b"\r\n" in whole
     path.write_bytes(whole.replace(b"\r\n", b"\n"))
-    assert "a copy as text turns each into LF" in cli("snapshot verify", str(path)).err
+    assert "a text-mode copy turns each CR LF into LF" in cli("snapshot verify", str(path)).err
     at = whole.index(b"a line")
     path.write_bytes((whole[:at] + b"A" + whole[at + 1 :]).replace(b"\r\n", b"  "))
-    assert "as text" not in cli("snapshot verify", str(path)).err
+    assert "text-mode" not in cli("snapshot verify", str(path)).err
 
 
 @pytest.fixture

@@ -84,7 +84,7 @@ def test_a_run_is_compared_with_an_earlier_one(cluster: FakeCluster, cli: Cli, t
     assert record["ratios"]["p50_ms"] is None
     table = cli(f"{BENCH} --depth 1 --compare {file}")
     assert [line.split()[0] for line in table.out.splitlines()] == ["RUN", "this", "earlier", "ratio"]
-    assert "the earlier run had other options" in table.err
+    assert "the earlier run used different options" in table.err
 
 
 @pytest.mark.parametrize(
@@ -150,7 +150,7 @@ def test_an_interrupted_benchmark_removes_its_keys(cluster: FakeCluster, cli: Cl
     cluster.interfere = terminate
     got = cli(f"cluster bench --connections 2 --depth 3 --seconds 20 --op {op}")
     assert (got.code, keys(cluster)) == (130, 0)
-    assert "its keys are removed" in got.err
+    assert "its keys were removed" in got.err
 
 
 def test_a_process_that_has_just_begun_ends_with_the_benchmark(monkeypatch: pytest.MonkeyPatch) -> None:

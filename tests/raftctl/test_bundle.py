@@ -308,17 +308,17 @@ def test_what_is_too_large_is_cut_and_named(cluster: FakeCluster, cli: Cli, monk
     monkeypatch.setattr("raftctl.bundle.archive.RESERVED_BYTES", 64 * 1024 * 1024 - 50_000)
     fill(cluster, 200)
     got = cli("bundle create fault.zip")
-    assert "missing: log of n1: the bundle has no room for the entries before " in got.err
+    assert "missing: log of n1: the bundle is too full for the entries before " in got.err
     assert cli("log tail -n 1 --bundle fault.zip -o name").out == "200\n"
 
 
 @pytest.mark.parametrize(
     ("words", "reason"),
     [
-        ("status -e a:1", "no other node is asked"),
+        ("status -e a:1", "no node is contacted"),
         ("status --watch", "nothing in a bundle changes"),
         ("events tail -f", "nothing in a bundle changes"),
-        ("log info --data-dir x", "one or the other"),
+        ("log info --data-dir x", "only one source"),
         ("kv put a b", "it needs the running cluster"),
         ("member remove n1", "it needs the running cluster"),
     ],
@@ -363,7 +363,10 @@ def _change(name: str, old: bytes, new: bytes, *, kind: int = zipfile.ZIP_DEFLAT
         (_change("manifest.json", b"raftctl.bundle/1", b"other/1"), "is not a bundle"),
         (_change("manifest.json", b'"nodes": [', b'"nodes": [7,'), "is damaged: manifest.json"),
         (_change("node-1/status.json", b"n1", b"n9"), "node-1/status.json"),
-        (_change("node-1/status.json", b'"cluster_id"', b" " * (65 << 20)), "more than 64 MiB when they are unpacked"),
+        (
+            _change("node-1/status.json", b'"cluster_id"', b" " * (65 << 20)),
+            "the unpacked files are larger than 64 MiB",
+        ),
         (_change("", b"", b"", kind=zipfile.ZIP_LZMA), "compression method 14"),
     ],
 )

@@ -115,7 +115,7 @@ def test_a_stranger_at_a_nodes_address_is_reported(cli: Cli, made: Path) -> None
     with fixed_node(own.address, status):
         got = cli("cluster up --node n1 --timeout 5s -f", str(made))
     assert got.code == 8
-    assert "node 1 of cluster other" in got.err or "n1 ended with exit code" in got.err
+    assert "node 1 of cluster other" in got.err or "n1 exited with code" in got.err
 
 
 def test_a_node_without_its_data_is_not_started_nor_formatted_again(cli: Cli, made: Path) -> None:
@@ -195,7 +195,7 @@ def test_a_node_of_this_machine_that_has_lost_its_data_is_named(
     format_node(load_cluster_file(str(file)), "n2", None)
     got = cli("cluster up --dry-run -f", str(file))
     assert got.out == "changed: false  would start: n2\n"
-    assert f"n3 belongs to this machine, but {tmp_path}/n3 has no data of it" in got.err
+    assert f"n3 belongs to this machine, but {tmp_path}/n3 has no data for it" in got.err
     # A copy of another node's data must not be started in its place.
     (tmp_path / "n2").rename(tmp_path / "n3")
     got = cli("cluster up --dry-run -f", str(file))
@@ -354,5 +354,5 @@ def test_a_copy_of_a_running_node_is_not_started(cli: Cli, made: Path) -> None:
     with fixed_node(node.address, make_status(node.id, [], cluster_id=file.id)):
         for options in ("--dry-run", "--no-wait"):
             got = cli(f"cluster up {options} -f", str(made))
-            assert (got.code, got.error, "n2 already runs" in got.err) == (8, "E_ADDRESS_TAKEN", True), got
+            assert (got.code, got.error, "n2 is already running" in got.err) == (8, "E_ADDRESS_TAKEN", True), got
     assert not list(made.parent.glob("data/*/raftnode.log"))

@@ -69,7 +69,7 @@ def test_a_node_that_ends_at_start_is_reported_with_its_log(cli: Cli, made: Path
     (made.parent / "data" / "n2" / "broken").touch()
     got = cli("cluster up -f", str(made))
     assert got.code == 1
-    assert "n2 ended with exit code 1" in got.err
+    assert "n2 exited with code 1" in got.err
     assert "the disk is on fire" in got.err
     assert f"cluster list -f '{made}'" in got.advice
 
@@ -81,8 +81,8 @@ def test_nodes_that_elect_nobody_in_time_are_exit_7(cli: Cli, made: Path) -> Non
     while re.search("did not answer|no node answers", (got := cli("cluster up --timeout 0.3s -f", str(made))).err):
         assert got.code == 7
     assert got.code == 7, got.err
-    assert "no node was seen to lead within 0.3 s" in got.err
-    assert "last known: no node leads" in got.err
+    assert "no leader was found within 0.3 s" in got.err
+    assert "last known: there is no leader" in got.err
     assert f"raftctl wait --leader -e {load_cluster_file(str(made)).nodes[0].address}," in got.err
     timer = threading.Timer(0.2, interrupt_the_command)
     timer.start()
@@ -99,7 +99,7 @@ def test_a_node_whose_address_is_taken_says_so_itself(cli: Cli, made: Path, tmp_
     stranger = Authority.create("other CA").issue(tmp_path / "other", "raft://other/node/n1")
     with fixed_node(own.address, make_status(own.id, [], cluster_name="other"), stranger):
         got = cli("cluster up --node n1 -f", str(made))
-    assert "n1 ended with exit code 1" in got.err
+    assert "n1 exited with code 1" in got.err
 
 
 def test_a_node_that_ends_at_once_was_not_started(cli: Cli, made: Path) -> None:
@@ -107,7 +107,7 @@ def test_a_node_that_ends_at_once_was_not_started(cli: Cli, made: Path) -> None:
     (made.parent / "data" / "n1" / "broken").touch()
     got = cli("cluster up --no-wait -f", str(made))
     assert (got.code, got.out) == (1, "")
-    assert "n1 ended with exit code 1" in got.err
+    assert "n1 exited with code 1" in got.err
     assert "the disk is on fire" in got.err
     assert cli("cluster up --no-wait --node n2 -f", str(made)).code == 0, "one node at fault stops no other"
 
@@ -132,7 +132,10 @@ def test_credentials_of_another_cluster_in_the_variable_are_no_riddle(
     monkeypatch.setenv("RAFTCTL_CREDENTIALS", str(other))
     got = cli("cluster up -f", str(made))
     assert got.code == 9
-    assert f"use those beside the cluster file: --credentials {shlex.quote(f'{nodes[0].data_path}/tls')}; or" in got.err
+    assert (
+        f"use the credentials next to the cluster file: --credentials {shlex.quote(f'{nodes[0].data_path}/tls')}; or"
+        in got.err
+    )
     monkeypatch.delenv("RAFTCTL_CREDENTIALS")
     assert cli("cluster up -f", str(made)).code == 0
 

@@ -15,4 +15,4 @@ def test_a_node_that_was_running_at_the_start_has_ended(made: Path) -> None:
     file = load_cluster_file(str(made))
     with pytest.raises(UnknownOutcomeError) as caught:
         wait_for_answers(file.nodes[:1], file.given_id, [], Deadline(0.1), None)
-    assert caught.value.why == "n1 ran at the start, and ended since"
+    assert caught.value.why == "n1 started, but then exited"

@@ -170,7 +170,7 @@ def test_another_entry_on_one_member_is_found(
     assert '"code":"E_DIFFERENT"' in got.err
     told = cli("cluster verify")
     assert told.err.splitlines()[0] == "error: n3 differs from the other members  [E_DIFFERENT, exit 3]"
-    assert "look at both: raftctl log range 8 8 --node n3; raftctl log range 8 8 --node n1; " in told.err
+    assert "inspect both: raftctl log range 8 8 --node n3; raftctl log range 8 8 --node n1; " in told.err
     assert "raftctl member replace n3 NEW --address HOST:PORT --yes" in told.err
     assert cli("log range 8 8 --node n3").code == 0
 
@@ -183,7 +183,7 @@ def test_other_times_to_live_on_one_member_are_found(written: FakeCluster, cli: 
     got = cli("cluster verify -o json")
     (difference,) = got.json["differences"]
     assert (got.code, difference["what"], difference["members"]) == (3, "keys", ["n3"])
-    assert "times to live" in cli("cluster verify").err
+    assert "TTLs" in cli("cluster verify").err
 
 
 def test_a_leader_that_differs_from_most_is_the_one_that_differs(written: FakeCluster, cli: Cli) -> None:
@@ -203,7 +203,7 @@ def test_two_members_that_differ_are_not_judged_by_who_leads(written: FakeCluste
         got = cli("cluster verify --timeout 1s -o json")
         (difference,) = got.json["differences"]
         assert (got.code, difference["members"], difference["undecided"]) == (3, ["n1", "n2"], True)
-        assert "n1, n2 do not agree, and nothing shows which of them is right" in got.err
+        assert "n1, n2 disagree, and it is not known which of them is correct" in got.err
         assert "member replace" not in got.err
 
 
@@ -462,7 +462,7 @@ def test_a_member_that_is_down_is_unchecked(written: FakeCluster, cli: Cli) -> N
         (wire.GetLog, wire.Failed(0, wire.ErrorCode.COMPACTED, "gone", detail=1), "gone"),
         (wire.GetLog, wire.Failed(0, wire.ErrorCode.BUSY, "later"), "busy"),
         (wire.Read, wire.ReadResult(0, 12, b"\xc1"), "key-value result"),
-        (wire.Read, wire.ReadResult(0, 12, kv.encode(kv.BadCommand("no"))), "no list of its keys"),
+        (wire.Read, wire.ReadResult(0, 12, kv.encode(kv.BadCommand("no"))), "did not return its keys"),
         (wire.Read, wire.Failed(0, wire.ErrorCode.BAD_REQUEST, "no such query"), "no such query"),
     ],
 )

@@ -332,7 +332,7 @@ def test_revocations_that_were_not_copied_are_not_taken_for_true(
     assert "access.toml" not in got.out + got.err
     file.write_text('[[revoked]]\nname = "carol"\n')
     got = cli(command)
-    assert "n1, n2, n3 have not loaded the authority's present access.toml" in " ".join((got.out + got.err).split())
+    assert "n1, n2, n3 have not loaded the CA's current access.toml" in " ".join((got.out + got.err).split())
     assert "a node loads a new copy within 10 s" in " ".join((got.out + got.err).split())
 
 

@@ -43,11 +43,11 @@ def test_a_node_that_knows_no_such_request_is_named_with_its_answer(cli: Cli) ->
         )
         for command in ("metrics", "config effective", "config effective n1"):
             failed = cli(f"{command} -e", cluster.endpoints)
-            assert (failed.code, "n1 does not say how it runs" in failed.err) == (4, True)
+            assert (failed.code, "n1 did not report its settings" in failed.err) == (4, True)
             assert "unknown request 34" in failed.err
     with FakeCluster(2) as cluster:
         cluster.interfere = lambda node, request: HANG_UP if type(request) is wire.GetDetails else None
-        assert "error: no node says how it runs" in cli("metrics -e", cluster.endpoints).err
+        assert "error: no node reported its settings" in cli("metrics -e", cluster.endpoints).err
 
 
 def test_a_nodes_own_word_counts_before_what_others_remember() -> None:

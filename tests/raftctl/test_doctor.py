@@ -162,17 +162,17 @@ CASES: dict[str, tuple[Callable[[], Facts], str, str]] = {
     ),
     "settings.differ": (
         lambda: with_n2(settings={**SETTINGS, "raft.election_timeout_min": '"2s"', "raft.priority": "7"}),
-        'n2 has other settings than the others: raft.election_timeout_min = "2s" instead of "1s"',
+        'n2 has settings that differ from the other nodes: raft.election_timeout_min = "2s" instead of "1s"',
         '"${EDITOR:-vi}" /var/lib/raftnode/node.toml',
     ),
     "settings.long-time": (
         lambda: with_n2(settings={**SETTINGS, "limits.request_timeout": '"5000s"'}),
-        'n2 waits very long: limits.request_timeout = "5000s"',
+        'n2 has unusually long time settings: limits.request_timeout = "5000s"',
         '"${EDITOR:-vi}" /var/lib/raftnode/node.toml',
     ),
     "settings.waiting": (
         lambda: with_n2(waiting_settings={"log.level": '"debug"'}),
-        'n2 runs with other settings than its file: log.level = "info" instead of "debug"',
+        'n2 is running with settings that differ from its file: log.level = "info" instead of "debug"',
         "kill -HUP 4711",
     ),
     "settings.refused": (
@@ -182,7 +182,7 @@ CASES: dict[str, tuple[Callable[[], Facts], str, str]] = {
     ),
     "disk.nearly-full": (lambda: with_n2(disk_free_bytes=1 << 30), "1.0 GiB of 100.0 GiB left", "du -axh "),
     "disk.slow": (lambda: with_n2(sync=slow()), "half of its fsyncs take more than", "grep -s ^write_bytes "),
-    "link.slow": (lambda: with_n2(round_trip_us={3: 150_000}), "from n2 to n3 and back takes 150 ms", '"${EDITOR'),
+    "link.slow": (lambda: with_n2(round_trip_us={3: 150_000}), "from n2 to n3 takes 150 ms", '"${EDITOR'),
     "version.mixed": (
         lambda: replace(healthy(), view=make_view(version="0.0.9")),
         "the nodes run 2 versions: 0.0.9 on n3; 0.1.0 on n1, n2",
@@ -195,17 +195,17 @@ CASES: dict[str, tuple[Callable[[], Facts], str, str]] = {
     ),
     "tls.inherited": (
         lambda: replace(healthy(), view=make_view(tls=wire.TlsStatus("off", inherited=True))),
-        "n3: everybody who reaches the port can read and change all data, as with version 0.1.0",
+        "n3: anyone who can reach the port can read and change all data, as with version 0.1.0",
         "man raft-operations",
     ),
     "tls.access-differs": (
         lambda: replace(healthy(), view=make_view(tls=wire.TlsStatus("required", access="ab"))),
-        "n1, n2 have no access.toml, but other nodes have one: revoked clients may get in there",
+        "n1, n2 have no access.toml, but other nodes have one: revoked clients may still be accepted there",
         "raftctl tls node n1 n2",
     ),
     "certificate.ended": (
         lambda: replace(healthy(), view=make_view(tls=wire.TlsStatus("required", "2020-01-01T00:00:00.000Z"))),
-        "n3's certificate ended on 2020-01-01",
+        "n3's certificate expired on 2020-01-01",
         "raftctl tls renew n3",
     ),
     "client.certificate-ends": (
@@ -217,17 +217,17 @@ CASES: dict[str, tuple[Callable[[], Facts], str, str]] = {
                 )
             ),
         ),
-        "the certificate of client backup ends on 2098-01-01",
+        "the certificate of client backup expires on 2098-01-01",
         "raftctl tls renew backup",
     ),
     "cluster-file.differs": (
         lambda: replace(healthy(), cluster_file=file(*MEMBERS[:2], (4, "n4", "10.0.0.4:1"))),
-        "the steps to those in the file: join n4, promote n4, ",
+        "the steps to match the file: join n4, promote n4, ",
         "raftctl cluster plan -f 'a cluster.toml'",
     ),
     "cluster-file.foreign": (
         lambda: replace(healthy(), cluster_file=file(*MEMBERS, cluster_id="other")),
-        "is of cluster other",
+        "describes cluster other",
         "raftctl config explain",
     ),
     "voters.few": (lambda: replace(healthy(), view=make_view(2)), "2 voters tolerate no failure", "man "),
@@ -238,7 +238,7 @@ CASES: dict[str, tuple[Callable[[], Facts], str, str]] = {
     ),
     "voters.one-machine": (
         lambda: with_n2(machine="machine-n1"),
-        "n1, n2 run on one machine (with the host names host-n1, host-n2)",
+        "n1, n2 are on the same machine (with the host names host-n1, host-n2)",
         "man raft-operations",
     ),
     "learner.ready": (
@@ -256,13 +256,17 @@ CASES: dict[str, tuple[Callable[[], Facts], str, str]] = {
     ),
     "snapshot.failed": (
         lambda: replace(healthy(), events=[*healthy().events, event("snapshot.failed", 5.0, reason="x is no int")]),
-        "n1 could not save its latest snapshot, which shortens the log: x is no int",
+        "n1 could not save its latest snapshot, so it cannot compact its log: x is no int",
         "raftctl snapshot trigger --node n1",
     ),
-    "backup.none": (lambda: replace(healthy(), events=[]), "know of no backup", "raftctl snapshot save backup.snap"),
+    "backup.none": (
+        lambda: replace(healthy(), events=[]),
+        "no reachable node has recorded a backup",
+        "raftctl snapshot save backup.snap",
+    ),
     "backup.old": (
         lambda: replace(healthy(), events=[event("snapshot.saved", 8 * 86400.0)]),
-        "the last backup that the nodes know of is older than 7d0h",
+        "the last recorded backup is older than 7d0h",
         "raftctl snapshot save backup.snap",
     ),
     "leader.flapping": (
@@ -284,7 +288,7 @@ CASES: dict[str, tuple[Callable[[], Facts], str, str]] = {
             events=[*healthy().events, event("node.refused", 9.0, peer="7", reason="node 7 was removed")],
             removed={"10.0.0.7:1": (make_status(7, []), NodeReport(describe("n7")))},
         ),
-        "n7 still runs at 10.0.0.7:1, although it was removed from the cluster",
+        "n7 is still running at 10.0.0.7:1, although it was removed from the cluster",
         "systemctl stop raftnode",
     ),
     "identity.twice": (
@@ -535,12 +539,12 @@ def test_nothing_is_left_to_do_about_a_node_whose_successor_has_its_address() ->
     [
         (
             None,
-            "n3 is down or listens at another address: connection refused",
+            "n3 is down or listening on another address: connection refused",
             "raftctl doctor --data-dir /var/lib/raftnode",
         ),
         (
             NodeProcess("/d 3", 3, CLUSTER_ID, "10.0.0.3:1", None, False),
-            "it does not run",
+            "it is not running",
             "raftnode run --data-dir '/d 3'",
         ),
         (NodeProcess("/d 3", 3, CLUSTER_ID, "10.0.0.3:1", 42, True), "its process 42 is stopped", "kill -CONT 42"),
@@ -573,7 +577,7 @@ def test_what_to_do_with_a_silent_node_depends_on_its_process(
     found = diagnose(facts)[0]
     assert (found.severity, found.code, found.next) == ("critical", "voter.down", command)
     assert text in found.text
-    known = "n3 runs, but " if "doctor" in command else "n3 is down: "
+    known = "n3 is running, but " if "doctor" in command else "n3 is down: "
     assert found.text.startswith(view.reasons[0] if process is None else known)
     assert found.on == ("n3" if process is None else "")
     assert diagnose(facts, HEALTH)[0] == found
@@ -597,11 +601,11 @@ def test_a_node_that_is_cut_off_does_not_call_the_others_down() -> None:
     refused = others | {"10.0.0.1:1": "connection refused"}
     view = build_view([alone], {"10.0.0.1:1"}, failures=refused, unreached=["10.0.0.3:1"])
     assert view.reasons[1:3] == (
-        "n1 is down or listens at another address: connection refused",
-        "n3 is down or cut off: no route to host",
+        "n1 is down or listening on another address: connection refused",
+        "n3 is down or partitioned: no route to host",
     )
     lost = next(f for f in diagnose(replace(healthy(), view=view, failures=refused), HEALTH) if f.code == "quorum.lost")
-    assert lost.evidence[0] == "n1 is down or listens at another address; n3 is down or cut off"
+    assert lost.evidence[0] == "n1 is down or listening on another address; n3 is down or partitioned"
 
 
 def test_a_member_whose_address_is_closed_may_run_at_another_one(cli: Cli, well: FakeCluster) -> None:
@@ -610,11 +614,11 @@ def test_a_member_whose_address_is_closed_may_run_at_another_one(cli: Cli, well:
     (found,) = cli("doctor -o json").json["findings"]
     assert found["next"] == "raftctl doctor --data-dir /var/lib/raftnode"
     assert found["evidence"][-3].endswith(
-        "if n3 does not run, on its machine: raftnode run --data-dir /var/lib/raftnode"
+        "if n3 is not running, start it on its machine: raftnode run --data-dir /var/lib/raftnode"
     )
 
 
-@pytest.mark.parametrize(("process", "said"), [(42, "n3 runs, but does not answer"), (None, "n3 is down")])
+@pytest.mark.parametrize(("process", "said"), [(42, "n3 is running, but does not answer"), (None, "n3 is down")])
 def test_all_findings_say_what_is_known_of_a_process(process: int | None, said: str) -> None:
     """A node whose process runs is not down, and a node without a process is not cut off."""
     alone = make_status(2, [wire.MemberStatus(*member, "voter") for member in MEMBERS], term=1)
@@ -623,7 +627,7 @@ def test_all_findings_say_what_is_known_of_a_process(process: int | None, said: 
     processes = {"n3": NodeProcess("/d", 3, CLUSTER_ID, "10.0.0.3:1", process, False)}
     found = {f.subject: f for f in diagnose(replace(healthy(), view=view, processes=processes), HEALTH)}
     assert found["n3"].text.partition(": ")[0] == said
-    assert found[""].evidence[0] == f"n1 is down or listens at another address; {said}"
+    assert found[""].evidence[0] == f"n1 is down or listening on another address; {said}"
 
 
 def test_a_contact_a_moment_ago_is_not_the_reason_why_a_node_is_down() -> None:
@@ -651,7 +655,7 @@ def test_the_error_names_a_leader_without_a_quorum(cli: Cli, well: FakeCluster) 
     well.stop(3)
     done = cli("doctor")
     assert (done.code, done.error) == (5, "E_NO_LEADER")
-    assert "n1 leads, but has no quorum" in done.err.splitlines()[0]
+    assert "n1 is the leader, but has no quorum" in done.err.splitlines()[0]
 
 
 def test_slow_disks_come_before_what_follows_from_them() -> None:
@@ -908,7 +912,7 @@ def test_doctor_is_silent_where_all_is_well(cli: Cli, well: FakeCluster) -> None
     assert (done.code, done.out, done.err) == (0, "", "")
     assert cli("doctor -o json").json == {"schema": "raftctl.doctor/1", "worst": None, "findings": []}
     assert cli("doctor -o name").out == cli("doctor -o jsonl").out == ""
-    # The nodes know of no backup.
+    # The nodes no reachable node has recorded a backup.
     well.events.clear()
     noted = cli("doctor")
     assert (noted.code, noted.out, noted.err.startswith("note: ")) == (0, "", True)
@@ -933,7 +937,7 @@ def test_doctor_says_what_is_wrong_in_every_format(cli: Cli, well: FakeCluster) 
     done = cli("doctor")
     lines = done.out.splitlines()
     assert lines[0].startswith("cluster demo  DEGRADED  2/3 voters up")
-    assert lines[1] == "  critical  n3 is down or listens at another address: connection refused"
+    assert lines[1] == "  critical  n3 is down or listening on another address: connection refused"
     assert "next, on the machine of n3: raftctl doctor --data-dir /var/lib/raftnode" in lines[-1]
     assert (done.code, done.error) == (3, "E_CONDITION")
     (found,) = cli("doctor -o json").json["findings"]
@@ -957,7 +961,7 @@ def test_a_node_with_wrong_data_names_those_to_ask_instead(cli: Cli, well: FakeC
     got = cli(command, "-e", address)
     others = f"{well.nodes[1].address},{well.nodes[2].address}"
     said = got.out + got.err
-    assert "n3 has data of another cluster than n1, n2" in said
+    assert "n3 belongs to a different cluster than n1, n2" in said
     assert f"raftctl status -e {others}" in said
     assert not any(wrong in said for wrong in ("start n", "mkdir", "member remove", "raftnode run", "is not at"))
 
@@ -975,7 +979,7 @@ def test_a_member_keeps_its_data_if_the_stranger_has_another_directory(tmp_path:
     assert not any("mv -t" in line for line in found.evidence)
     same = diagnose(replace(facts, foreign_directories={address: "/srv/new"}), HEALTH)[0]
     assert same.next == "raftctl member remove n3"
-    assert any(line.startswith("if it does not run on /srv/new, ") for line in diagnose(facts, HEALTH)[0].evidence)
+    assert any(line.startswith("if it is not running on /srv/new, ") for line in diagnose(facts, HEALTH)[0].evidence)
 
 
 def test_the_command_for_another_cluster_has_its_id(cli: Cli, well: FakeCluster) -> None:
@@ -1017,8 +1021,8 @@ def test_a_check_speaks_to_monitors(cli: Cli, well: FakeCluster, command: str) -
     bad = cli(f"{command} --check")
     assert (bad.code, bad.err) == (2, "")
     assert bad.out.startswith(
-        "RAFT CRITICAL - degraded: n3 is down or listens at another address: connection refused (1 critical finding)"
-        " | voters_up=2;"
+        "RAFT CRITICAL - degraded: n3 is down or listening on another address: connection refused (1 critical "
+        "finding) | voters_up=2;"
     )
     assert cli(f"{command} --check -o json").code == 3
     well.stop(1)
@@ -1089,7 +1093,7 @@ def test_doctor_examines_data_directories_without_their_nodes(cli: Cli, tmp_path
     (one / "tls" / "access.toml").write_text(f'[[revoked]]\nserial = "{serial}"\n')
     revoked = cli("doctor -o json --data-dir", str(one)).json["findings"][0]
     assert (revoked["next"], "it was revoked" in revoked["text"]) == ("raftctl member list", True)
-    assert "on purpose" in revoked["evidence"][0]
+    assert "revoked deliberately" in revoked["evidence"][0]
     (one / "tls" / "access.toml").write_text("revoked = 1\n")
     assert "settings.refused" in cli("doctor -o json --data-dir", str(one)).out
 
@@ -1137,7 +1141,7 @@ def test_doctor_says_why_a_node_does_not_start(cli: Cli, tmp_path: Path) -> None
             with pytest.raises(CommandError) as refusal:
                 run_node(directory)
             error = refusal.value
-            assert found["text"] == f"n1 does not start: {error.what}: {error.why}"
+            assert found["text"] == f"n1 cannot start: {error.what}: {error.why}"
             assert (found["code"], found["next"], found["evidence"][0]) == ("start.refused", command, error.next_step)
             assert [(f["code"], f["next"]) for f in others] == [("directory.empty", None)]
         (directory / "addresses.json").unlink()
@@ -1337,4 +1341,4 @@ def test_a_new_certificate_of_an_embedded_node_goes_to_its_credentials(reported:
     facts = replace(healthy(), view=view, nodes={"n3": NodeReport(describe("n3", tls_dir=reported))})
     (finding,) = (f for f in diagnose(facts) if f.code == "certificate.ended")
     assert f" to {shown} on the machine of n3" in finding.evidence[0]
-    assert ("in place of TLS_DIR" in finding.evidence[-1]) == (not reported)
+    assert ("replace TLS_DIR" in finding.evidence[-1]) == (not reported)

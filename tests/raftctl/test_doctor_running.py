@@ -94,7 +94,7 @@ def test_members_that_do_not_answer_cannot_be_told_a_new_address(cli: Cli, here:
     here.fields, here.own_address = {}, "127.0.0.1:2"
     _, found = examine(cli, here)
     assert (found["code"], found["next"]) == ("address.unreachable", f"raftctl doctor -e {here.node.address}")
-    assert "look for" not in found["text"]
+    assert "other members expect" not in found["text"]
     assert any(f"raftctl member update n1 --address {here.node.address}" in line for line in found["evidence"])
 
 
@@ -127,7 +127,7 @@ def test_a_node_that_was_moved_is_to_listen_there(cli: Cli, here: Here, leader: 
     here.announced = GONE
     _, found = examine(cli, here)
     assert found["code"] == "address.unreachable"
-    assert f"look for n1 at {GONE}, where it does not answer: connection refused" in found["text"]
+    assert f"expect n1 at {GONE}, where it does not answer: connection refused" in found["text"]
     assert any(f'listen = "{GONE}"' in line for line in found["evidence"])
     assert found["next"].endswith(f"{here.directory}/node.toml")
 
@@ -174,7 +174,7 @@ def test_a_revocation_is_not_undone_without_a_check(
     found = examine(cli, here)[0].json["findings"][0]
     assert found["next"] == "raftctl member list"
     why, removed, member = found["evidence"]
-    assert "on purpose" in why
+    assert "revoked deliberately" in why
     assert f"if {revoked} was removed, stop it" in removed
     assert member.endswith(f"raftctl tls renew {revoked}")
 

@@ -188,7 +188,7 @@ def test_no_second_copy_starts_beside_a_process_of_another_user(cluster: FakeClu
             assert f"(PID {first})" in notes_until(process, "could not be stopped")
             assert cluster.machine.record(KEY) is not None
             change(cluster, kv.Delete(KEY))
-            notes_until(process, "was lost while these processes run")
+            notes_until(process, "was lost while these processes are running")
             assert cluster.count(wire.Write) == 1
             os.kill(first, signal.SIGKILL)
             notes_until(process, f"(PID {int(line(process))})")

@@ -17,7 +17,7 @@ def test_a_path_that_looks_like_a_command_is_not_altered() -> None:
 
 
 def test_a_step_for_an_embedded_node_is_an_instruction() -> None:
-    found = Finding(Severity.WARNING, "process.none", "n1", "n1 does not run")
+    found = Finding(Severity.WARNING, "process.none", "n1", "n1 is not running")
     assert found.with_step(start_step("my dir", is_embedded=False)).next == "raftnode run --data-dir 'my dir'"
     stop = found.with_step(service_step("stop", "n1", is_embedded=True))
     assert (stop.next, stop.on, stop.evidence) == ("", "n1", ("stop the program that embeds the node",))

@@ -61,7 +61,7 @@ def check(got: Outcome, line: Sequence[str]) -> None:
     runs_program = found is not None and registry.load(found[0]).runs_program
     assert got.code in EXIT_STATUS or (runs_program and got.code >= EXIT_NOT_RUN), line
     assert "Traceback" not in got.err, line
-    assert "this program has a bug" not in got.err, (line, got.err)
+    assert "this is a bug in raftctl" not in got.err, (line, got.err)
     error = re.search(r"^error: .*", got.err, re.MULTILINE | re.DOTALL)
     assert error is None or len(error[0].splitlines()) == 3, (line, got.err)
     assert error or got.code in (0, 3, 130), (line, got.err)

@@ -92,28 +92,28 @@ def wiped(cluster: Cluster, leader: int) -> None:
         (
             killed,
             "node.crashed",
-            "n2 crashed or was killed, and was started again; n1 became the leader; no writes for 0.2s; "
-            "n2 was away for 8.0s",
+            "n2 crashed or was killed, and was started again; n1 became the leader; no writes for 0.2s; n2 was "
+            "unavailable for 8.0s",
         ),
         (
             killed_for_good,
             "leader.lost",
-            "the leader, n2, was lost: its connections broke; n1 became the leader; "
-            "no writes for at least 0.2s (the events of n2 are missing); this may still last",
+            "the leader, n2, was lost: its connections broke; n1 became the leader; no writes for at least 0.2s (the "
+            "events of n2 are missing); this may still be ongoing",
         ),
         (
             stopped_by_a_signal,
             "node.paused",
-            "the process of n2 did not run (a signal, or a suspended or busy machine); n3 became the leader; "
-            "no writes for 1.1s; n2 was away for 4.9s",
+            "the process of n2 was paused (a signal, or a suspended or busy machine); n3 became the leader; no writes "
+            "for 1.1s; n2 was unavailable for 4.9s",
         ),
         (
             leader_cut_off,
             "quorum.lost",
-            "n2 had no answer from a majority of the voters while it led; n3 became the leader; "
-            "no writes for 1.0s; n2 was away for 15.5s",
+            "n2 had no answer from a majority of the voters while it was the leader; n3 became the leader; no writes "
+            "for 1.0s; n2 was unavailable for 15.5s",
         ),
-        (follower_cut_off, "node.unreachable", "n1 lost contact with the leader, n2; n1 was away for 15.5s"),
+        (follower_cut_off, "node.unreachable", "n1 lost contact with the leader, n2; n1 was unavailable for 15.5s"),
         (
             disk_full,
             "storage.full",
@@ -201,7 +201,7 @@ def test_a_node_that_loses_the_leadership_again_and_again_is_one_incident() -> N
         client.ask(cluster.leader(), wire.TransferLeadership(client.next_id(), leader))
         cluster.run_for(5.0)
     (found,) = [incident for incident in find_incidents(timeline(cluster)) if incident.code == "leader.flapping"]
-    assert found.text.startswith("n2 lost the leadership 3 times: the process of n2 did not run; 3 elections")
+    assert found.text.startswith("n2 lost the leadership 3 times: the process of n2 was paused; 3 elections")
     assert (found.node, len(found.winners), len(found.outages)) == ("n2", 3, 3)
 
 

@@ -37,8 +37,8 @@ def test_a_killed_and_a_stopped_leader_are_told_in_a_line_each(tmp_path: Path) -
     assert start["start"] < first["start"] < second["start"]
     assert re.fullmatch(
         rf"{killed} crashed or was killed, and was started again; {paused} became the leader; "
-        rf"no writes for [0-9.]+m?s; {killed} was away for [0-9.]+m?s",
+        rf"no writes for [0-9.]+m?s; {killed} was unavailable for [0-9.]+m?s",
         first["text"],
     )
-    assert re.fullmatch(rf"the process of {paused} did not run .*; n\d became the leader; no writes .*", second["text"])
+    assert re.fullmatch(rf"the process of {paused} was paused .*; n\d became the leader; no writes .*", second["text"])
     assert {"node.paused", "leader.ready"} <= {event["type"] for event in second["events"]}

@@ -52,7 +52,7 @@ def test_a_local_read_that_may_lack_entries_says_so(cluster: FakeCluster, cli: C
         assert (got.code, got.out) == (3, "")
         assert "has not applied the last 500" in got.err
     got = cli("kv list --consistency local")
-    assert (got.code, "this may be old" in got.err) == (0, True)
+    assert (got.code, "this may be stale" in got.err) == (0, True)
 
 
 def test_a_missing_key_is_exit_3_and_no_output(cluster: FakeCluster, cli: Cli) -> None:
@@ -361,5 +361,5 @@ def test_an_interrupted_write_says_that_it_may_have_been_done(cluster: FakeClust
     cluster.interfere = interrupt
     got = cli("kv put", "a key", "1")
     assert got.code == 130
-    assert "the write may have been done" in got.err
+    assert "the write may have been applied" in got.err
     assert "raftctl kv get 'a key' -o json" in got.err

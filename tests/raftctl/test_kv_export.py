@@ -174,8 +174,8 @@ def sealed(record: dict[str, Any]) -> bytes:
 Edit = Callable[[list[bytes]], Iterable[bytes]]
 DAMAGE: list[tuple[Edit, str, str]] = [
     (lambda _: [], "E_DAMAGED", "it is empty"),
-    (lambda lines: lines[:-1], "E_DAMAGED", "cut short at line 6"),
-    (lambda lines: [*lines[:3], lines[3][:9]], "E_DAMAGED", "cut short at line 4"),
+    (lambda lines: lines[:-1], "E_DAMAGED", "truncated at line 6"),
+    (lambda lines: [*lines[:3], lines[3][:9]], "E_DAMAGED", "truncated at line 4"),
     (lambda lines: lines[1:], "E_DAMAGED", "its beginning is missing"),
     (lambda lines: [line.replace(b"k3", b"k9") for line in lines], "E_DAMAGED", "damaged at line 5"),
     (lambda lines: lines[:2] + lines[3:], "E_DAMAGED", "had 5 lines of keys, and has 4"),

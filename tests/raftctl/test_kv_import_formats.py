@@ -92,7 +92,7 @@ def test_an_edited_export_is_imported_only_on_request(cluster: FakeCluster, cli:
     refused = cli(f"kv import {file}")
     assert (refused.code, refused.error, cluster.log) == (3, "E_DAMAGED", [])
     done = cli(refused.advice[-1])
-    assert (contents(cluster), "cut short" in done.err) == (wanted, name == "no end")
+    assert (contents(cluster), "truncated" in done.err) == (wanted, name == "no end")
 
 
 def test_a_key_outside_of_an_exports_prefix_is_not_dropped(cluster: FakeCluster, cli: Cli, file: Path) -> None:
@@ -144,22 +144,22 @@ def test_a_file_may_have_no_keys(cluster: FakeCluster, cli: Cli, file: Path, for
 GOOD = b'{"key":"a","value":"1"}\n'
 REFUSED = [
     ("json", b" \n", "it is empty"),
-    ("json", b'{"a":"1",\n"\\u0061":"2"}', "line 2  [E_FORMAT, exit 3]\n  the key 'a' is there twice"),
+    ("json", b'{"a":"1",\n"\\u0061":"2"}', "line 2  [E_FORMAT, exit 3]\n  the key 'a' appears twice"),
     ("json", b'{"a":"1","b":null}', "'b' has the value null"),
     ("json", b'{"a":"1","b":{"c":"2"}}', "'b' has an object"),
     ("json", b'{"a":"1","b":NaN}', "not 'NaN}'"),
     ("json", b'{"a":007}', "not '007}'"),
     ("json", b'{"a":"1",}', "a name in double quotes is expected"),
-    ("json", b'{"a":"1"}{"b":"2"}', "more follows"),
+    ("json", b'{"a":"1"}{"b":"2"}', "extra data after"),
     ("json", b'{"a":"\\ud83d"}', "half of a UTF-16 character"),
     ("json", b'{"a":"\xe9"}', "not UTF-8"),
     ("json", b'{"":"1"}', "a key has 0 bytes"),
     ("json", b'{"a":"%s"}' % (b"x" * (kv.VALUE_BYTES_MAX + 1)), "has a value of 8388609 bytes"),
     ("json", b'{"schema":"raftctl.error/1","code":"E_TIMEOUT"}', "the output of raftctl"),
     ("json", b'{"schema":"raftctl.kv.list/1","items":[{"key":"a","revision":3}]}', "--keys-only"),
-    ("jsonl", GOOD * 2, "is there twice"),
-    ("jsonl", b'{"op":"put","revision":8,"key":"a","value":"2"}\n' + GOOD, "is there twice"),
-    ("jsonl", GOOD + b'{"key":"b","key":"c","value":""}', "a field is there twice"),
+    ("jsonl", GOOD * 2, "appears twice"),
+    ("jsonl", b'{"op":"put","revision":8,"key":"a","value":"2"}\n' + GOOD, "appears twice"),
+    ("jsonl", GOOD + b'{"key":"b","key":"c","value":""}', "a field appears twice"),
     ("jsonl", GOOD + b'{"key":"b","value":"","value_b64":"MQ=="}', "both value and value_b64"),
     ("jsonl", GOOD + b'{"key":"b","value":"","ttl":5}', "unknown field `ttl`"),
     ("jsonl", GOOD + b'{"key":"b","value":5}', "got `int`"),

@@ -81,7 +81,7 @@ def test_the_warning_names_the_key_and_the_option_that_overwrites_it(
     take_lock(cluster)
     export_of(file, [Item(b"a", b"1"), Item(b"job", b"old", 6000)])
     got = cli(f"kv import {file}")
-    assert got.out == "changed: true  1 key written, 1 unchanged (1 with a time to live)\n"
+    assert got.out == "changed: true  1 key written, 1 unchanged (1 with a TTL)\n"
     assert "'job'" in got.err
     assert lock_is_untouched(cluster)
     assert cli(*got.advice).out == "changed: true  1 key written, 1 unchanged\n"

@@ -64,12 +64,12 @@ def test_keywords_can_be_keys_and_values(cluster: FakeCluster, cli: Cli, monkeyp
     [
         ("", "the transaction is empty"),
         ("put a\nget b", "line 1: put lacks its VALUE"),
-        ("get a\nput a two words", "line 2: there is no operation 'words'"),
-        ("put a 'b", "line 1: ' has no end"),
-        ("if a != 1", "line 1: there is no test '!='"),
+        ("get a\nput a two words", "line 2: unknown operation 'words'"),
+        ("put a 'b", "line 1: ' is not closed"),
+        ("if a != 1", "line 1: unknown condition '!='"),
         ("if a = 1 b = 2", "line 1: 'b' follows a condition"),
         ("if a revision x", "line 1: N cannot be 'x'"),
-        ("get a else get b", "line 1: there is else, but no if"),
+        ("get a else get b", "line 1: else has no matching if"),
         ("get ''", "line 1: the key is empty"),
     ],
 )

@@ -49,9 +49,9 @@ def test_a_value_without_quotes_deletes_nothing(
         (b"if a = now then delete b", "line 1: 'delete' follows"),
         (b"if a = something else\nput b 1", "line 1: 'else' follows"),
         (b"if a absent\nthen put b something else\nput c 1", "line 2: 'else' follows"),
-        (b"get a\nput b it's\nput c it's", "line 2: ' has no end"),
-        (b"put a 1\\\r\nput b 2", "line 1: \\ has no end"),
-        (b"put a $'1\\'", "line 1: $' has no end"),
+        (b"get a\nput b it's\nput c it's", "line 2: ' is not closed"),
+        (b"put a 1\\\r\nput b 2", "line 1: \\ is not closed"),
+        (b"put a $'1\\'", "line 1: $' is not closed"),
         (rb"put a C:\new", r"line 1: \n is ambiguous"),
         (b'put a $"1"', 'line 1: $"..." is ambiguous'),
         (rb"put a $'\M-a'", r"line 1: there is no escape \M"),
@@ -100,7 +100,7 @@ def test_posix_quoting_is_read_unless_it_spans_lines() -> None:
         double = b'"%s"' % b"".join(b"\\" * (byte in b'"\\$`') + bytes([byte]) for byte in value)
         for word in (single, double):
             if b"\n" in value:
-                with pytest.raises(UsageError, match="has no end"):
+                with pytest.raises(UsageError, match="is not closed"):
                     read(b"put k " + word)
             else:
                 assert read(b"put k " + word).then == [kv.Put(b"k", value)], word

@@ -75,8 +75,8 @@ def test_an_empty_command_is_no_success(cluster: FakeCluster, cli: Cli) -> None:
     ("options", "text"),
     [
         ("--ttl 20m", "a lock's TTL is at most 600s"),
-        ("--ttl 6s --grace 2s", "60% of the TTL less an election timeout: 1.6s"),
-        ("--grace 17s", "60% of the TTL less an election timeout: 16s"),
+        ("--ttl 6s --grace 2s", "60% of the TTL minus an election timeout: 1.6s"),
+        ("--grace 17s", "60% of the TTL minus an election timeout: 16s"),
         ("--slots 0", "whole number from 1 to 100"),
     ],
 )

@@ -334,7 +334,7 @@ def test_each_slot_is_a_lock(cluster: FakeCluster) -> None:
         (["--", "/etc/passwd"], 126, "cannot run /etc/passwd"),
         (["-e", "127.0.0.1:1", "--", "true"], 125, "no node answers"),
         (["--ttl", "soon", "--", "true"], 125, "'soon' is not a duration"),
-        (["--ttl", "1s", "--", "true"], 125, "give a longer --ttl"),
+        (["--ttl", "1s", "--", "true"], 125, "use a longer --ttl"),
         (["--ttl", "0.1ms", "--", "true"], 125, "the least is 6 s"),
         (["--", ""], 127, "there is no program ''"),
         (["--fast", "--", "true"], 125, "no such option: --fast"),
@@ -373,7 +373,7 @@ def test_systemd_learns_who_has_the_lock(cluster: FakeCluster, tmp_path: Path, m
         with started("--", "true") as process:
             assert systemd.recv(4096) == b"READY=1\nSTATUS=waits for cron/report, held by h2"
             change(cluster, kv.Delete(KEY))
-            assert systemd.recv(4096).startswith(b"READY=1\nSTATUS=has cron/report, with token ")
+            assert systemd.recv(4096).startswith(b"READY=1\nSTATUS=holds cron/report, with token ")
             assert outcome(process).code == 0
 
 

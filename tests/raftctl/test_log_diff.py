@@ -136,7 +136,7 @@ def test_directories_are_compared(tmp_path: Path, cli: Cli, command: str) -> Non
     assert lines[2].split() == ["LOG", "INDEX", "TERM", "KIND", "BYTES", "SHA256", "COMMITTED", "SUMMARY"]
     assert lines[3].endswith('unknown    put "app/k1" (8 bytes) [session 2 #9]')
     assert lines[4].endswith("unknown    opens term 3")
-    assert (got.code, "normal after a change of the leader" in got.err) == (3, True)
+    assert (got.code, "normal after a leader change" in got.err) == (3, True)
     record = cli(f"log {command} {one} {other} -o json").json
     assert (record["schema"], record["verdict"]) == (f"raftctl.log.{command}/1", "uncommitted")
     assert (record["index"], record["requests"], record["common"]) == (11, 0, {"first": 1, "last": 11})

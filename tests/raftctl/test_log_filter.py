@@ -118,16 +118,16 @@ def test_the_last_entries_that_match_are_searched_from_the_end(
 @pytest.mark.parametrize(
     ("conditions", "advice"),
     [
-        ("--where kind=snapshot", "give one of kind=command, kind=noop, kind=configuration"),
-        ("--where noop", "give one of kind=command"),
+        ("--where kind=snapshot", "use one of kind=command, kind=noop, kind=configuration"),
+        ("--where noop", "use one of kind=command"),
         ("--term 7-5", "--term 5-7"),
-        ("--term x", "write one term, --term 5"),
-        ("--term -3", "write one term, --term 5"),
+        ("--term x", "use one term (--term 5)"),
+        ("--term -3", "use one term (--term 5)"),
         ("--session 0", "a whole number from 1"),
         ("--key ''", "give a KEY"),
         ("--where kind=noop --key k", "--where kind=command"),
         ("--where kind=configuration --raw", "--where kind=command"),
-        ("--raw -o json", "leave one of them out"),
+        ("--raw -o json", "use only one of them"),
     ],
 )
 @pytest.mark.parametrize("words", ["range 1 2", "tail", "export 1 2"])

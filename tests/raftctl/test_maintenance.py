@@ -13,7 +13,9 @@ from tests.support.fake_node import FakeCluster, Reply
 
 def test_can_stop_answers_by_exit_code(cluster: FakeCluster, cli: Cli) -> None:
     """0: the others go on; 6: they would not be a quorum, with the arithmetic; 3: no such member; 4: nobody knows."""
-    assert cli("member can-stop n2").out == "n2 can be stopped: without it, 2 of 3 voters would work, quorum 2\n"
+    assert (
+        cli("member can-stop n2").out == "n2 can be stopped: without it, 2 of 3 voters would be available, quorum 2\n"
+    )
     assert cli("member can-stop n9").code == 3
     cluster.nodes[3].close()
     got = cli("member can-stop n2 -o json")
@@ -48,7 +50,9 @@ def test_a_learner_can_always_stop(cluster: FakeCluster, cli: Cli) -> None:
     """Also where nobody leads."""
     assert cli("member demote n3").code == 0
     cluster.leader = 0
-    assert cli("member can-stop n3").out == "n3 can be stopped: it is a learner, which does not count for the quorum\n"
+    assert (
+        cli("member can-stop n3").out == "n3 can be stopped: it is a learner, which does not count toward the quorum\n"
+    )
     assert cli("member can-stop n2 --timeout 0.3s").code == 5
 
 
@@ -89,7 +93,7 @@ def test_update_changes_an_address_once(cluster: FakeCluster, cli: Cli) -> None:
     assert cli(f"member update n3 -o json --address {new}").json["changed"] is False
     assert cli(f"member update n3 -o json --address {old}").json["changed"] is True
     said = cli(f"member update n3 --timeout 0.3s --address {new}").err
-    assert f"--address {old} " in said.partition("or go back: raftctl member update")[2]
+    assert f"--address {old} " in said.partition("or revert it: raftctl member update")[2]
 
 
 @pytest.mark.parametrize("dry_run", ["", "--dry-run"])
@@ -109,7 +113,7 @@ def test_a_snapshot_of_all_members_and_of_one_is_refused(cluster: FakeCluster, c
     """--node was ignored."""
     got = cli("snapshot trigger --all --node n2")
     assert (got.code, cluster.count(wire.TriggerSnapshot)) == (2, 0)
-    assert "--all and --node exclude each other" in got.err
+    assert "--all and --node cannot be used together" in got.err
 
 
 @pytest.mark.parametrize("kind", ["voter", "learner"])

@@ -226,7 +226,7 @@ def test_the_question_says_that_the_leader_is_to_be_removed(
 ) -> None:
     """Leadership moves then."""
     monkeypatch.setattr("sys.stdin", Terminal("\n"))
-    assert "more failures; it leads, so another voter takes over?" in cli("member remove n1").err
+    assert "more failures; it is the leader, so another voter takes over?" in cli("member remove n1").err
 
 
 def test_a_removal_that_would_be_refused_is_not_asked_about(
@@ -258,7 +258,7 @@ def test_a_refusal_carries_the_servers_arithmetic(cluster: FakeCluster, cli: Cli
     assert got.err.splitlines() == [
         "error: the cluster would lose its quorum  [E_QUORUM, exit 6]",
         "  now 3 voters, 2 up, quorum 2; after: 2 voters, 1 up, quorum 2",
-        "  see who is up: raftctl status; bring a voter back first",
+        "  check which nodes are up: raftctl status; bring a voter back first",
     ]
     assert len(cluster.members) == 3
 
@@ -343,7 +343,7 @@ def test_an_ambiguous_name_is_an_error(cluster: FakeCluster, cli: Cli) -> None:
     cluster.members = [msgspec.structs.replace(m, name="same") if m.id > 1 else m for m in cluster.members]
     got = cli("member demote same")
     assert got.code == 2
-    assert "give the id" in got.err
+    assert "use the id" in got.err
 
 
 def test_a_change_with_no_leader_is_exit_5(cluster: FakeCluster, cli: Cli) -> None:
@@ -504,7 +504,7 @@ def test_a_removed_member_that_still_runs_is_told_from_a_new_one(cluster: FakeCl
     assert cli("member remove n3 --yes").code == 0
     got = cli(f"member add n3 --address {cluster.nodes[3].address} --no-wait")
     assert got.code == 6
-    assert got.err.splitlines()[0].startswith("error: a node that is no longer a member still runs at")
+    assert got.err.splitlines()[0].startswith("error: a removed node is still running at")
     assert [m.name for m in cluster.members] == ["n1", "n2"]
     cluster.nodes[3].close()
     assert cli(f"member add n3 --address {cluster.nodes[3].address} --no-wait").code == 0

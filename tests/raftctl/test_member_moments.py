@@ -72,7 +72,7 @@ def test_a_deadline_after_the_answer_says_that_it_was_done(cluster: FakeCluster,
     cluster.interfere = at_first_change(answer_last)
     got = cli(f"{command} --timeout 0.3s")
     assert got.code == 7, got.err
-    assert "was made, but not seen on every member within 0.3 s" in got.err
+    assert "was applied, but not confirmed on every member within 0.3 s" in got.err
 
 
 @pytest.mark.parametrize("applied", [True, False])
@@ -106,7 +106,7 @@ def test_another_leader_than_the_one_that_was_asked_for_is_no_success(cluster: F
     cluster.interfere = at_first_change(elect_another)
     got = cli("member transfer n2")
     assert got.code == 6
-    assert "n2 does not lead" in got.err
+    assert "n2 is not the leader" in got.err
     assert "n3 was elected in term 8" in got.err
 
 

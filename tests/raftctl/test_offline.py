@@ -74,7 +74,7 @@ def test_compacted_entries_are_exit_3_as_online(tmp_path: Path, cli: Cli) -> Non
     got = cli(f"log range 2 8 --data-dir {path}")
     assert (got.code, got.out) == (3, "")
     assert "E_COMPACTED" in got.err
-    assert "the first entry that is still there is 5" in got.err
+    assert "the oldest available entry is 5" in got.err
 
 
 def test_a_change_of_the_members_is_shown_as_what_changed(tmp_path: Path, cli: Cli) -> None:

@@ -256,7 +256,7 @@ def test_an_outage_that_still_lasts_has_no_end() -> None:
     *_, outage = outages_in(events)
     assert (outage.begun, outage.ended) == (pytest.approx(gone_at, abs=TOLERANCE_S), INF)
     (text,) = [incident.text for incident in find_incidents(events) if incident.outages]
-    assert text.endswith(f"; no writes since {rfc3339(outage.begun)}; this may still last")
+    assert text.endswith(f"; no writes since {rfc3339(outage.begun)}; this may still be ongoing")
 
 
 def test_a_removed_leader_hides_no_outage() -> None:

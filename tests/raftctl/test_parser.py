@@ -39,7 +39,7 @@ def test_of_two_values_of_an_option_the_last_one_counts_and_the_other_is_named(
     cli: Cli, line: str, dropped: str
 ) -> None:
     """Scripts add options to replace others. What a typo drops was dropped in silence."""
-    assert f"{dropped} does not count" in cli(line).err
+    assert f"{dropped} is ignored" in cli(line).err
 
 
 @pytest.mark.parametrize("options", ["-o name -o json", "--output=yaml -ojson", "--color always --color never -o json"])

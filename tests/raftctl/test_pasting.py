@@ -120,5 +120,5 @@ def test_a_suggested_key_is_not_wrapped_like_a_command(
     assert cli("kv put", key, "v").code == 0
     missed = cli("kv get -e", cluster.endpoints, key[:-1], has_lookalike=True)
     assert f"did you mean '{key}'?" in missed.err
-    *_, command = missed.err.replace("\\\n", "").partition("there are:")
+    *_, command = missed.err.replace("\\\n", "").partition("keys:")
     assert command.split() == ["raftctl", "-e", cluster.endpoints, "kv", "list", "--keys-only"]

@@ -227,7 +227,7 @@ def test_the_current_context_may_be_that_of_another_cluster(demo: Demo, cli: Cli
 def test_a_file_that_fits_has_no_steps(demo: Demo, cli: Cli) -> None:
     """Exit code 0, and nothing for a script to read."""
     option = demo.write(n1="voter", n2="voter", n3="voter")
-    assert cli(f"cluster plan {option}").out == f"cluster demo fits {demo.path}\n"
+    assert cli(f"cluster plan {option}").out == f"cluster demo matches {demo.path}\n"
     assert cli(f"cluster plan {option} -o name").out == ""
     got = cli(f"cluster apply {option} -o json").json
     assert (got["changed"], got["fits"], got["done"]) == (False, True, [])
@@ -326,7 +326,7 @@ def test_names_that_differ_in_case_are_of_one_member(demo: Demo, cli: Cli) -> No
     demo.all["N3"] = msgspec.structs.replace(demo.all["n3"], name="N3")
     option = demo.write(n1="voter", n2="voter", N3="voter")
     got = cli(f"cluster plan {option}")
-    assert got.out == f"cluster demo fits {demo.path}\nnote: the name of n3 is not N3: correct the file\n"
+    assert got.out == f"cluster demo matches {demo.path}\nnote: the name of n3 is not N3: correct the file\n"
 
 
 def test_a_cluster_that_the_file_names_wrongly_is_not_called_another(demo: Demo, cli: Cli) -> None:

@@ -22,7 +22,7 @@ def test_no_node_leads_after_all_nodes_have_stopped(cluster: FakeCluster, cli: C
     fall_silent(cluster, lambda request: isinstance(request, wire.Read))
     got = cli("kv get k --timeout 0.3s")
     assert (got.code, got.error) == (4, "E_UNREACHABLE")
-    assert "leads" not in got.err
+    assert "is the leader" not in got.err
 
 
 def test_an_old_answer_is_marked(cluster: FakeCluster, cli: Cli) -> None:

@@ -81,7 +81,7 @@ def test_what_is_left_out_and_what_all_would_mean_is_said(data_dir: Path, tmp_pa
     """snapshot save --data-dir: for people."""
     got = cli("snapshot save", str(tmp_path / "a"), "--data-dir", str(data_dir))
     assert "the copy ends at entry 45, and the log at entry 60: 15 entries are not in the copy" in got.err
-    assert "with --entries all they would be in it" in got.err
+    assert "--entries all includes them" in got.err
     got = cli("snapshot save", str(tmp_path / "b"), "--data-dir", str(data_dir), "--entries=all", "--dry-run")
     assert got.out.startswith("changed: false  would save")
     assert "the entries after 45 are in the copy, but not known to be committed" in got.err
@@ -209,15 +209,15 @@ def test_the_longest_log_of_the_highest_term_is_the_best(tmp_path: Path, cli: Cl
         (str(tmp_path / "n3"), None, "unusable"),
     ]
     assert record["directories"][0]["remarks"][-1] == (
-        "a quorum is here (n1, n2): no acknowledged write is lost; start its nodes, and form no new cluster"
+        "a quorum is here (n1, n2): no acknowledged write is lost; start its nodes, and do not form a new cluster"
     )
-    assert "# A quorum is here: n1, n2. Start them." in cli("recover", str(short), str(best)).out
+    assert "# These directories form a quorum: n1, n2. Start them." in cli("recover", str(short), str(best)).out
     assert cli("recover", str(short), str(best), "-o", "name").out == f"{best}\n{short}\n"
     alone = recover(cli, best)["directories"][0]["remarks"]
     assert alone == [
         "entries 1 to 40 are committed",
-        "the entries after 40, up to 60, may be committed or not: acknowledged writes may be among them, and writes "
-        "that were never acknowledged",
+        "the entries after 40, up to 60, may or may not be committed: they may contain both acknowledged and "
+        "unacknowledged writes",
         "acknowledged writes after entry 60 may be missing, if they had reached only n1, n3",
     ]
 
@@ -360,7 +360,7 @@ def test_the_new_nodes_admit_whom_the_old_ones_admitted(tmp_path: Path, cli: Cli
     assert f"""printf '\\n[tls]\\nmode = "required"\\n' >> {lost}/node.toml""" in found
     assert f"cp -Rp PKI/n2 {lost}/tls" in found
     assert f"cp -p {left}/tls/access.toml {lost}/tls/" in found
-    assert "Replace PKI with the directory of the authority" in cli("recover", str(left)).out
+    assert "Replace PKI with the CA directory" in cli("recover", str(left)).out
     (tmp_path / "pki").mkdir()
     (tmp_path / "pki" / "ca.key").touch()
     assert f"cp -Rp {tmp_path}/pki/n2 {lost}/tls" in recover(cli, left)["commands"]
@@ -424,7 +424,7 @@ def test_a_directory_that_was_formatted_again_is_no_survivor(
     assert (got.json["voters_here"], got.json["quorum_here"]) == (["n1"], False)
     assert [d["state"] for d in got.json["directories"]] == ["whole", "reformatted", "reformatted"]
     remark = got.json["directories"][1]["remarks"][0]
-    assert remark.startswith("reformatted: it was formatted again at 2033-05-18T03:33:20.000Z and has nothing of")
+    assert remark.startswith("reformatted: it was formatted again at 2033-05-18T03:33:20.000Z and has no data from")
 
 
 @pytest.mark.parametrize(

@@ -84,7 +84,7 @@ def test_who_may_read_no_keys_is_first_told_to_do_without(cluster: FakeCluster, 
     file = make_snapshot(tmp_path, log_entries(20)).path
     got = cli(f"snapshot rehearse {file}")
     assert (got.code, got.advice[0]) == (9, f"snapshot rehearse --no-compare {file}")
-    assert "comparing needs the right to read keys; see who you are" in " ".join(got.err.split())
+    assert "comparing needs the right to read keys; check your identity" in " ".join(got.err.split())
 
 
 def test_a_backup_is_rehearsed_and_leaves_nothing(tmp_path: Path, cli: Cli, monkeypatch: pytest.MonkeyPatch) -> None:

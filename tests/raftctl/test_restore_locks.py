@@ -81,7 +81,7 @@ def restore_as(cluster_id: str, snapshot: Path, cli: Cli, output: str = "json") 
 def test_a_restore_says_to_wait_for_the_holders_of_locks(data_dir: Path, tmp_path: Path, cli: Cli) -> None:
     """Only the help said so. A lock that was acquired after the snapshot is free in the new cluster."""
     assert cli(f"snapshot save {tmp_path}/a.snap --data-dir {data_dir}").code == 0
-    assert "longest time to live" in restore_as("a@20200101T000000Z", tmp_path / "a.snap", cli, "table").err
+    assert "longest TTL" in restore_as("a@20200101T000000Z", tmp_path / "a.snap", cli, "table").err
 
 
 def test_a_later_restore_begins_above_an_earlier_one(data_dir: Path, tmp_path: Path, cli: Cli) -> None:

@@ -145,7 +145,7 @@ def test_a_backup_outlives_the_leader_that_gives_it(
     assert time.monotonic() - began < 2 * SILENT_S
     assert (tmp_path / "b.snap").read_bytes() == node.data
     assert "from n2" in got.out
-    assert got.err.splitlines() == ["n1 does not answer: n2 gives the snapshot instead"]
+    assert got.err.splitlines() == ["n1 does not answer: n2 provides the snapshot instead"]
     assert not list(tmp_path.glob("*.part"))
 
 
@@ -202,7 +202,7 @@ def test_a_backup_fails_if_nobody_can_give_it(
     cluster.interfere = hang
     began = time.monotonic()
     got = cli(f"snapshot save {tmp_path}/a --timeout 2s")
-    assert (got.code, "no member can give a snapshot" in got.err) == (4, True)
+    assert (got.code, "no member can provide a snapshot" in got.err) == (4, True)
     assert "repeat the command, which is safe" in got.err
     assert time.monotonic() - began < SILENT_S + 2
 
@@ -218,7 +218,7 @@ def test_a_copy_into_a_pipe_does_not_begin_again(
     written = os.read(reader, 1 << 20)
     os.close(reader)
     assert (got.code, written) == (4, node.data[:FIRST_PIECE]), got.err
-    assert "only a part was written" in got.err
+    assert "only part of it was written" in got.err
 
 
 def test_a_member_may_be_silent_before_it_is_asked(
@@ -244,7 +244,7 @@ def test_no_word_follows_the_command_in_a_denial(
 
     cluster.interfere = answer
     got = cli(f"snapshot save {tmp_path}/a")
-    assert (got.code, got.err) == (0, "n1 does not allow this: n2 gives the snapshot instead\n")
+    assert (got.code, got.err) == (0, "n1 does not allow this: n2 provides the snapshot instead\n")
     denying |= {2, 3}
     got = cli(f"snapshot save {tmp_path}/b")
     assert (got.code, got.err.count(command), got.err.count(f"{command}\n")) == (9, 1, 1), got.err
@@ -306,7 +306,7 @@ def test_a_backup_into_a_pipe_does_not_depend_on_a_slow_leader(
     slow_down(cluster, node, ReadSnapshot, FIRST_PIECE)
     got = cli(f"snapshot save {tmp_path}/pipe --force --timeout 500ms")
     assert (got.code, os.read(reader, 1 << 20)) == (4, node.data[:FIRST_PIECE]), got.err
-    assert "only a part was written" in got.err
+    assert "only part of it was written" in got.err
     os.close(reader)
 
 
@@ -358,7 +358,7 @@ def test_the_events_of_the_others_do_not_wait_for_a_slow_member(cluster: FakeClu
     given = [record["node"] for record in got.lines]
     assert (given.count("n1"), given.count("n3")) == (6, 6)
     assert 0 < given.count("n2") < 6
-    assert "n2 is slow: some of its events are missing; give the command more time with --timeout" in got.err
+    assert "n2 is slow: some of its events are missing; increase --timeout" in got.err
 
 
 def test_a_bundle_has_the_data_of_the_others_if_a_member_is_slow(
@@ -398,7 +398,7 @@ def test_the_settings_of_another_member_are_shown_if_the_leader_is_slow(cluster:
     """config effective: it says whose they are. If the user named the leader, that is an error."""
     cluster.interfere = lambda node, request: SILENCE if node == 1 and isinstance(request, GetDetails) else None
     got = cli("config effective --timeout 500ms")
-    assert (got.code, "n1 does not say how it runs: these are the settings of n2" in got.err) == (0, True), got.err
+    assert (got.code, "n1 did not report its settings: these are the settings of n2" in got.err) == (0, True), got.err
     assert cli("config effective n1 --timeout 500ms").code == 4
 
 
@@ -446,7 +446,7 @@ def test_a_member_that_hangs_between_two_requests_is_left_out(cluster: FakeClust
     got = cli("events list -o name --timeout 1s")
     assert (got.code, got.out) == (0, "1:1,3:0\n")
     address = cluster.endpoints.split(",")[1]
-    assert f"n2 does not answer at {address}: some of its events are missing until it does" in got.err
+    assert f"n2 does not answer at {address}: some of its events are missing until it answers" in got.err
 
 
 def test_the_snapshots_of_the_others_are_listed_if_a_member_stops_answering(cluster: FakeCluster, cli: Cli) -> None:

@@ -496,7 +496,7 @@ def test_a_restore_that_cannot_leave_settings_says_so(
         patched.setattr("raftctl.commands.snapshot.restore.leave_template", refuse)
         got = cli(f"snapshot restore {snapshot} -f {cluster_file} --name m1")
     assert got.code == 1
-    assert "is restored and whole, but has no node.toml" in got.err
+    assert "is restored and intact, but has no node.toml" in got.err
     assert "No space left on device" in got.err
     assert cli(f"log verify --data-dir {tmp_path / 'm1'}").code == 0
 
@@ -525,11 +525,11 @@ def test_without_a_leader_the_furthest_member_gives_the_snapshot(
     got = cli(f"snapshot save --to {tmp_path} --timeout 0.2s")
     assert got.code == 0, got.err
     assert "may be missing" not in got.out
-    assert got.err == "no node leads: n3 gave the snapshot, and up to 3 entries may be missing\n"
+    assert got.err == "there is no leader: n3 provided the snapshot, and up to 3 entries may be missing\n"
     record = cli(f"snapshot save {tmp_path}/b --timeout 0.2s -o json").json
     assert (record["node"], record["entries_missing"]) == ("n3", 3)
     got = cli("snapshot trigger --timeout 1s")
-    assert (got.code, got.err) == (0, "no node leads: n3 took the snapshot, and up to 3 entries may be missing\n")
+    assert (got.code, got.err) == (0, "there is no leader: n3 took the snapshot, and up to 3 entries may be missing\n")
     cluster.stop(2)
     got = cli(f"snapshot save {tmp_path}/c --timeout 0.2s")
     assert got.code == 0, got.err
@@ -563,14 +563,14 @@ def test_a_member_whose_snapshot_is_bad_is_passed_over(
     cluster.interfere = answer
     got = cli(f"snapshot save {tmp_path / 'b.snap'}")
     assert (got.code, (tmp_path / "b.snap").read_bytes() == node.data) == (0, True), got.err
-    assert got.err.startswith("n1 sent a bad piece" if is_copied else "the disk is broken on n1"), got.err
-    assert got.err.endswith(": n2 gives the snapshot instead\n")
+    assert got.err.startswith("n1 sent an invalid snapshot chunk" if is_copied else "the disk is broken on n1"), got.err
+    assert got.err.endswith(": n2 provides the snapshot instead\n")
 
 
 def test_a_full_disk_here_is_no_fault_of_a_member(cluster: FakeCluster, node: SnapshotNode, cli: Cli) -> None:
     """snapshot save: no other member is asked."""
     got = cli("snapshot save /dev/full --force")
-    assert (got.code, "cannot write /dev/full: there is no room" in got.err) == (6, True), got.err
+    assert (got.code, "cannot write /dev/full: not enough free space" in got.err) == (6, True), got.err
     assert cluster.count(wire.TriggerSnapshot) == 1
 
 
@@ -581,7 +581,7 @@ def test_a_backup_that_cannot_be_written_takes_no_snapshot(cluster: FakeCluster,
 
 
 @pytest.mark.parametrize("option", ["", "--from n1"])
-@pytest.mark.parametrize(("role", "why"), [("follower", "no node leads"), ("leader", "n1 has lost its quorum")])
+@pytest.mark.parametrize(("role", "why"), [("follower", "there is no leader"), ("leader", "n1 has lost its quorum")])
 def test_save_judges_the_leader_after_it_took_the_snapshot(
     cluster: FakeCluster, node: SnapshotNode, cli: Cli, tmp_path: Path, role: str, why: str, option: str
 ) -> None:
@@ -600,7 +600,7 @@ def test_save_judges_the_leader_after_it_took_the_snapshot(
     cluster.interfere = cut_off
     got = cli(f"snapshot save {tmp_path}/a --timeout 1s {option}")
     assert got.code == 0, got.err
-    assert got.err == f"{why}: n1 gave the snapshot, and entries may be missing: most voters do not answer\n"
+    assert got.err == f"{why}: n1 provided the snapshot, and entries may be missing: most voters do not answer\n"
 
 
 def test_save_names_the_option_for_a_directory(cluster: FakeCluster, cli: Cli, tmp_path: Path) -> None:
@@ -612,7 +612,7 @@ def test_a_named_member_with_a_full_disk_is_named(cluster: FakeCluster, cli: Cli
     full = wire.Failed(0, wire.ErrorCode.NO_SPACE, "no room in /var/lib/raftnode")
     cluster.interfere = lambda _, request: full if isinstance(request, wire.TriggerSnapshot) else None
     got = cli(f"snapshot save {tmp_path}/a --from n2")
-    assert got.err.startswith("error: n2 cannot give a snapshot: ")
+    assert got.err.startswith("error: n2 cannot provide a snapshot: ")
     assert f"or take it from another member: raftctl snapshot save {tmp_path}/a" in got.err
 
 

@@ -68,8 +68,8 @@ def test_a_cluster_without_a_leader_says_why() -> None:
     view = build_view([asking, refusing], {"10.0.0.3:1"}, failures={"10.0.0.3:1": "connection refused"})
     assert view.health == "no-leader"
     assert view.reasons == (
-        "no node leads",
-        "n3 is down or listens at another address: connection refused",
+        "there is no leader",
+        "n3 is down or listening on another address: connection refused",
         "n1: no leader was heard from; it campaigns in 0.4 s",
         "n2: it asks for votes in term 12: 1 of 3 granted, 2 needed; no answer from n3, n1; n1 refused: its log ends "
         "at index 10485",
@@ -84,7 +84,7 @@ def test_the_first_node_of_a_new_cluster_says_what_it_waits_for() -> None:
     status = make_status(1, members, leader_id=None, term=0, last_log_index=0, commit_index=0, applied_index=0)
     silent = {"h:2": "connection refused", "h:3": "no answer"}
     assert build_view([status], failures=silent).reasons == (
-        "a new cluster elects its first leader when 2 of its 3 voters run: start n2 or n3",
+        "a new cluster elects its first leader when 2 of its 3 voters are running: start n2 or n3",
         "n2 at h:2: connection refused; n3 at h:3: no answer",
     )
     (condition,) = build_conditions(
@@ -212,7 +212,7 @@ def test_a_leader_of_full_voters_is_no_reason_to_try_again() -> None:
     full = [make_status(n, MEMBERS, term=12, leader_id=1, last_log_index=9, storage_state="full") for n in (2, 3)]
     error = command_error(NoLeader(2.0, "", [LEADER, *full], {}))
     assert "n2 is out of disk space; n3 is out of disk space" in error.why
-    assert error.what.startswith("n1 leads, but has no quorum")
+    assert error.what.startswith("n1 is the leader, but has no quorum")
     assert error.next_step.endswith(": raftctl doctor")
 
 
@@ -248,7 +248,7 @@ def test_voters_are_not_up_for_a_script_while_nobody_leads(cluster: FakeCluster,
     cluster.leader = 0
     got = cli("wait --voters 3 --timeout 0.1s")
     assert got.code == 3
-    assert "no node leads, so it is not known who is up" in got.err
+    assert "there is no leader, so it is not known which members are up" in got.err
 
 
 def test_a_member_is_named_by_name_id_or_address() -> None:
@@ -316,9 +316,10 @@ def test_files_that_a_node_cannot_use_and_the_end_of_its_authority_degrade_the_c
 
     cluster.interfere = interfere
     reasons = [
-        f"the authority of n1, n2 ends on {soon[:10]}; replace it: raftctl tls init --rotate trust "
-        "(see REPLACE THE AUTHORITY in raft-operations(7))",
-        *(f"n3 goes on with former settings or TLS files: {failure}" for failure in failures[3]),
+        f"the CA certificate of n1, n2 expires on {soon[:10]}; replace it: raftctl tls init --rotate trust (see "
+        "REPLACE "
+        "THE AUTHORITY in raft-operations(7))",
+        *(f"n3 still uses its previous settings or TLS files: {failure}" for failure in failures[3]),
     ]
     assert cli("status -o json").json["reasons"] == reasons
     assert cli("cluster health").code == 3
@@ -358,11 +359,11 @@ def test_a_client_whose_certificate_ends_is_a_warning(cluster: FakeCluster, cli:
     got = cli("status")
     assert "healthy" in got.out
     assert got.err.splitlines() == [
-        f"warning: the certificate of client backup ends on {late[:10]}; make a new one: raftctl tls renew backup",
-        "warning: the token of client ci ended on 2020-01-01; make a new one: "
-        "raftctl tls token ci --role ROLE --file FILE",
+        f"warning: the certificate of client backup expires on {late[:10]}; issue a new one: raftctl tls renew backup",
+        "warning: the token of client ci expired on 2020-01-01; issue a new one: raftctl tls token ci --role ROLE "
+        "--file FILE",
     ]
-    assert "the certificate of client backup ends" in cli("tls status").err
+    assert "the certificate of client backup expires" in cli("tls status").err
 
 
 def test_a_certificate_that_ends_soon_degrades_the_cluster(cluster: FakeCluster, cli: Cli) -> None:
@@ -452,7 +453,7 @@ def test_wait_for_a_member_that_is_down(cluster: FakeCluster, cli: Cli) -> None:
     cluster.stop(3)
     got = cli("wait --up n2 --up n3 --up n4 --timeout 0.3s")
     assert got.code == 3
-    assert "n3 is down or listens at another address; there is no member 'n4'" in got.err
+    assert "n3 is down or listening on another address; there is no member 'n4'" in got.err
 
 
 def test_wait_sees_a_leader_that_comes_later(cluster: FakeCluster, cli: Cli) -> None:
@@ -584,8 +585,8 @@ def test_a_leader_without_a_quorum_is_not_waited_for_in_vain(cluster: FakeCluste
     assert shown.out.splitlines()[0] == "cluster demo  NO QUORUM  1/3 voters up, quorum 2"
     assert shown.err.splitlines() == [
         "reason: 1 voter is up and 2 are needed",
-        "reason: n2 is down or listens at another address",
-        "reason: n3 is down or listens at another address",
+        "reason: n2 is down or listening on another address",
+        "reason: n3 is down or listening on another address",
         f"reason: {MAJORITY_LOST}",
     ]
 
@@ -674,9 +675,9 @@ def test_voters_behind_a_partition_may_have_a_leader() -> None:
     minority = [make_status(i, members) for i in (1, 2)]
     view = build_view(minority, unreached=["h3:1", "h4:1", "h5:1"])
     assert view.reasons[0].endswith("; the voters that cannot be reached from here may have a quorum")
-    assert view.without_leader == "no node that answers leads"
+    assert view.without_leader == "no reachable node is the leader"
     view = build_view(minority, refused=["h3:1"], unreached=["h4:1", "h5:1"])
-    assert (view.reasons[0], view.without_leader) == ("2 voters are up and 3 are needed", "no node leads")
+    assert (view.reasons[0], view.without_leader) == ("2 voters are up and 3 are needed", "there is no leader")
 
 
 def test_a_silent_voter_may_have_the_old_data_too() -> None:
@@ -702,7 +703,7 @@ def test_a_member_that_runs_but_cannot_be_reached_is_not_just_down() -> None:
     assert view.members[2].state == "down"
     assert (view.problems[0].code, view.problems[0].subject) == ("connection.failed", "n3")
     assert view.reasons[0].startswith("n1 ")
-    assert view.reasons[1] == "n3 is down or listens at another address: the leader heard from it 1.5s ago"
+    assert view.reasons[1] == "n3 is down or listening on another address: the leader heard from it 1.5s ago"
     assert build_view([msgspec.structs.replace(leader, members=MEMBERS), FOLLOWER]).reasons == ("n3 is down",)
 
 
@@ -715,7 +716,7 @@ def test_commands_that_need_the_leader_say_that_it_cannot_be_reached(cluster: Fa
         assert got.code == 5
         assert "n1 leads, but" in got.err
         assert "no leader" not in got.err
-        assert "no node leads" not in got.err
+        assert "there is no leader" not in got.err
 
 
 def test_a_watch_says_once_that_no_node_answers(cli: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -743,7 +744,7 @@ def test_a_node_that_refuses_this_client_is_not_down() -> None:
     why = "the certificate of dev was revoked"
     seen = build_view([FOLLOWER], failures={"10.0.0.1:1": why, "10.0.0.3:1": why}, denied={"10.0.0.1:1", "10.0.0.3:1"})
     assert [member.state for member in seen.members] == ["unreachable", "healthy", "unreachable"]
-    assert f"n3 does not let this client in: {why}" in seen.reasons
+    assert f"n3 rejects this client: {why}" in seen.reasons
 
 
 def test_a_node_of_the_first_release_is_not_taken_for_one_that_was_formatted_again() -> None:
@@ -783,7 +784,7 @@ def test_a_leader_that_uses_up_the_time_is_up_if_it_is_heard(cluster: FakeCluste
 
 def test_a_node_whose_machine_does_not_answer_may_run() -> None:
     view = build_view([LEADER, FOLLOWER], failures={"10.0.0.3:1": "no route to host"}, unreached=["10.0.0.3:1"])
-    assert view.reasons == ("n3 is down or cut off",)
+    assert view.reasons == ("n3 is down or partitioned",)
 
 
 def test_a_leader_that_does_not_answer_raftctl_may_accept_its_connection() -> None:

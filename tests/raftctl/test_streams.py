@@ -75,7 +75,7 @@ def test_a_compacted_range_is_exit_3_with_the_first_available(cluster: FakeClust
     got = cli("log range 1 5")
     assert got.code == 3
     assert "E_COMPACTED" in got.err
-    assert "the first entry that is still there is 4" in got.err
+    assert "the oldest available entry is 4" in got.err
 
 
 @pytest.mark.parametrize("words", ["log range 0 3", "log range 5 3", "log range one 3"])
@@ -147,7 +147,7 @@ def test_a_member_that_falls_silent_does_not_hide_the_snapshots_of_the_others(
     cluster.interfere = fall_silent
     got = cli(f"snapshot trigger {which} -o name --timeout 600ms")
     assert (got.code, got.out) == (7, "n1:3\nn3:3\n")
-    assert "error: n2 may have taken a snapshot, or may still: its answer did not come" in got.err
+    assert "error: n2 may have taken a snapshot, or may still take one: no response arrived" in got.err
     full = wire.Failed(0, wire.ErrorCode.NO_SPACE, "the disk is full")
     cluster.interfere = lambda node, request: full if node == 2 and isinstance(request, wire.TriggerSnapshot) else None
     got = cli(f"snapshot trigger {which} -o name")
@@ -218,8 +218,8 @@ def test_an_incident_that_began_before_the_period_is_told_whole(cluster: FakeClu
     cluster.events[1].data["after"] = cluster.events[3].data["after"] = "stop"
     got = cli("events explain --since 2026-11-23T03:10:05Z -o jsonl").lines
     assert [(told["start"], told["text"]) for told in got] == [
-        ("2026-11-23T03:10:01.000Z", "n3 was stopped; this may still last"),
-        ("2026-11-23T03:10:02.000Z", "n1 was restarted; n1 was away for 4.0s"),
+        ("2026-11-23T03:10:01.000Z", "n3 was stopped; this may still be ongoing"),
+        ("2026-11-23T03:10:02.000Z", "n1 was restarted; n1 was unavailable for 4.0s"),
     ]
     assert [e["type"] for e in got[1]["events"]] == ["node.stopped", "node.started"]
 
@@ -320,12 +320,12 @@ def test_a_stream_outlives_the_clusters_absence(
     got = cli(line)
     assert (got.code, len(got.out.splitlines())) == (6, 1)
     assert got.err.splitlines() == [
-        "no leader; still trying. See who is up: raftctl status",
-        "the cluster answers again: going on where it stopped",
-        "no node answers; still trying. See who is up: raftctl status",
+        "no leader; still trying. Check which nodes are up: raftctl status",
+        "the cluster answers again: resuming",
+        "no node answers; still trying. Check which nodes are up: raftctl status",
         "error: refused  [E_REFUSED, exit 6]",
         "  for the test",
-        f"  go on from there: {resume}",
+        f"  resume from there: {resume}",
     ]
 
 
@@ -594,7 +594,7 @@ def test_a_cursor_may_name_members_that_were_removed(cluster: FakeCluster, cli: 
     assert "node 7 is no longer a member" in got.err
     got = cli("events tail --since 9:1000000005")
     assert (got.code, got.out) == (2, "")
-    assert "give a time instead, such as 09:05" in got.err
+    assert "use a time instead, such as 09:05" in got.err
 
 
 def test_a_time_before_which_a_node_has_no_events_is_a_gap(cluster: FakeCluster, cli: Cli) -> None:

@@ -98,7 +98,7 @@ def test_no_text_of_a_node_steers_the_terminal(
     for line in LINES:
         words = [f"k{STEERING}" if word == "$KEY" else word for word in line.split()]
         got = cli("", *words)
-        assert "this program has a bug" not in got.err, line
+        assert "this is a bug in raftctl" not in got.err, line
         for text in (re.sub(r"\x1b\[[0-9;]*m", "", got.out) if "color" in line else got.out, got.err):
             assert printable(text, keep="\n") == text, line
             assert not re.search(r"^\s*FORGED", text, re.MULTILINE), line

@@ -102,7 +102,7 @@ def test_a_sentence_has_the_fields_of_its_event() -> None:
     """With units. If it cannot be built, the type and all fields are shown."""
     assert told("snapshot.taken", index=LONG, size_bytes=2048) == f"took a snapshot at index {LONG} (2.0 KiB)"
     assert told("snapshot.taken") == "took a snapshot"
-    assert told("node.paused", seconds=62.0) == "did not run for 1m2s"
+    assert told("node.paused", seconds=62.0) == "was paused for 1m2s"
     assert told("node.paused", ms=5) == "node.paused ms=5"
     assert told("disk.melted", heat=[1, 2]) == "disk.melted heat=[1,2]"
     assert told("storage.full", reason="{term} [x]\x1b") == r"has a full disk: {term} [x]\x1b"

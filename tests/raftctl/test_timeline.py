@@ -127,7 +127,7 @@ def test_a_node_that_answers_is_drawn_by_its_own_events(type: str, data: dict[st
 def test_outages_at_other_times_are_not_listed() -> None:
     """An incident is shown completely, but the picture only has its range."""
     events, end = night()
-    assert picture(events, end, begin=end - 5.0)[-1] == "no event shows a time without writes"
+    assert picture(events, end, begin=end - 5.0)[-1] == "no event shows a write outage"
 
 
 @pytest.mark.parametrize(("node", "sign"), [("n1", "-"), ("n2", "L")])

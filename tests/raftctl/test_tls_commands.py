@@ -487,7 +487,7 @@ def test_status_shows_who_is_plain_and_whose_list_differs(cli: Cli, cluster: Fak
         "n2    optional  2027-12-17  plain: n3  1        2      2026-11-23T03:10:12.677Z a:1  bbbbbbbb (differs)",
         "n3    -         -           -          -        -      -                             -",
     ]
-    assert "the copies of access.toml differ on n1, n2: revoked clients may get in there" in got.err
+    assert "the copies of access.toml differ on n1, n2: revoked clients may still be accepted there" in got.err
 
 
 def test_a_node_without_access_toml_is_named_where_others_have_it(

@@ -64,7 +64,7 @@ def test_nodes_of_another_protocol_are_told_from_nodes_that_are_down(cli: Cli) -
         for command in ("kv get a", "status"):
             failed = cli(f"{command} -e {node.address}")
             assert failed.code == 4
-            assert "error: no node speaks this program's protocol" in failed.err
+            assert "error: no node supports the protocol version of this raftctl" in failed.err
             assert f"{refusal.reason}; this client is {__version__}" in failed.err
 
 
@@ -85,7 +85,7 @@ def check_later(cli: Cli, command: str) -> None:
     """Check that a command says of a file that a later version wrote it, and gives no advice against damage."""
     got = cli(command)
     assert (got.code, "[E_VERSION, exit 3]" in got.err) == (3, True), command
-    assert f"was written by a later version than {__version__}" in got.err
+    assert f"was written by a version newer than {__version__}" in got.err
     assert "nothing is damaged: use the version that wrote it" in got.err
     for wrong in ("damaged at", "another copy", "empty data directory", "--accept-damage"):
         assert wrong not in got.err, command

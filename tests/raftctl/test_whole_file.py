@@ -195,4 +195,4 @@ def test_a_full_disk_is_exit_6(tmp_path: Path, cli: Cli, words: str) -> None:
 def test_force_is_not_advised_for_a_directory(tmp_path: Path) -> None:
     with pytest.raises(UsageError) as caught, whole_file(str(tmp_path)):
         pass
-    assert caught.value.next_step == "give the name of a file"
+    assert caught.value.next_step == "specify a file name"

@@ -58,7 +58,7 @@ def settled_view(ctx: CommandContext, cluster: Cluster, file: ClusterFile) -> Vi
             return view
         if not cluster.deadline.pause(POLL_S):
             raise UnknownOutcomeError(
-                f"another membership change was still under way after {ctx.timeout:g} s",
+                f"another membership change was still in progress after {ctx.timeout:g} s",
                 "the steps depend on its outcome",
                 advise("see the members", "member list") + "; then repeat the command",
                 code="E_TIMEOUT",
@@ -67,12 +67,12 @@ def settled_view(ctx: CommandContext, cluster: Cluster, file: ClusterFile) -> Vi
 
 def _wrong_cluster(file: ClusterFile, view: View) -> UsageError:
     """Return the error for a file whose cluster name or id differs from that of the cluster that answers."""
-    what = f"{file.path} is the file of cluster {file.name}, and cluster {view.name} answers"
+    what = f"{file.path} describes cluster {file.name}, but the nodes belong to cluster {view.name}"
     why = f"the id of {view.name} is {view.cluster_id}{f', and not {file.given_id}' if file.given_id else ''}"
-    next_step = f"name a node of {file.name} with -e, or the file of {view.name} with -f"
+    next_step = f"pass a node of {file.name} with -e, or the file of {view.name} with -f"
     correct = f'write name = "{view.name}" under [cluster] in {file.path}'
     if file.given_id == view.cluster_id:
-        what = f"{file.path} calls the cluster {file.name}, and its name is {view.name}"
+        what = f"{file.path} calls the cluster {file.name}, but its name is {view.name}"
         why, next_step = f"both have the id {view.cluster_id}, so it is the same cluster", correct
     elif not file.given_id:
         why = "the names differ, and the file has no id"
@@ -108,9 +108,9 @@ def plan_record(ctx: CommandContext, file: ClusterFile, view: View, steps: Seque
 def plan_text(ctx: CommandContext, file: ClusterFile, view: View, steps: Sequence[Step]) -> str:
     """Return the steps for people, with each command on a separate line for pasting."""
     path, name = escape_text(str(file.path)), escape_text(view.name)
-    lines = [f"cluster {name} fits {path}"]
+    lines = [f"cluster {name} matches {path}"]
     if steps:
-        lines = [f"cluster {name} has {steps[0].before}; {counted(len(steps), 'step')} to the members in {path}"]
+        lines = [f"cluster {name} has {steps[0].before}; {counted(len(steps), 'step')} to match {path}"]
     for number, step in enumerate(steps, 1):
         lines += ["", printable(f"{number}. {step}{arithmetic(step)}")]
         if not step.is_safe:
@@ -216,7 +216,7 @@ def apply(
                     require_yes(
                         yes,
                         "removing members needs --yes without a terminal",
-                        advise("see the steps", "cluster plan -f", cluster_file) + "; then give --yes",
+                        advise("see the steps", "cluster plan -f", cluster_file) + "; then pass --yes",
                     )
                 _take(ctx, cluster, file, view, steps[0], yes=yes)
                 done.append(steps[0])
@@ -247,7 +247,7 @@ def _check(ctx: CommandContext, file: ClusterFile, view: View, steps: Sequence[S
         joins = [s for s in steps if s.action is Action.JOIN and _can_join(view, s)]
         error = UnknownOutcomeError(
             f"{', '.join(s.member for s in joins)} must be started first",
-            f"{counted(len(steps), 'step')} left, and a new node is started on its own machine",
+            f"{counted(len(steps), 'step')} left, and each new node must be started on its own machine",
             "then repeat: " + again,
             code="E_NOT_JOINED",
         )
@@ -258,9 +258,9 @@ def _check(ctx: CommandContext, file: ClusterFile, view: View, steps: Sequence[S
         way_out = f"bring {' and '.join(down)} back" if down else "give the new node another name and address"
         (by_hand,) = step_commands(ctx, file, view, step)
         raise RefusedError(
-            f"refusing to {step}: the cluster would tolerate fewer failures than now, and than in the end",
+            f"refusing to {step}: fault tolerance would drop below both its current and its final level",
             f"now {step.before}; after: {step.after}",
-            f"{way_out}, then repeat: " + again + f"; or take this step yourself: {by_hand}",
+            f"{way_out}, then repeat: " + again + f"; or run this step manually: {by_hand}",
             code="E_TOLERANCE",
         )
 

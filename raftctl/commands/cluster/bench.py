@@ -107,8 +107,8 @@ def bench(
     settled = removed = False
 
     def left() -> tuple[str, str, str]:
-        state = "its keys are removed" if removed else f"some of its keys may be left under {PREFIX.decode()}"
-        return "the benchmark was interrupted", state, "repeat it: it removes its keys at the end"
+        state = "its keys were removed" if removed else f"some of its keys may be left under {PREFIX.decode()}"
+        return "the benchmark was interrupted", state, "run it again: it removes its keys when it finishes"
 
     with tell_if_interrupted(left):
         try:
@@ -138,7 +138,7 @@ def _emit(ctx: CommandContext, load: Load, figures: Figures, earlier: Earlier | 
         rows = [["this", *rows[0]], ["earlier", *before], ["ratio", *ratio]]
         if (load.op, load.connections, load.depth) != (earlier.op, earlier.connections, earlier.depth):
             ctx.note(
-                f"the earlier run had other options: {earlier.op}, {counted(earlier.connections, 'connection')} "
+                f"the earlier run used different options: {earlier.op}, {counted(earlier.connections, 'connection')} "
                 f"of {earlier.depth}"
             )
     ctx.output.emit(Report(SCHEMA, record, columns=columns, rows=rows, names=[str(figures.per_second)]))

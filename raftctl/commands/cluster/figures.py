@@ -120,7 +120,7 @@ def read_earlier(path: str) -> Earlier:
             return found
         wrong += f", but {found.schema[:40]!r}"
     except OSError as error:
-        raise UsageError(f"cannot read {path}", str(error.strerror), "name an existing file") from error
+        raise UsageError(f"cannot read {path}", str(error.strerror), "specify an existing file") from error
     except (msgspec.MsgspecError, ValueError) as error:
         wrong += f": {error}"
     raise UsageError(f"cannot compare with {path}", wrong, advise("make one", "cluster bench -o json") + " >FILE")

@@ -64,9 +64,9 @@ def init(
         exists = paths.exists(path)
         if exists and not if_not_exists:
             raise RefusedError(
-                f"{path} is already there",
+                f"{path} already exists",
                 "a second cluster in its place would orphan the first one's data",
-                advise("use it", "cluster up -f", path) + "; or give another directory",
+                advise("use it", "cluster up -f", path) + "; or choose another directory",
                 code="E_EXISTS",
             )
         if dry_run and not exists:
@@ -87,19 +87,19 @@ def init(
 def _plan(directory: str, name: str | None, nodes: int, host: str, base_port: int) -> ClusterFile:
     """Return the cluster file to write, its data directories relative to it. Raises UsageError."""
     if not directory:
-        raise UsageError("DIR is empty", "a cluster needs a directory", "name one; . is the current directory")
+        raise UsageError("DIR is empty", "a cluster needs a directory", "specify one; . is the current directory")
     if base_port > 65536 - nodes:
         raise UsageError(
             f"--base-port cannot be {base_port}",
-            f"{nodes} ports from there must be at most 65535",
-            f"give 1 to {65536 - nodes}, or leave it out for 7001",
+            f"{nodes} consecutive ports are needed, and the highest port is 65535",
+            f"use 1 to {65536 - nodes}, or omit it to use 7001",
         )
     base = re.sub(r"[^A-Za-z0-9_.-]+", "-", os.path.basename(os.path.abspath(directory))).strip("._-")
     cluster = name if name is not None else base[:63] or "raft"
     try:
         parse_node_name(cluster)
     except ValueError as error:
-        raise UsageError(f"a cluster cannot be called {cluster!r}", f"a name {error}", "give --name") from error
+        raise UsageError(f"a cluster cannot be called {cluster!r}", f"a name {error}", "pass --name") from error
     shown = f"[{host}]" if ":" in host else host
     made = [ClusterNode(i, f"n{i}", f"{shown}:{base_port + i - 1}", Path(f"data/n{i}")) for i in range(1, nodes + 1)]
     for node in made:
@@ -107,7 +107,7 @@ def _plan(directory: str, name: str | None, nodes: int, host: str, base_port: in
             parse_member_address(node.address)
         except ValueError as error:
             raise UsageError(
-                f"--host cannot be {host!r}", f"the address {node.address!r} {error}", "give --host"
+                f"--host cannot be {host!r}", f"the address {node.address!r} {error}", "pass --host"
             ) from error
     cluster_id = uuid4().hex
     return ClusterFile(Path(directory, "cluster.toml"), cluster, cluster_id, cluster_id, tuple(made))
@@ -119,8 +119,8 @@ def _make(plan: ClusterFile, pki: "Pki | None", *, turn_tls_off: bool) -> None:
     if paths.is_directory(data) and os.listdir(data):
         raise RefusedError(
             f"{data} is not empty",
-            "there is data of a cluster whose cluster.toml is gone",
-            "move it away, or give another directory",
+            "it contains data of a cluster whose cluster.toml is missing",
+            "move it away, or choose another directory",
             code="E_EXISTS",
         )
     with whole_file(str(plan.path), mode=PUBLIC) as write:

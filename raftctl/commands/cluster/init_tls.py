@@ -32,13 +32,13 @@ def new_pki(plan: ClusterFile) -> "Pki":
     try:
         pki = open_pki_beside(str(plan.path))
     except CommandError as error:
-        error.next_step += "; or, on a network that you trust, do without: --no-tls"
+        error.next_step += "; or, on a network that you trust, pass --no-tls"
         raise
     if exists(pki.directory):
         raise RefusedError(
             f"{pki.directory} exists already",
-            "it may be the authority of a cluster whose cluster.toml is gone",
-            "move it away, or give another directory",
+            "it may be the CA of a cluster whose cluster.toml is missing",
+            "move it away, or choose another directory",
             code="E_EXISTS",
         )
     return pki

@@ -130,7 +130,7 @@ def up(
                 _offer_other_credentials(error, file, credentials)
             # Only one node is at fault; the others keep running.
             if len(started) > 1:
-                run = f"{', '.join(started)} were started; see which of them run"
+                run = f"{', '.join(started)} were started; see which of them are running"
                 error.details = (*error.details, advise(run, "cluster list -f", cluster_file))
             raise
     for n in picked:
@@ -156,7 +156,7 @@ def _left_running(children: Sequence[Child], cluster_file: str, reach: Arguments
     stop = raftctl("cluster down -f", cluster_file)
     return (
         f"interrupted: {f'{running} keep running' if running else 'nothing was started'}",
-        "no leader was seen yet",
+        "there is no leader yet",
         advise("check them", "status", *reach) + "; stop them: " + stop,
     )
 
@@ -195,14 +195,14 @@ def _on_this_machine(
             why = f"{copies[0].data_path} is for {copies[0].address}, and this machine does not have that address"
             advice = f"; if {copies[0].name} has moved here, correct its address in {file.path}"
         else:
-            why = f"{away[0].data_path} has no data of {'it' if len(away) == 1 else 'them'}"
+            why = f"{away[0].data_path} has no data for {'it' if len(away) == 1 else 'them'}"
             advice = _if_it_is_here(file, away[0])
         what = f"{', '.join(n.name for n in away)} {'is' if len(away) == 1 else 'are'} not on this machine"
         raise NotFound(what, why, f"start each node on its own machine{advice}", code="E_NO_NODE")
     for node in lost:
         look = raftctl("doctor --data-dir", node.data_path)
         ctx.note(
-            f"{node.name} belongs to this machine, but {node.data_path} has no data of it; see what to do: " + look
+            f"{node.name} belongs to this machine, but {node.data_path} has no data for it; see what to do: " + look
         )
     if elsewhere := ", ".join(n.name for n in away if n not in lost):
         ctx.note(f"not on this machine: {elsewhere}")
@@ -251,7 +251,7 @@ def _check_not_running(stopped: Sequence[ClusterNode], deadline: Deadline, trust
         # Another command may have started it on this directory since the first look.
         if not lock_held(node.data_path):
             raise ConflictError(
-                f"{node.name} already runs at {node.address}, on another data directory",
+                f"{node.name} is already running at {node.address}, on another data directory",
                 f"{node.data_path} has the same identity, and two processes of one node can lose writes",
                 "nothing was started; do not start a copy of a data directory; choose other nodes with --node",
                 code="E_ADDRESS_TAKEN",
@@ -270,7 +270,9 @@ def _offer_other_credentials(error: NotAllowedError, file: ClusterFile, used: st
     """Suggest the credentials beside the cluster file if other credentials were refused."""
     beside = local_credentials(file)
     if beside and used and not Path(used).samefile(beside):
-        error.next_step = f"use those beside the cluster file: --credentials {quote(beside)}; or " + error.next_step
+        error.next_step = (
+            f"use the credentials next to the cluster file: --credentials {quote(beside)}; or " + error.next_step
+        )
 
 
 def _load_trust(credentials: str, *, needed: bool) -> TlsConfig | None:
@@ -319,15 +321,15 @@ def down(
         left = wait_for_end(running, deadline)
         if left and kill:
             killed = [n.name for n in left]
-            note(f"killing the nodes that still run after {ctx.timeout:g} s: {', '.join(killed)}")
+            note(f"killing the nodes that are still running after {ctx.timeout:g} s: {', '.join(killed)}")
             for each in left:
                 send_signal(each.data_path, signal.SIGKILL)
             left = wait_for_end(left, Deadline(5.0))
         if left:
             raise UnknownOutcomeError(
                 f"still running after {ctx.timeout:g} s: {', '.join(n.name for n in left)}",
-                f"asked to stop: process {', '.join(str(locked_by(n.data_path)) for n in left)}",
-                "wait with a longer --timeout, or give --kill",
+                f"SIGTERM was sent to process {', '.join(str(locked_by(n.data_path)) for n in left)}",
+                "wait with a longer --timeout, or pass --kill",
                 code="E_TIMEOUT",
             )
     said = f"{'stopped' if wait else 'asked to stop'}: {', '.join(names) or 'nothing'}"
@@ -340,7 +342,7 @@ def check_processes_seen(running: Sequence[ClusterNode]) -> None:
     hidden = [n for n in running if locked_by(n.data_path) is None and lock_held(n.data_path)]
     if hidden:
         raise RefusedError(
-            f"cannot stop {', '.join(n.name for n in hidden)}: the process cannot be seen from here",
+            f"cannot stop {', '.join(n.name for n in hidden)}: the process is not visible from here",
             f"{hidden[0].data_path} is locked, by a process in another container or on another machine",
             "stop it there; choose the nodes to stop here with --node",
             code="E_PROCESS_HIDDEN",

@@ -89,7 +89,7 @@ def _report(found: Verification) -> Report:
         lines += [
             f"  log   entries {log.first} to {log.last}, sha256 {log_sha256}"
             if log_sha256
-            else f"  log   no entry up to {target} is left in all logs: a snapshot has taken their place",
+            else f"  log   no entry up to {target} is left in all logs: a snapshot has replaced them",
             ("  state" if view.is_embedded else f"  keys  {keys.count}")
             + (f" at entry {keys.index}, sha256 {keys_sha256}" if keys_sha256 else ", read while they changed"),
         ]
@@ -118,7 +118,7 @@ def _check_equal(found: Verification) -> None:
         names = [n for n, v in verdicts.items() if v == DIFFERS]
         what = f"{', '.join(names)} {'differ' if len(names) > 1 else 'differs'} from the other members"
         if difference.undecided:
-            what = f"{', '.join(difference.members)} do not agree, and nothing shows which of them is right"
+            what = f"{', '.join(difference.members)} disagree, and it is not known which of them is correct"
         told = [d.text for d in comparison.differences] + [f"not checked: {text}" for text in unchecked]
         raise ConditionFalse(what, "; ".join(told), _next_step(view, difference), code="E_DIFFERENT")
     if unchecked:
@@ -127,7 +127,7 @@ def _check_equal(found: Verification) -> None:
         raise kind(
             f"not every member could be checked: {', '.join(names)}",
             "; ".join(unchecked),
-            advise("see who is up", "status") + advise("; then repeat", "cluster verify"),
+            advise("check which nodes are up", "status") + advise("; then repeat", "cluster verify"),
             code="E_UNCHECKED",
         )
 
@@ -153,13 +153,13 @@ def _next_step(view: View, difference: Difference) -> str:
         other = next(n for n in others if n != name and (difference.undecided or n not in difference.members))
         index = difference.index
         shown = [raftctl("log range", index, index, "--node", each) for each in (name, other)]
-        look = "look at both: " + join("; ", shown) + "; "
+        look = "inspect both: " + join("; ", shown) + "; "
     match difference.what:
         case "log" | "keys" if difference.undecided:
-            wait = "replace no member yet: a new one copies what the leader holds; keep every data directory, and "
+            wait = "do not replace a member yet: a new member copies the leader's data; keep every data directory, and "
             return look + wait + advise("compare them with a backup", "snapshot inspect FILE")
         case "log" | "keys":
-            return look + f"keep the data directory of {name}, and put a new member in its place: " + new
+            return look + f"keep the data directory of {name}, and replace the member: " + new
         case "instance_id" | "cluster_id":
             return advise("stop the node that is not a member", "member list -o wide") + "; or: " + new
         case _:

@@ -136,7 +136,7 @@ def _look_again(cluster: Cluster, stream: EventStream, timeout: float) -> None:
         except (Unreachable, NotFound) as error:
             if str(error) != silent:
                 silent = str(error)
-                note(advise(f"{silent}; still trying. See who is up", "status"))
+                note(advise(f"{silent}; still trying. Check which nodes are up", "status"))
             cluster.pause(RETRY_S)
         else:
             return

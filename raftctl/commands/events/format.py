@@ -23,8 +23,8 @@ def check_type(types: str) -> None:
     if types and not any(fnmatchcase(known, types) for known in EVENT_LEVELS):
         subjects = dict.fromkeys(known.partition(".")[0] for known in EVENT_LEVELS)
         raise UsageError(
-            f"no type of event matches {types!r}",
-            f"there are types of: {', '.join(subjects)}",
+            f"no event type matches {types!r}",
+            f"event types begin with: {', '.join(subjects)}",
             f"{did_you_mean(nearest(types, EVENT_PATTERNS))}see all types: LOG LINES in raftnode(8)",
         )
 

@@ -67,7 +67,7 @@ def parse_range(since: str | None, until: str | None, now: float) -> Range:
         raise UsageError(
             "--since is after --until",
             f"from {_local(begin)} to {_local(end)}, in local time",
-            "give the earlier time with --since; a time of day without a date is the last one that has passed",
+            "pass the earlier time to --since; a time without a date means its most recent occurrence",
         )
     return Range({}, begin, end)
 

@@ -20,7 +20,7 @@ def delete_prefix(ctx: CommandContext, word: str, *, all_: bool, yes: bool, hex_
     if not word and not all_:
         raise UsageError(
             "the prefix is empty, so every key would be deleted",
-            "a script's variable may be unset; nothing was done",
+            "a shell variable may be unset; nothing was done",
             "if you mean every key, add --all",
         )
     prefix = decode_key(word, hex_=hex_) if word else b""
@@ -35,7 +35,7 @@ def delete_prefix(ctx: CommandContext, word: str, *, all_: bool, yes: bool, hex_
         )
         if count and not dry_run:
             if not yes:
-                which = f"with the prefix '{escape_key(prefix)}'" if prefix else "(all there are)"
+                which = f"with the prefix '{escape_key(prefix)}'" if prefix else "(all keys)"
                 name = cluster.leader_status(ctx.timeout).cluster_name
                 confirm(f"Delete {counted(count, 'key')} {which} from cluster {name}? This cannot be undone.")
             count, revision = _delete(ctx, cluster, prefix)
@@ -53,7 +53,7 @@ def _delete(ctx: CommandContext, cluster: Cluster, prefix: bytes) -> tuple[int, 
     def done() -> str:
         return f"after at least {counted(count, 'key')}"
 
-    with tell_if_interrupted(lambda: (f"the deletion was interrupted {done()}", "others may be left", again)):
+    with tell_if_interrupted(lambda: (f"the deletion was interrupted {done()}", "some keys may remain", again)):
         while True:
             cluster.deadline = Deadline(ctx.timeout)
             try:

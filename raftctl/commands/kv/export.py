@@ -57,7 +57,7 @@ def export(
         raise UsageError(
             f"an export cannot have the format {ctx.output.format}",
             "it consists of JSON lines",
-            advise("leave out -o; for other formats, use", "kv list"),
+            advise("omit -o; for other formats, use", "kv list"),
         )
     wanted = decode_key(prefix, hex_=hex_) if prefix else b""
     writer = ExportWriter(ctx.output.emit_bytes)
@@ -108,7 +108,7 @@ def _from_cluster(ctx: CommandContext, cluster: Cluster, prefix: bytes, writer: 
 
 def _forgotten(after: int, through: int) -> ConditionFalse:
     return ConditionFalse(
-        "the export is incomplete: the nodes have forgotten changes that were made during it",
+        "the export is incomplete: the nodes have discarded changes that were made while it ran",
         f"revisions {after + 1} to {through}; too much was written, the output was read too slowly, or nodes restarted",
         advise("export again, into a file; or save a snapshot, and run", "kv export --snapshot SNAPSHOT"),
         code="E_INCOMPLETE",
@@ -130,7 +130,7 @@ def _as_file(snapshot: str) -> Iterator[str]:
 def _from_snapshot(ctx: CommandContext, file: str, name: str, prefix: bytes, writer: ExportWriter) -> None:
     checked = read_snapshot(ctx, file)
     if machine := checked.contents.machine:
-        raise keys_needed(name, machine, "give a snapshot of the key-value store")
+        raise keys_needed(name, machine, "use a snapshot of the key-value store")
     progress = ctx.progress()
     writer.begin(checked.stored.cluster_id, prefix)
     # The times follow all keys, in the same order. A second reader has each at hand when its key comes.

@@ -213,7 +213,7 @@ class ExportReader:
                 advise("make one", "kv export") + advise("; from a backup", "kv export --snapshot SNAPSHOT"),
             )
         if head.schema != SCHEMA:
-            raise self._later(f"has the schema {head.schema[:40]}, and this program reads {SCHEMA}")
+            raise self._later(f"has the schema {head.schema[:40]}, but this version reads {SCHEMA}")
         self._check_line(line)
         return head
 
@@ -230,7 +230,7 @@ class ExportReader:
 
     def _check_end(self, line: bytes, count: int, sha256: str) -> None:
         if _is_head(line):
-            raise self._damaged("another export begins there, and the one before it has no end")
+            raise self._damaged("another export begins there, and the previous export is incomplete")
         end = self._decoded(_ends, line)
         if count != end.keys + end.changes:
             had = counted(end.keys + end.changes, "line")
@@ -244,21 +244,21 @@ class ExportReader:
             return decoder.decode(line)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
             # The line has its checksum, so it was written like this.
-            raise self._later(f"cannot be read by this program: {str(error)[:100]}") from error
+            raise self._later(f"cannot be parsed: {str(error)[:100]}") from error
 
     def _item(self, line: _Line) -> Item:
         key = line.key_b64 if line.key is None else line.key.encode()
         value = line.value_b64 if line.value is None else line.value.encode()
         if not key or (value is None) != (line.op == "delete") or len(value or b"") > kv.VALUE_BYTES_MAX:
-            raise self._later("has a key or a value that this program cannot write")
+            raise self._later("has a key or a value that this version cannot write")
         return Item(key, value, line.ttl_ms, line.revision)
 
     def _later(self, problem: str) -> ConditionFalse:
         return of_later_version(self.name, f"line {self.number} {problem}")
 
     def _cut(self, why: str, kind: type[ConditionFalse] = ConditionFalse) -> ConditionFalse:
-        what = f"{self.name} is cut short at line {self.number or 1}"
-        return kind(what, why, "the export or its copy did not finish: make it again", code="E_DAMAGED")
+        what = f"{self.name} is truncated at line {self.number or 1}"
+        return kind(what, why, "the export or the copy did not finish: export or copy it again", code="E_DAMAGED")
 
     def _changed(self, why: str) -> NotAsWritten:
         return NotAsWritten(f"{self.name} is damaged at line {self.number}", why, _USE_ANOTHER)

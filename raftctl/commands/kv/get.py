@@ -41,7 +41,9 @@ def get(
     Example: raftctl kv get greeting --raw >file
     """
     if raw and hex_:
-        raise UsageError("--raw and --hex exclude each other", "both say how it is printed", "leave one of them out")
+        raise UsageError(
+            "--raw and --hex cannot be used together", "both set the output format", "use only one of them"
+        )
     shows_time = not raw and ctx.output.format not in ("table", "name") and consistency != "local"
     if revision is None:
         item, time = _present(ctx, key, consistency, hex_=hex_, with_time=shows_time)
@@ -60,7 +62,7 @@ def get(
         _emit_report(ctx, item, shown, time)
     is_shown = ctx.output.format in ("table", "wide")
     if is_shown and not hex_ and not sys.stdout.isatty() and shown.encode() != item.value:
-        ctx.note("the value is printed with escapes, on one line; to write its own bytes, add --raw")
+        ctx.note("the value is printed with escapes, on one line; to print the raw bytes, add --raw")
 
 
 def _present(
@@ -84,7 +86,7 @@ def _present(
             "ask the leader: " + get_command(wanted),
         )
     if item is None:
-        raise no_such_key(ctx, wanted, result.revision, advise("see which there are", "kv list --keys-only"))
+        raise no_such_key(ctx, wanted, result.revision, advise("list the keys", "kv list --keys-only"))
     return item, time
 
 

@@ -26,9 +26,9 @@ def history(
     """
     name, found = key_history(ctx, key, hex_=hex_)
     if not found.changes and not found.lost_before:
-        raise no_such_key(ctx, name, found.revision, advise("see which there are", "kv list --keys-only"))
+        raise no_such_key(ctx, name, found.revision, advise("list the keys", "kv list --keys-only"))
     if not found.changes:
-        raise forgotten(f"there is no key '{escape_key(name)}', and no change of it is known", name, found)
+        raise forgotten(f"there is no key '{escape_key(name)}', and it has no recorded changes", name, found)
     values = ValueCells(ctx, hex_=hex_)
     records = [change_record(change) for change in found.changes]
     rows = [
@@ -41,4 +41,4 @@ def history(
     ctx.output.emit(Report("kv.history", data, "", columns, rows, "changes", "kv.change", names))
     values.note()
     if found.lost_before:
-        ctx.note(f"changes up to revision {found.lost_before} are no longer known; " + in_the_log(name))
+        ctx.note(f"changes up to revision {found.lost_before} are no longer available; " + in_the_log(name))

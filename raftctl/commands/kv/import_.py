@@ -84,9 +84,9 @@ def import_(
     """
     if if_absent and overwrite_expiring:
         raise UsageError(
-            "--if-absent and --overwrite-expiring exclude each other",
-            "--if-absent overwrites no key",
-            "leave one of them out",
+            "--if-absent and --overwrite-expiring cannot be used together",
+            "--if-absent never overwrites a key",
+            "use only one of them",
         )
     old, new = (None if text is None else decode_text(text, hex_=hex_, what="prefix") for text in (from_, to))
     with open_input(file) as source:
@@ -119,7 +119,7 @@ def import_(
     if run.still_expiring.count:
         counts["still_expiring"] = run.still_expiring.count
     text = f"{counted(run.written, 'key')} {'to write' if dry_run else 'written'}, {unchanged} unchanged"
-    text += f" ({left_alone} with a time to live)" if left_alone else ""
+    text += f" ({left_alone} with a TTL)" if left_alone else ""
     text += f", {chosen.skipped} skipped" if chosen.skipped else ""
     ctx.output.emit(Report("kv.import", *ctx.changed(run.written > 0, text, **counts, export_revision=reader.revision)))
 
@@ -128,14 +128,14 @@ def _warn_of_expiring(ctx: CommandContext, run: Importer) -> None:
     """Warn of the keys that have a time to live in the cluster."""
     if (keys := run.left_alone).count:
         ctx.note(
-            f"warning: the import does not write {counted(keys.count, 'key')} with a time to live in the cluster",
+            f"warning: the import does not write {counted(keys.count, 'key')} with a TTL in the cluster",
             f"such a key may be a lock; first: '{escape_key(keys.first)}'",
             "if none of them is a lock, overwrite them: " + ctx.command_line(overwrite_expiring=True),
         )
     elif (keys := run.still_expiring).count:
         ctx.note(
-            f"warning: {counted(keys.count, 'key')} without a time to live in the export will still expire",
-            f"a write keeps the time to live that a key has in the cluster; first: '{escape_key(keys.first)}'",
+            f"warning: {counted(keys.count, 'key')} without a TTL in the export will still expire",
+            f"a write keeps the TTL that a key has in the cluster; first: '{escape_key(keys.first)}'",
             "to keep such a key, write it with --ttl 0; or delete it, and import again",
         )
 
@@ -153,8 +153,8 @@ def _name_format(ctx: CommandContext, source: InputFile, given: str) -> Iterator
         elif found == "export":
             error.next_step += "; if you edited it on purpose: " + ctx.command_line(format_="jsonl")
         elif found:
-            again = "give its --format: " + ctx.command_line(format_=found)
+            again = "specify its format: " + ctx.command_line(format_=found)
             raise WrongFormat(f"{source.name} is not an export", f"it looks like {description}", again) from error
         else:
-            error.next_step = f"for other data, give --format {'|'.join(READERS)}; or " + error.next_step
+            error.next_step = f"for other data, pass --format {'|'.join(READERS)}; or " + error.next_step
         raise

@@ -94,7 +94,7 @@ class FormatReader(ABC):
                 digest = blake2b(item.key, digest_size=16).digest()
                 # Only an export's changes may repeat a key, in the order of their revisions.
                 if item.revision <= revisions.get(digest, -1):
-                    raise self._about(item.key, "is there twice", "remove one of them")
+                    raise self._about(item.key, "appears twice", "remove one of them")
                 revisions[digest] = item.revision
             yield item
         self._stream.end()
@@ -129,12 +129,12 @@ class FormatReader(ABC):
     def _record_item(self, fields: dict[str, Any]) -> Item:
         """Return the item for a line of an export, or for an item of `kv list`."""
         if (schema := fields.get("schema", ITEM_SCHEMA)) != ITEM_SCHEMA:
-            raise self._stream.error(f"it has the schema {schema!r:.60}", "give the output of kv export or kv list")
+            raise self._stream.error(f"it has the schema {schema!r:.60}", "use the output of kv export or kv list")
         record = self._converted(fields, _Record)
         key = self._either("key", record.key, record.key_b64) or b""
         value = self._either("value", record.value, record.value_b64)
         if record.op and not record.revision:
-            raise self._about(key, "has an op but no revision", "leave out op; an import never deletes a key")
+            raise self._about(key, "has an op but no revision", "omit op; an import never deletes a key")
         if record.op == "delete":
             return Item(key, None, 0, record.revision)
         if key and value is None:
@@ -167,7 +167,7 @@ class JsonLinesReader(FormatReader):
             else:
                 frames.append(schema)
         if frames == [SCHEMA]:
-            self.warning = "the export's last line is missing, so it may be cut short"
+            self.warning = "the export's last line is missing, so it may be truncated"
 
 
 class JsonReader(FormatReader):
@@ -220,7 +220,7 @@ class EtcdReader(FormatReader):
         has_count = False
         for name in stream.members():
             if name in names or name not in ("header", "kvs", "more", "count"):
-                raise stream.error(f"the field {name[:40]!r} is not expected", "give the output of etcdctl get -w json")
+                raise stream.error(f"the field {name[:40]!r} is not expected", "use the output of etcdctl get -w json")
             names.add(name)
             if name == "header":
                 stream.record()

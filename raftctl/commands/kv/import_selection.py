@@ -54,13 +54,15 @@ class Selection:
                 raise UsageError(
                     f"the key in line {reader.number} does not begin with the export's prefix",
                     f"--to replaces '{escape_key(self._old)}', and the key is '{escape_key(item.key)}'",
-                    "give the beginning to replace with --from",
+                    "pass the prefix to replace with --from",
                 )
         if self._is_filtered and self._old and not matches:
             raise NotFound(
                 f"no key in {reader.name} begins with '{escape_key(self._old)}'",
-                f"it has the keys that begin with '{escape_key(reader.prefix)}'" if reader.prefix else "it was checked",
-                "correct --from, or leave it out",
+                f"it has the keys that begin with '{escape_key(reader.prefix)}'"
+                if reader.prefix
+                else "the entire file was searched",
+                "correct --from, or omit it",
             )
 
     def _check_item(self, ctx: CommandContext, item: Item) -> None:
@@ -71,7 +73,7 @@ class Selection:
             raise UsageError(
                 f"the key in line {self.reader.number} would have {len(key)} bytes",
                 f"a key has from 1 to {kv.KEY_BYTES_MAX} bytes",
-                "give another --to",
+                "use a different --to",
             )
         if not item.ttl_ms or self._expiring != "keep":
             return
@@ -79,7 +81,7 @@ class Selection:
             raise UsageError(
                 f"the key '{escape_key(item.key)}' has a lease or is a lock",
                 f"{self.reader.name} does not say when it expires; with --expiring permanent, such keys never do",
-                "leave these keys out: " + ctx.command_line(expiring="skip"),
+                "skip these keys: " + ctx.command_line(expiring="skip"),
             )
         if self.shortest is None or item.ttl_ms < self.shortest.ttl_ms:
             self.shortest = kv.PutExpiring(key, b"", item.ttl_ms)

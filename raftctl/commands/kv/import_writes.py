@@ -105,7 +105,9 @@ class Importer:
         def done() -> str:
             return f"after {counted(self.seen, 'key')}"
 
-        with tell_if_interrupted(lambda: (f"the import was interrupted {done()}", "what was written stays", again)):
+        with tell_if_interrupted(
+            lambda: (f"the import was interrupted {done()}", "the keys that were already written remain", again)
+        ):
             try:
                 for batch in chosen.batches():
                     self._write_batch(batch)
@@ -141,9 +143,9 @@ class Importer:
             evaluate(self._cluster, put.key, put)
         except UsageError as error:
             raise UsageError(
-                "the cluster does not accept the export's times to live",
+                "the cluster does not accept the export's TTLs",
                 error.what,
-                "leave these keys out: " + self._ctx.command_line(expiring="skip"),
+                "skip these keys: " + self._ctx.command_line(expiring="skip"),
                 code=error.code,
             ) from error
 

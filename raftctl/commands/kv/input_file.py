@@ -48,7 +48,7 @@ def _copy_errors() -> Iterator[None]:
         yield
     except OSError as error:
         failure = cannot_write(f"a copy of the input to {tempfile.tempdir or 'TMPDIR'}", error)
-        failure.next_step = "set TMPDIR to a directory with free space, or name a file"
+        failure.next_step = "set TMPDIR to a directory with free space, or specify a file"
         raise failure from error
 
 
@@ -138,7 +138,7 @@ def open_input(file: str) -> Iterator[InputFile]:
     """Open a file; - is standard input. Raises CommandError."""
     if file == "-" and (sys.stdin is None or sys.stdin.isatty()):
         why = "it is closed" if sys.stdin is None else "it is a terminal"
-        raise UsageError("there is nothing to read on standard input", why, "redirect it, or name a file")
+        raise UsageError("there is nothing to read on standard input", why, "redirect it, or specify a file")
     with ExitStack() as stack:
         try:
             source = sys.stdin.buffer if file == "-" else stack.enter_context(open(file, "rb"))

@@ -34,7 +34,7 @@ class WrongFormat(ConditionFalse):
 def _unique_fields(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     fields = dict(pairs)
     if len(fields) < len(pairs):
-        raise ValueError("a field is there twice")
+        raise ValueError("a field appears twice")
     return fields
 
 
@@ -94,7 +94,7 @@ class JsonStream:
     def end(self) -> None:
         """Check that nothing follows."""
         if self.peek():
-            raise self.error("more follows the end of the JSON document", "import one document at a time")
+            raise self.error("there is extra data after the JSON document", "import one document at a time")
 
     def error(self, why: str, advice: str = "correct the file") -> WrongFormat:
         """Return an error for the present line."""
@@ -118,7 +118,7 @@ class JsonStream:
         found = (token + self._buffer[self._position : self._position + 20])[:20]
         if not found:
             return self.error(
-                f"it ends where {expected} is expected", "its program or its copy did not finish: make it again"
+                f"it ends where {expected} is expected", "the file is incomplete: create or copy it again"
             )
         return self.error(f"{expected} is expected, not {str(found, 'utf-8', 'replace')!r}")
 

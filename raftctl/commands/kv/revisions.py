@@ -17,7 +17,7 @@ def earlier_write(ctx: CommandContext, key: str, revision: int, consistency: str
     """
     if consistency == "local":
         why = "earlier values are read from the leader"
-        raise UsageError("--revision and --consistency local exclude each other", why, "leave one of them out")
+        raise UsageError("--revision and --consistency local cannot be used together", why, "use only one of them")
     name, found = key_history(ctx, key, hex_=hex_)
     shown = escape_key(name)
     words = ["--hex", key] if hex_ else ["--", key] if key.startswith("-") else [key]
@@ -27,7 +27,7 @@ def earlier_write(ctx: CommandContext, key: str, revision: int, consistency: str
     try:
         value = found.value_at(revision)
     except LookupError:
-        raise forgotten(f"the value of '{shown}' at revision {revision} is no longer known", name, found) from None
+        raise forgotten(f"the value of '{shown}' at revision {revision} is no longer available", name, found) from None
     written = max((change.revision for change in found.changes if change.revision <= revision), default=0)
     if value is None:
         why = f"it was deleted at revision {written}" if written else "it did not exist then"

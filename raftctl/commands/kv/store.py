@@ -53,14 +53,14 @@ def check_complete(ctx: CommandContext, unapplied: int, *, found: bool) -> None:
     """Warn that a local read may lack entries. Raises ConditionFalse if it found nothing: the key may exist."""
     if not unapplied:
         return
-    why = f"the node knows no leader, and has not applied the last {unapplied} of its log's entries"
+    why = f"the node has no leader, and has not applied the last {unapplied} of its log entries"
     if found:
-        ctx.note(f"this may be old: {why}")
+        ctx.note(f"this may be stale: {why}")
         return
     raise ConditionFalse(
         "nothing was found, but this node's state may not be complete",
         why,
-        advise("see which nodes are up, and why none leads", "status"),
+        advise("check which nodes are up, and why there is no leader", "status"),
         code="E_INCOMPLETE",
     )
 
@@ -75,9 +75,9 @@ def resolve_key(cluster: Cluster, key: bytes, consistency: str = "linearizable",
     found = [name for name in (key, shown) if _exists(cluster, name, consistency)]
     if len(found) == 2:
         raise UsageError(
-            "this could mean two keys",
+            "the key is ambiguous",
             f"'{escape_key(shown)}' is how {shown.hex()} is printed, and also the key {key.hex()} itself",
-            advise("give the key in hexadecimal, with --hex; see all keys in hexadecimal", "kv list --hex"),
+            advise("pass the key in hexadecimal, with --hex; see all keys in hexadecimal", "kv list --hex"),
             code="E_AMBIGUOUS",
         )
     return found[0] if found else key
@@ -167,7 +167,7 @@ def write(ctx: CommandContext, key: bytes, change: kv.KvCommand, expected: type[
             result = cluster.write(kv.encode(change)).result
         except KeyboardInterrupt:
             look = "see: " + get_command(key)
-            raise Interrupted("interrupted", "the write may have been done, or may still be", look) from None
+            raise Interrupted("interrupted", "the write may have been applied, or may be applied later", look) from None
     return kv_result(result, expected, key)
 
 

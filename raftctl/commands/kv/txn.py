@@ -72,7 +72,7 @@ def txn(
     if not done.held:
         effect = f"the operations after else {'would be' if dry_run else 'were'} done"
         raise ConflictError(
-            "the condition does not hold" if len(change.when) == 1 else "not all conditions hold",
+            "the condition is false" if len(change.when) == 1 else "at least one condition is false",
             effect if change.otherwise else "nothing was changed",
             _hint(change),
         )
@@ -81,7 +81,7 @@ def txn(
 def _hint(change: kv.Transact) -> str:
     """Return how to see the keys of the conditions. The answer does not say which condition failed."""
     keys = list(dict.fromkeys(condition.key for condition in change.when))
-    hint = "see what is there: " + "; and: ".join(map(get_command, keys[:HINTS_MAX]))
+    hint = "check the current value: " + "; and: ".join(map(get_command, keys[:HINTS_MAX]))
     others = len(keys) - HINTS_MAX
     return f"{hint}; the conditions have {counted(others, 'other key')}" if others > 0 else hint
 

@@ -70,7 +70,7 @@ def _lines(stream: IO[bytes]) -> Iterator[tuple[int, bytes]]:
             raise _too_large(f"{INPUT_BYTES_MAX} bytes", f"a transaction has at most {kv.TRANSACT_BYTES_MAX} bytes")
         if number == 1:
             if line.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
-                why = "an editor or PowerShell has written it so"
+                why = "an editor or PowerShell probably wrote it in that encoding"
                 raise InputError("standard input is in UTF-16", why, "convert it: iconv -f UTF-16 -t UTF-8")
             line = line.removeprefix(BOM_UTF8)
         yield number, line.removesuffix(b"\n").removesuffix(b"\r")
@@ -78,7 +78,9 @@ def _lines(stream: IO[bytes]) -> Iterator[tuple[int, bytes]]:
 
 
 def _too_large(limit: str, why: str) -> InputError:
-    return InputError(f"standard input has more than {limit}", why, "split it into several", code="E_TOO_LARGE")
+    return InputError(
+        f"standard input has more than {limit}", why, "split it into several transactions", code="E_TOO_LARGE"
+    )
 
 
 def _split(line: bytes) -> Iterator[bytearray]:
@@ -143,12 +145,12 @@ def _unreadable(begin: bytes) -> InputError:
     if text[0] == "\r":
         return InputError("it has a carriage return", "a line ends with LF or CR LF", r"in a value, write $'\r'")
     if text == '$"':
-        return InputError('$"..." is ambiguous', "shells read it in different ways", r"write \$ or leave out the $")
+        return InputError('$"..." is ambiguous', "shells read it in different ways", r"write \$ or omit the $")
     if text[0] == "\\" and text[1:]:
         why = "a shell would drop the backslash, and other programs read an escape"
         return InputError(f"{text} is ambiguous", why, f"write '{text}' for both characters, or an escape in $'...'")
     return InputError(
-        f"{text if text[0] == '$' else text[0]} has no end",
+        f"{text if text[0] == '$' else text[0]} is not closed",
         "quotes and backslashes work as in a shell, but within one line",
         r"close the quote, or put a backslash before it; write a newline as $'\n', as printf %q does",
     )

@@ -64,7 +64,7 @@ class _Reader:
             raise _mistake(f"{self._next()[:40]!r} follows a condition", "and, then or else must follow it")
         then = self._operations(until="else")
         if self._ahead and not when:
-            raise _mistake("there is else, but no if", "without a condition, else is never done")
+            raise _mistake("else has no matching if", "without a condition, else never runs")
         otherwise = []
         if self._skip("else"):
             self._check_line_is_free("else")
@@ -88,7 +88,7 @@ class _Reader:
         if verb not in CONDITIONS:
             forms = ", ".join(f"KEY {name} {rest}".strip() for name, rest in CONDITIONS.items())
             swap = "to test the opposite, swap then and else; " if verb in ("!=", "exists", "present") else ""
-            raise _mistake(f"there is no test {verb[:40]!r}", f"the conditions are: {forms}", swap)
+            raise _mistake(f"unknown condition {verb[:40]!r}", f"the conditions are: {forms}", swap)
         given = self._take(verb, CONDITIONS[verb])
         if verb == "revision":
             return kv.ModRevisionIs(key, _number(given[0], 0))
@@ -109,7 +109,7 @@ class _Reader:
         if verb not in OPERATIONS:
             forms = ", ".join(f"{name} {rest}" for name, rest in OPERATIONS.items())
             hint = did_you_mean(nearest(verb[:40], OPERATIONS)) or "quote a value that has spaces; "
-            raise _mistake(f"there is no operation {verb[:40]!r}", f"the operations are: {forms}", hint)
+            raise _mistake(f"unknown operation {verb[:40]!r}", f"the operations are: {forms}", hint)
         self._check_line_is_free(verb)
         text, *given = self._take(verb, OPERATIONS[verb])
         key = decode_key(text, hex_=self._hex)
@@ -150,7 +150,7 @@ def _check_count(found: Sized, noun: str) -> None:
         raise UsageError(
             f"the transaction has more than {kv.OPERATIONS_MAX} {noun}",
             f"the limit is {kv.OPERATIONS_MAX} conditions, and {kv.OPERATIONS_MAX} operations on each side",
-            "split it into several",
+            "split it into several transactions",
             code="E_TOO_LARGE",
         )
 
@@ -159,7 +159,7 @@ def _number(text: str, least: int) -> int:
     try:
         return parse_whole(text, least)
     except ValueError as error:
-        raise UsageError(f"N cannot be {text[:40]!r}", f"it {error}", "write digits only") from None
+        raise UsageError(f"N cannot be {text[:40]!r}", f"it {error}", "use digits only") from None
 
 
 def _mistake(what: str, why: str, hint: str = "") -> UsageError:

@@ -28,7 +28,7 @@ def decode_text(text: str, *, hex_: bool, what: str) -> bytes:
     except ValueError:
         raise UsageError(
             f"the {what} is not hexadecimal: {text[:80]!r}",
-            "--hex was given, so it must be",
+            "--hex requires hexadecimal input",
             "write two digits for each byte",
         ) from None
 
@@ -42,7 +42,7 @@ def decode_key(text: str, *, hex_: bool) -> bytes:
         raise UsageError(
             f"the key has {len(key)} bytes",
             f"the limit is {kv.KEY_BYTES_MAX} bytes",
-            "give a shorter one, and put the rest into the value",
+            "use a shorter key, and put the rest into the value",
             code="E_TOO_LARGE",
         )
     return key
@@ -52,7 +52,7 @@ def take_value(text: str | None, file: str | None, *, hex_: bool) -> bytes:
     """Return the value given as a word or in a file. Raises UsageError."""
     if (text is None) == (file is None):
         raise UsageError(
-            "give the value as a word or with --file",
+            "pass the value as an argument or with --file",
             "neither was given" if text is None else "both were given",
             advise("write", "kv put KEY VALUE") + advise(", or", "kv put KEY --file -"),
         )
@@ -127,12 +127,12 @@ def kv_result(data: bytes, expected: type[R], key: bytes = b"") -> R:
         raise UsageError(
             legacy.with_singular(result.reason),
             "the store refused the command, and nothing changed",
-            "see what is there: " + get_command(key) if key else advise("see the keys", "kv list"),
+            "check the current value: " + get_command(key) if key else advise("list the keys", "kv list"),
         )
     raise InternalError(
         f"the store answers with a {type(result).__name__} instead of a {expected.__name__}",
         "the node does not speak this protocol",
-        advise("check that all nodes and this program are of the same version", "status -o wide"),
+        advise("check that all nodes have the same version as this program", "status -o wide"),
     )
 
 
@@ -171,7 +171,7 @@ class ValueCells:
         """Say that values were shown with escapes, unless this was said before or the output is a terminal."""
         if self._escaped and not self._noted and not sys.stdout.isatty():
             self._noted = True
-            self._ctx.note("some values are printed with escapes; -o jsonl and kv get --raw have them as they are")
+            self._ctx.note("some values are printed with escapes; -o jsonl and kv get --raw print them unchanged")
 
 
 def current_text(current: kv.KeyValue | None) -> str:

@@ -110,7 +110,7 @@ def _program(
     if latest or keep_going:
         raise UsageError(
             f"{'--latest' if latest else '--keep-going'} needs a COMMAND",
-            "it says how a program is run",
+            "it only controls how a program is run",
             advise("write", "kv watch PREFIX -- COMMAND"),
         )
     return None
@@ -202,4 +202,4 @@ def _run(program: Program, prefix: bytes, event: Event) -> None:
 
 
 def _missing(gap: Gap) -> str:
-    return f"changes up to revision {gap.through} are no longer known"
+    return f"changes up to revision {gap.through} are no longer available"

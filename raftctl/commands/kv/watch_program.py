@@ -45,13 +45,13 @@ class Program:
         """
         text = key.hex() if self._hex else escape_key(key) if b"\0" in key else os.fsdecode(key)
         if len(os.fsencode(text)) > VARIABLE_BYTES_MAX:
-            code, what = EXIT_CANNOT_RUN, "cannot get so long a key in RAFT_KEY"
+            code, what = EXIT_CANNOT_RUN, "cannot be run: the key is too long for RAFT_KEY"
         else:
             code = self._run({"RAFT_KEY": text, "RAFT_OP": op, "RAFT_REVISION": str(revision)}, value)
-            what = f"ended with exit code {code}"
+            what = f"exited with code {code}"
         if code:
             change = f"{op} '{escape_key(key)[:200]}' at revision {revision}"
-            note(f"{self._words[0]} {what} ({change}); the watch {'goes on' if self._keep_going else 'ends'}")
+            note(f"{self._words[0]} {what} ({change}); the watch {'continues' if self._keep_going else 'stops'}")
             if not self._keep_going:
                 raise ExitWith(code)
 

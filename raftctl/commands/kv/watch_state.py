@@ -17,7 +17,7 @@ from raftnode.wire import kv
 
 SCHEMA: Final = "raftctl.kv.watch.state/1"
 BYTES_MAX: Final = 7 * kv.KEY_BYTES_MAX
-START_ANEW: Final = "give another file, or remove this one to begin now; earlier changes are then left out"
+START_ANEW: Final = "use another file, or remove this one to start from now, which skips earlier changes"
 
 
 class _Saved(msgspec.Struct):
@@ -40,16 +40,16 @@ class StateFile:
     def load(self, newest: int) -> int | None:
         """Return the saved revision; None: there is no file. `newest` is the cluster's. Raises CommandError."""
         if self._path == "-" or is_special(self._path):
-            raise UsageError(f"--state cannot be {self._path}", "it is not a regular file", "name a file")
+            raise UsageError(f"--state cannot be {self._path}", "it is not a regular file", "specify a regular file")
         if not os.path.exists(self._path):
             return None
         try:
             saved = msgspec.json.decode(read_file(self._path, BYTES_MAX).removeprefix(BOM_UTF8), type=_Saved)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-            raise UsageError(f"{self._path} is not the state of a watch", str(error), START_ANEW) from error
+            raise UsageError(f"{self._path} is not a watch state file", str(error), START_ANEW) from error
         if saved.schema != SCHEMA:
-            why = f"it has the schema {saved.schema[:40]}, and this program reads {SCHEMA}"
-            raise UsageError(f"{self._path} is not the state of a watch of this version", why, START_ANEW)
+            why = f"it has the schema {saved.schema[:40]}, but this version reads {SCHEMA}"
+            raise UsageError(f"{self._path} is a watch state file of another version", why, START_ANEW)
         prefix = saved.prefix_b64 or saved.prefix.encode()
         if saved.cluster_id != self._cluster_id:
             why = f"it is for cluster {saved.cluster_id}, and the nodes belong to {self._cluster_id}"
@@ -60,7 +60,7 @@ class StateFile:
         else:
             self._revision = saved.revision
             return saved.revision
-        raise ConflictError(f"{self._path} is the state of another watch", why, START_ANEW)
+        raise ConflictError(f"{self._path} is the state file of another watch", why, START_ANEW)
 
     def save(self, revision: int) -> None:
         """Replace the file, unless it has this revision. Raises CommandError."""

@@ -86,13 +86,15 @@ def delete(
     """
     if prefix and expected_revision is not None:
         raise UsageError(
-            "--prefix and --expected-revision exclude each other", "each key has its own revision", "leave one out"
+            "--prefix and --expected-revision cannot be used together",
+            "each key has its own revision",
+            "use only one of them",
         )
     if prefix and locked:
         raise UsageError(
-            "--prefix and --locked exclude each other",
+            "--prefix and --locked cannot be used together",
             "a deletion by prefix cannot depend on a lock",
-            "delete each key with --locked, or leave out --locked",
+            "delete each key with --locked, or omit --locked",
         )
     if prefix:
         from raftctl.commands.kv.delete_prefix import delete_prefix
@@ -100,12 +102,12 @@ def delete(
         delete_prefix(ctx, key, all_=all_, yes=yes, hex_=hex_, dry_run=dry_run)
         return
     if all_:
-        raise UsageError("--all needs --prefix", "it allows an empty prefix", "add --prefix, or leave out --all")
+        raise UsageError("--all needs --prefix", "it allows an empty prefix", "add --prefix, or omit --all")
     with ctx.cluster() as cluster:
         name = resolve_key(cluster, decode_key(key, hex_=hex_), hex_=hex_)
     result = _write(ctx, kv.Delete(name, expected_revision), kv.DeleteResult, locked=locked, dry_run=dry_run)
     if not result.deleted and not if_exists:
-        raise no_such_key(ctx, name, result.revision, "give --if-exists where a missing key is fine")
+        raise no_such_key(ctx, name, result.revision, "pass --if-exists to ignore a missing key")
     _emit(ctx, "kv.delete", name, result.revision, changes=result.deleted, dry_run=dry_run)
 
 
@@ -136,7 +138,7 @@ def cas(
         value, expected = expected, None
     elif expected is None:
         raise UsageError(
-            "give the EXPECTED value, or --absent",
+            "pass the EXPECTED value, or --absent",
             "neither was given",
             advise("write", "kv cas KEY EXPECTED VALUE") + advise(", or", "kv cas KEY --absent VALUE"),
         )

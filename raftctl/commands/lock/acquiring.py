@@ -81,7 +81,7 @@ class CommandLock:
             else:
                 if (held := self._acquired) is not None:
                     self._has_answered = True
-                    self._report(f"has {escape_key(held.key)}, with token {held.token}")
+                    self._report(f"holds {escape_key(held.key)}, with token {held.token}")
                     return held
                 if wait_limit.passed:
                     self._give_up()
@@ -106,7 +106,7 @@ class CommandLock:
             self._cluster.run(self._contend(min(left, step), timeout))
         except UsageError as error:
             if isinstance(error.__cause__, Refused) and self._terms.key and self._terms.ttl < TTL_S_MIN:
-                error.next_step = "give a longer --ttl"
+                error.next_step = "use a longer --ttl"
             raise
         if self._acquired is None and not wait_limit.passed:
             if (cause := self._failure() or self._outage()) is not None:
@@ -132,7 +132,7 @@ class CommandLock:
         taken = [(item.key, item.create_revision) for item in self._contender.taken.values()]
         if self._terms.slots == 1 and taken == [outer_lock()]:
             why = "this command already runs under that lock, so it would wait for itself"
-            raise UsageError(f"cannot take {self._key} twice", why, "run the program directly")
+            raise UsageError(f"cannot acquire {self._key} twice", why, "run the program directly")
         self._has_answered = True
         if self._contender.failure is None:
             self._report_holders()
@@ -163,8 +163,8 @@ class CommandLock:
             raise ExitWith(terms.busy_exit)
         if terms.wait and (cause := self._outage()):
             why = f"{cause.what}: {cause.why}; before that, it was held by {holders}"
-            raise LockTakenError(f"{self._key} was not free in time", why, cause.next_step)
-        why, next_step = f"held by {holders}", "to wait longer, give --wait"
+            raise LockTakenError(f"timed out waiting for {self._key}", why, cause.next_step)
+        why, next_step = f"held by {holders}", "to wait longer, pass --wait"
         if terms.slots == 1 and (lasting := permanence(self._cluster, terms.key)):
             why, next_step = f"{why}; {lasting[0]}", lasting[1]
         raise LockTakenError(f"{self._key} is taken", why, next_step)
@@ -178,8 +178,8 @@ class CommandLock:
             if hold_s <= 0:
                 self._unreleased = held
             if now() < held.lease.stop_at or hold_s > 0:
-                step = "kept for the time of --hold" if hold_s > 0 else "released"
-                self._ctx.note(f"{escape_key(held.key)} could not be {step}, and expires: {error.what}")
+                step = "kept for the --hold duration" if hold_s > 0 else "released"
+                self._ctx.note(f"{escape_key(held.key)} could not be {step}, and will expire: {error.what}")
             return True
 
     def _keep(self, held: HeldKey, hold_s: float, limit: Deadline) -> bool:

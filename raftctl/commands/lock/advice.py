@@ -26,7 +26,7 @@ def about_key(command: str, key: bytes, *options: str) -> Advice:
 def permanence(cluster: Cluster, key: bytes) -> tuple[str, str] | None:
     """Return a reason and a next step if this key has no time to live, so that the lock never becomes free."""
     if not _keys(cluster, kv.List(key, limit=1, keys_only=True)).get(key, True):
-        why = f"{escape_key(key)} has no time to live, so it never expires"
+        why = f"{escape_key(key)} has no TTL, so it never expires"
         return why, "use another KEY; or, if nothing needs this one: " + about_key("kv delete", key)
     return None
 

@@ -158,14 +158,14 @@ def _run(
         raise UsageError(
             f"--ttl cannot be {format_duration(ttl)}",
             f"a lock's TTL is at most {format_duration(TTL_S_MAX)}",
-            "to keep the lock after COMMAND has ended, use --hold",
+            "to keep the lock after COMMAND exits, use --hold",
         )
     longest = grace_max(ttl)
     if grace is not None and grace > longest:
         raise UsageError(
             f"--grace cannot be {format_duration(grace)} with a TTL of {format_duration(ttl)}",
-            f"it is at most 60% of the TTL less an election timeout: {format_duration(longest)}",
-            "give a longer --ttl",
+            f"it is at most 60% of the TTL minus an election timeout: {format_duration(longest)}",
+            "use a longer --ttl",
         )
     terms = Terms(
         key=decode_key(key, hex_=False),
@@ -196,7 +196,7 @@ def _show(ctx: CommandContext, key: bytes, slots: int) -> None:
             next_step = "run a command under it: " + about_key("lock", key, *options) + " -- COMMAND"
             if slots == 1 and (highest := highest_slot(cluster, key, SLOTS_MAX)):
                 why += "; but at least one of its slots is held"
-                next_step = "see who has them: " + about_key("lock", key, "--slots", str(max(highest, 2)))
+                next_step = "see who holds them: " + about_key("lock", key, "--slots", str(max(highest, 2)))
             raise NotFound(f"{escape_key(key)} is free", why, next_step)
         if slots == 1 and (lasting := permanence(cluster, key)):
             ctx.note(*lasting)

@@ -70,7 +70,7 @@ def write_locked(ctx: CommandContext, change: KeyWrite, expected: type[R], *, dr
         raise UsageError(
             "--locked needs a lock",
             f"{KEY} and {TOKEN} are set only for a program that raftctl lock runs",
-            advise("run this command there", "lock KEY -- COMMAND"),
+            advise("run this command under a lock", "lock KEY -- COMMAND"),
         )
     lock, token = found
     command = as_transaction(change)
@@ -99,4 +99,4 @@ def _get(ctx: CommandContext, key: bytes) -> kv.KeyValue | None:
 
 def _lock_lost(lock: bytes, why: str) -> ConflictError:
     what = f"nothing was written: {escape_key(lock)} was lost"
-    return ConflictError(what, why, "see who has it: " + about_key("lock", lock), code="E_LOCK_LOST")
+    return ConflictError(what, why, "see who holds it: " + about_key("lock", lock), code="E_LOCK_LOST")

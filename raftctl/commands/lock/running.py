@@ -120,10 +120,10 @@ class Runner:
             # After its time, the key may have expired, and that says nothing about the time of the program.
             is_in_time = not held.lease.is_lost(now())
             if not self._lock.release(held, 0.0 if reason else keep_until - now()) and is_in_time:
-                reason = reason or "its key was deleted before the program had ended"
+                reason = reason or "its key was deleted before the program exited"
         if code is None or reason:
             stopped = f", and {program} was stopped" if code is None and is_over else ""
-            next_step = "see who has it: " + about_key("lock", held.key)
+            next_step = "see who holds it: " + about_key("lock", held.key)
             raise LockLostError(f"{escape_key(held.key)} was lost{stopped}", reason, next_step)
         return code
 
@@ -172,20 +172,20 @@ class Runner:
             tell_systemd(f"STATUS={left}")
             self._ctx.note(
                 left,
-                f"  {key} stays locked until they have ended, so that no second copy starts",
-                "  end them; or send SIGTERM to this raftctl, to let another host start beside them",
+                f"  {key} stays locked until they exit, so that no second copy starts",
+                "  stop them; or send SIGTERM to this raftctl, to let another host start while they are still running",
             )
         was_lost = False
         while self._waits_for(tree):
             if not was_lost and (was_lost := held.lease.is_lost(now())):
-                self._ctx.note(f"{key} was lost while these processes run: {keeper.why_lost(held)}")
+                self._ctx.note(f"{key} was lost while these processes are running: {keeper.why_lost(held)}")
             number = tree.wait_for_survivors()
             if tree.is_over():
-                self._ctx.note(f"the processes of {self._words[0]} have ended")
+                self._ctx.note(f"the processes of {self._words[0]} have exited")
                 return True
             if number in ENDING:
                 break
-        self._ctx.note(f"{left}; {key} is not released, and expires")
+        self._ctx.note(f"{left}; {key} is not released, and will expire")
         return False
 
     def _waits_for(self, tree: ProcessTree) -> bool:

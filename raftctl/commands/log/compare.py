@@ -113,8 +113,8 @@ def judge(one: LogEnd, other: LogEnd, first: int, pair: Pair | None) -> LogCompa
     else:
         replaced = f"that of {other.name if proved[0] == one.name else one.name}" if proved else "at least one of them"
         meaning = (
-            f"this is normal after a change of the leader: different leaders wrote the two entries, and {replaced} is "
-            "not committed and will be replaced"
+            f"this is normal after a leader change: different leaders wrote the two entries, and {replaced} is not "
+            "committed and will be replaced"
         )
         return LogComparison(
             Verdict.UNCOMMITTED, text, meaning, "start both nodes, wait for a leader, and compare again"
@@ -247,10 +247,10 @@ def _nothing_in_common(places: Sequence[str], sources: Sequence[LogSource]) -> N
         "; ".join(
             f"{place} has entries {s.first_index} to {s.last_index}"
             if s.first_index <= s.last_index
-            else f"{place} has no entry up to {s.last_index} any more"
+            else f"{place} no longer has the entries up to {s.last_index}"
             for place, s in zip(places, sources, strict=True)
         ),
-        advise("snapshots have replaced the others; to compare what they hold", "cluster verify"),
+        advise("snapshots have replaced the others; to compare their contents", "cluster verify"),
     )
 
 
@@ -310,7 +310,7 @@ def bisect(ctx: CommandContext, a: Annotated[str, PLACE], b: Annotated[str, OTHE
     Example: raftctl log bisect n1 n2
     """
     proof = (
-        "only a few entries were compared; by log matching, all before an equal one are equal. To compare every entry: "
-        + raftctl("log diff", path_word(a), path_word(b))
+        "only a few entries were compared; by the Log Matching Property, all entries before an equal one are equal. "
+        "To compare every entry: " + raftctl("log diff", path_word(a), path_word(b))
     )
     compare(ctx, "log.bisect", (a, b), search_difference, proof)

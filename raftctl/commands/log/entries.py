@@ -172,7 +172,7 @@ def tail(
     if data_dir is not None:
         if follow:
             raise UsageError(
-                "--data-dir and -f exclude each other",
+                "--data-dir and -f cannot be used together",
                 "only a running node reports new entries",
                 advise("follow a node", "log tail -f"),
             )
@@ -328,7 +328,7 @@ def _check_output(ctx: CommandContext, file: str, *, force: bool) -> None:
         raise UsageError(
             f"an export cannot be printed as {ctx.output.format}",
             "an export is always JSON lines",
-            "leave -o out, or give --file FILE",
+            "omit -o, or pass --file FILE",
         )
     check_target(file, replace=force)
 
@@ -380,7 +380,7 @@ def _line(schema: str, record: dict[str, Any]) -> bytes:
 
 def _emit(ctx: CommandContext, source: LogSource, head: dict[str, Any], file: str, sha256: str | None) -> None:
     committed_to = min(source.committed_to, head["last"])
-    many = "those that match" if head["count"] is None else f"{head['count']} of them"
+    many = "only matching entries" if head["count"] is None else f"{head['count']} of them"
     what = f"entries {head['first']} to {head['last']} of {escape_text(source.node)}, {many}"
     what += f", to {'standard output' if file == STANDARD_OUTPUT else escape_text(file)}"
     if committed_to < head["last"]:

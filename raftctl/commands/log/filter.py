@@ -43,7 +43,7 @@ def parse_terms(text: str) -> TermRange:
         raise UsageError(
             f"--term cannot be {text[:40]!r}",
             "it is neither a term nor a range of terms",
-            "write one term, --term 5, or the first and the last of several, --term 5-7",
+            "use one term (--term 5) or a range (--term 5-7)",
         )
     return terms
 
@@ -175,13 +175,13 @@ def entry_filter(
         raise UsageError(
             f"no entry matches both --where {where} and {conflict}",
             "only commands write keys and belong to a session",
-            "leave one of them out, or give --where kind=command",
+            "use only one of them, or pass --where kind=command",
         )
     if raw and ctx.common["output"] is not None:
         raise UsageError(
-            f"--raw and -o {ctx.output.format} exclude each other",
+            f"--raw and -o {ctx.output.format} cannot be used together",
             "--raw writes the bytes of values and nothing else",
-            "leave one of them out; in JSON, `data` or `data_b64` has an entry's bytes",
+            "use only one of them; in JSON, `data` or `data_b64` has an entry's bytes",
         )
     name = None if key is None else decode_key(key, hex_=False)
     return EntryFilter(kind, terms, name, session, raw, None if name is None else key_shown_as(name))

@@ -119,9 +119,9 @@ def log_source(ctx: CommandContext, node: str | None, data_dir: str | None) -> I
     if data_dir is not None:
         if node is not None:
             raise UsageError(
-                "--data-dir and --node exclude each other",
+                "--data-dir and --node cannot be used together",
                 "a data directory is read from files, without asking a node",
-                "leave one of them out",
+                "use only one of them",
             )
         with open_log(data_dir) as log:
             yield _DirectorySource(log)
@@ -257,7 +257,7 @@ class MemberLog:
             if not indexes or indexes != list(range(first, first + len(indexes))):
                 raise InternalError(
                     f"{self._address or 'a node'} did not return the entries from {first} on",
-                    f"it said that it has the entries up to {last}",
+                    f"it reported that it has the entries up to {last}",
                     "repeat the command, or ask another member with --node",
                 )
             yield from entries
@@ -292,7 +292,7 @@ class _DirectorySource(LogSource):
         if first <= last and not self.damage:
             raise NotFound(
                 f"entry {first} disappeared while the log was read",
-                f"{self.node} runs, and replaced the end of its log, or a snapshot covers it now",
+                f"{self.node} is running and replaced the end of its log, or a snapshot covers it now",
                 "repeat the command",
             )
 
@@ -320,7 +320,7 @@ def _chosen(view: View, node: str | None) -> Member:
     answering = [m for m in view.members if m.status is not None]
     leading = [m for m in answering if m.role == "leader"]
     if not answering:
-        raise Unreachable("no member answers", "; ".join(view.reasons), advise("see who is up", "status"))
+        raise Unreachable("no member answers", "; ".join(view.reasons), advise("check which nodes are up", "status"))
     return (leading or answering)[0]
 
 
@@ -343,7 +343,7 @@ def check_order(first: int, last: int) -> None:
     if first > last:
         raise UsageError(
             f"{first} to {last} is not a range of the log",
-            "a range does not end before it starts",
+            "a range cannot end before it starts",
             advise("see where the log begins and ends", "log info"),
         )
 
@@ -398,7 +398,7 @@ def _check_first(log: OfflineLog, first: int) -> None:
     if first <= log.compacted_to:
         raise NotFound(
             f"entry {first} was compacted; the log begins at entry {log.compacted_to + 1}",
-            f"the first entry that is still there is {log.first_index}",
+            f"the oldest available entry is {log.first_index}",
             advise("read from there", "log tail --from", log.first_index, "--data-dir", log.data_dir),
             code="E_COMPACTED",
         )

@@ -37,7 +37,7 @@ ACCEPT: Final = Opt(
     "is the cluster's name. This needs confirmation on a terminal, or --yes.",
     "NAME",
 )
-CHECK_MEMBERS: Final = advise("see who is a member", "member list") + "; repeating the command is safe"
+CHECK_MEMBERS: Final = advise("list the members", "member list") + "; repeating the command is safe"
 FOLLOW: Final = advise("follow it", "status --watch")
 
 
@@ -115,8 +115,8 @@ class MemberChange(NamedTuple):
 
         def left() -> tuple[str, str, str]:
             return (
-                f"interrupted: {self.what} may have been made, or may still be",
-                "the leader was asked for it",
+                f"interrupted: {self.what} may have been applied, or may be applied later",
+                "the request was sent to the leader",
                 CHECK_MEMBERS,
             )
 
@@ -141,7 +141,7 @@ class MemberChange(NamedTuple):
     def fail_unknown(self, lost: UnknownOutcomeError) -> NoReturn:
         """Raise UnknownOutcomeError: time ran out after an answer was `lost`."""
         raise UnknownOutcomeError(
-            f"{self.what} may have been made, or may still be", f"last known: {lost.why}", CHECK_MEMBERS
+            f"{self.what} may have been applied, or may be applied later", f"last known: {lost.why}", CHECK_MEMBERS
         ) from lost
 
     def emit(self, changed: bool, text: str, **more: Any) -> None:
@@ -177,7 +177,11 @@ def wait_everywhere(
     last: CommandError | None = None
 
     def left() -> tuple[str, str, str]:
-        return f"interrupted: {what} was made, but not seen on every member yet", f"last known: {waiting}", FOLLOW
+        return (
+            f"interrupted: {what} was applied, but not confirmed on every member yet",
+            f"last known: {waiting}",
+            FOLLOW,
+        )
 
     with tell_if_interrupted(left):
         while True:
@@ -191,7 +195,9 @@ def wait_everywhere(
             except (UsageError, NotAllowedError) as error:
                 # The exit codes of these errors would mean that nothing was done.
                 raise UnknownOutcomeError(
-                    f"{what} was made, but not seen on every member", f"{error.what}: {error.why}", error.next_step
+                    f"{what} was applied, but not confirmed on every member",
+                    f"{error.what}: {error.why}",
+                    error.next_step,
                 ) from error
             else:
                 view = view_of(statuses, asked)
@@ -200,13 +206,13 @@ def wait_everywhere(
                 if behind:
                     waiting = f"not yet on {', '.join(behind)}"
                 elif view.leader is None:
-                    waiting = "no node leads"
+                    waiting = "there is no leader"
                 elif not (waiting := missing(view)):
                     return view
             report(f"still waiting: {what}: {waiting}")
             if not cluster.deadline.pause(POLL_S):
                 raise UnknownOutcomeError(
-                    f"{what} was made, but not seen on every member within {ctx.timeout:g} s",
+                    f"{what} was applied, but not confirmed on every member within {ctx.timeout:g} s",
                     f"last known: {waiting}",
                     FOLLOW,
                     code="E_TIMEOUT",
@@ -240,7 +246,7 @@ def emit_evaluation(ctx: CommandContext, schema: str, member: str, result: Membe
     )
     ctx.output.emit(Report(schema, data, text, names=[member]))
     if after < 0:
-        ctx.note("the cluster would have no quorum: nothing could be written, and no member changed")
+        ctx.note("the cluster would have no quorum: nothing could be written, and no member could be changed")
 
 
 def effect_text(effect: MembersChanged) -> str:

@@ -53,9 +53,9 @@ def existing(view: View, name: str, address: str) -> Member | None:
     for member in view.members:
         if member.name == name or same_address(member.address, address):
             raise ConflictError(
-                f"{name} at {address} collides with a member",
+                f"{name} at {address} conflicts with an existing member",
                 f"{member.name} (id {member.id}) is at {member.address}",
-                "give another name or address, or remove that member first",
+                "choose another name or address, or remove that member first",
             )
     return None
 
@@ -84,7 +84,7 @@ def added_member(view: View, name: str, address: str) -> Member:
 
 
 def _removed(what: str) -> ConflictError:
-    return ConflictError(what, "someone else changed the membership", advise("see who is a member", "member list"))
+    return ConflictError(what, "someone else changed the membership", advise("list the members", "member list"))
 
 
 def check_newcomer(view: View, name: str, address: str, trust: "TlsConfig | None") -> None:
@@ -102,7 +102,7 @@ def check_foreign_node(view: View, address: str, trust: "TlsConfig | None", memb
     It may be a node of another cluster, a removed node, or another member. `trust` is used to connect to it.
     """
     asked = ask_all([address], GetStatus(0), Deadline(ADDRESS_PROBE_S), trust=trust)
-    next_step = "give the address at which the node will listen"
+    next_step = "specify the address that the new node will listen on"
     if asked.denial is not None:
         raise RefusedError(f"another node answers at {address}", asked.denial.reason, next_step)
     answer = asked.answers.get(address)
@@ -115,12 +115,12 @@ def check_foreign_node(view: View, address: str, trust: "TlsConfig | None", memb
         raise RefusedError(f"another cluster answers at {address}", why, next_step)
     if all(m.id != there.node_id for m in view.members):
         raise RefusedError(
-            f"a node that is no longer a member still runs at {address}",
+            f"a removed node is still running at {address}",
             f"{listens}, and its id is never used again",
             "stop it, and move its data away before the new node uses that data directory",
         )
     if there.node_id != member and any(m.id == there.node_id and m.address != address for m in view.members):
-        raise RefusedError(f"a member answers at {address} already", listens, next_step)
+        raise RefusedError(f"a member is already running at {address}", listens, next_step)
 
 
 def change_when_caught_up(
@@ -256,7 +256,7 @@ def certificate_hint(ctx: CommandContext, name: str, cluster_file: Path | None =
         if cluster_file
         else ctx.at_authority(raftctl("tls node", name))
     )
-    return ["its certificate must be there first; make it" + how]
+    return ["it needs a certificate first; create one" + how]
 
 
 def start_hint(

@@ -112,8 +112,8 @@ def _turn(
         yes = yes or not checks.accept_quorum_loss or found.kind == kind
         require_yes(
             yes or dry_run,
-            f"to {action.value} a member at the cost of the quorum needs --yes without a terminal",
-            "see what it would do with --dry-run; then give --yes",
+            f"without a terminal, --yes is required to {action.value} a member at the cost of the quorum",
+            "see what it would do with --dry-run; then pass --yes",
         )
         change = change_of(ctx, cluster, found, action, checks)
         question = f"{action.value} {found.name} (id {found.id}) of cluster {view.name}"
@@ -157,10 +157,10 @@ def remove(
         require_yes(
             yes or dry_run,
             "removing a member needs --yes without a terminal",
-            "see what it would do with --dry-run; then give --yes",
+            "see what it would do with --dry-run; then pass --yes",
         )
         change = change_of(ctx, cluster, found, MemberAction.REMOVE, Checks(force, accept_quorum_loss))
-        leads = "; it leads, so another voter takes over" if found.role == "leader" else ""
+        leads = "; it is the leader, so another voter takes over" if found.role == "leader" else ""
         if not change.is_wanted(removal_question(view, found), yes=yes, dry_run=dry_run, besides=leads):
             return
         _, changed = change.make(view)
@@ -209,7 +209,7 @@ def transfer(
             leader_id, term, name = seen.node_id, seen.term, seen.node_name
     if target is not None and leader_id != target.id:
         raise RefusedError(
-            f"{target.name} does not lead",
+            f"{target.name} is not the leader",
             f"{name} was elected in term {term}",
             advise("try again", "member transfer", target.name),
         )
@@ -330,7 +330,7 @@ def _check_can_lead(member: Member, leader: NodeStatus) -> None:
             "only a voter can lead",
             advise("promote it first", "member promote", member.name)
             if member.kind == "learner"
-            else advise("see who is a voter", "member list"),
+            else advise("list the voters", "member list"),
         )
     if member.drained and member.id != leader.node_id:
         raise RefusedError(

@@ -60,9 +60,9 @@ def add(
     """
     if learner and observer:
         raise UsageError(
-            "--learner and --observer exclude each other",
+            "--learner and --observer cannot be used together",
             "a member is either a learner or an observer",
-            "leave one of them out",
+            "use only one of them",
         )
     check_member_address(address)
     # Without waiting it stays a learner.
@@ -162,7 +162,7 @@ def replace(
         def exchange(joins: MemberOperation) -> MemberChange:
             """Return the change in which the new member gets its vote, and the old one is removed."""
             leaves = [] if leaver is None else [MemberOperation(MemberAction.REMOVE, node_id=leaver.id)]
-            what = f"the exchange of {old} for {new}"
+            what = f"the replacement of {old} with {new}"
             is_done = partial(_done, new=new, leaver=leaver)
             return MemberChange(ctx, cluster, "member.replace", new, what, [joins, *leaves], is_done, waits=True)
 
@@ -172,7 +172,7 @@ def replace(
             else MemberOperation(MemberAction.PROMOTE, node_id=member.id)
         )
         who = "" if leaver is None else f"{leaver.name} (id {leaver.id}, {leaver.role})"
-        question = f"replace {who} of cluster {view.name} by {new}"
+        question = f"replace {who} of cluster {view.name} with {new}"
         if not asked.is_wanted(question, yes=yes, dry_run=dry_run):
             if dry_run and leaver is not None:
                 ctx.note(f"it would {question} at {address}")
@@ -225,7 +225,7 @@ def _leaver(view: View, old: str, present: Member | None) -> Member | None:
         raise UsageError(
             f"{leaver.name} cannot replace itself",
             "OLD and NEW are the same member",
-            "give NEW another name and address",
+            "choose another name and address for NEW",
         )
     if leaver.kind not in ("voter", "outgoing"):
         raise RefusedError(
@@ -236,9 +236,9 @@ def _leaver(view: View, old: str, present: Member | None) -> Member | None:
     if present is not None and present.kind == leaver.kind == "voter" and view.voters % 2:
         # An even number of voters comes from member add: the new member already has a vote, so only remove the old one.
         raise RefusedError(
-            f"{present.name} has a vote already, so it cannot replace {leaver.name}",
+            f"{present.name} is already a voter, so it cannot replace {leaver.name}",
             f"{view.voters - 1} of {view.voters} voters would be left",
-            advise("name a new member; or, if that is what you want", "member remove", leaver.name),
+            advise("specify a new member; or, if that is what you want", "member remove", leaver.name),
         )
     if present is not None and present.kind == "observer":
         raise RefusedError(

@@ -35,8 +35,8 @@ _CHANGE_NAMES: Final = {
     MemberAction.DEMOTE: "the demotion",
     MemberAction.REMOVE: "the removal",
     MemberAction.DRAIN: "the drain",
-    MemberAction.UNDRAIN: "the end of the drain",
-    MemberAction.UPDATE: "the new address",
+    MemberAction.UNDRAIN: "the undrain",
+    MemberAction.UPDATE: "the address change",
 }
 
 
@@ -70,7 +70,7 @@ def removal_question(view: View, member: Member) -> str:
     return f"remove {member.name} (id {member.id}, {member.role}) from cluster {view.name}"
 
 
-CHECK_LEADER: Final = advise("see who leads", "status")
+CHECK_LEADER: Final = advise("check which node is the leader", "status")
 
 
 def hand_over(cluster: Cluster, before: NodeStatus, target: int, *, dry_run: bool = False) -> tuple[int, int, bool]:
@@ -106,7 +106,7 @@ def _successor(cluster: Cluster, before: NodeStatus, lost: UnknownOutcomeError) 
         try:
             leader = as_leader_sees(cluster).leader
         except NoLeaderError:
-            known = "no node leads"
+            known = "there is no leader"
             continue
         except CommandError as error:
             known = error.what
@@ -134,7 +134,7 @@ def moving(
             raise RefusedError(
                 f"the address {address} is taken",
                 f"{other.name} (id {other.id}) has it",
-                f"give another one; or move {other.name} first",
+                f"choose another address, or move {other.name} first",
             )
     if check and member.address != address:
         check_foreign_node(view, address, ctx.trust, member.id)
@@ -150,7 +150,7 @@ def make_move(change: MemberChange, view: View, member: Member) -> bool:
             raise
         # With only two voters, the change cannot be committed while one is stopped.
         stop = f"stop {member.name} first; or " if view.voters > 2 else ""
-        way_out = advise(f"{stop}let it lead", "member transfer", member.name)
+        way_out = advise(f"{stop}make it the leader", "member transfer", member.name)
         raise RefusedError(error.what, error.why, way_out, code=error.code) from error
 
 
@@ -183,7 +183,7 @@ def silent_members(cluster: Cluster, members: Sequence[Member]) -> list[Member]:
 def listen_step(member: Member) -> str:
     """Return the one-line advice on how to make a member listen at its new address."""
     return (
-        f'check the address; if it is right, write listen = "{member.address}" under [node] into the node.toml of '
+        f'check the address; if it is correct, write listen = "{member.address}" under [node] into the node.toml of '
         f"{member.name}, and start it again"
     )
 
@@ -191,7 +191,7 @@ def listen_step(member: Member) -> str:
 def listen_lines(member: Member) -> list[str]:
     """Return the same advice in several lines."""
     return [
-        f"{member.name} does not answer at {member.address} yet; let it listen there, in its node.toml:",
+        f"{member.name} does not answer at {member.address} yet; set that address in its node.toml:",
         "  [node]",
         f'  listen = "{member.address}"',
         "then start it again",
@@ -231,9 +231,9 @@ class Stop(NamedTuple):
         if self.damage:
             return "; ".join([*self.damage, *self.reasons])
         if not self.votes:
-            return f"it is {with_article(self.member.kind)}, which does not count for the quorum"
+            return f"it is {with_article(self.member.kind)}, which does not count toward the quorum"
         reasons = [
-            f"without it, {self.left} of {counted(self.voters, 'voter')} would work, quorum {self.quorum}",
+            f"without it, {self.left} of {counted(self.voters, 'voter')} would be available, quorum {self.quorum}",
             *self.reasons,
         ]
         if self.joint:
@@ -247,7 +247,7 @@ class Stop(NamedTuple):
             return advise("repeat this when it has healed itself; if that does not happen, see", "doctor")
         if self.voters - 1 < self.quorum:
             return advise("the cluster is too small to spare a voter; add one", "member add NAME --address HOST:PORT")
-        return advise("repeat this when the others are back; see them", "status")
+        return advise("repeat this when the other voters are back; check them", "status")
 
     def record(self) -> dict[str, Any]:
         """Return this as JSON, without its schema."""

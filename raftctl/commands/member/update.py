@@ -53,7 +53,7 @@ def _write_address(
                 raise RefusedError(
                     f"the address {address} is taken",
                     f"{other['name']} (id {other['id']}) has it according to {data_dir}",
-                    f"give another one; or move {other['name']} first",
+                    f"choose another address, or move {other['name']} first",
                 )
         changed = now[member["id"]] != address
         if changed and not dry_run:
@@ -79,7 +79,7 @@ def _find(members: Sequence[dict[str, Any]], which: str, data_dir: str) -> dict[
     raise NotFound(
         f"there is no member {which!r}",
         f"according to {data_dir}, the cluster has: {', '.join(member['name'] for member in members)}",
-        "give one of these names",
+        "use one of these names",
     )
 
 
@@ -135,7 +135,7 @@ def update(
             ctx.note(*listen_lines(moved))
             if changed:
                 back = ctx.command_line(address=found.address)
-                ctx.note("but first check the address; if it is mistyped, give the right one, or go back: " + back)
+                ctx.note("but first check the address; if it is mistyped, use the correct one, or revert it: " + back)
     change.emit(
         changed,
         f"the address of {found.name} is {address}",

@@ -123,7 +123,7 @@ def _await_applied(cluster: Cluster, member: Member, index: int) -> bool:
         Unreachable(
             f"{what}: its snapshot may lack acknowledged writes",
             f"it has no snapshot with entry {index} after {cluster.deadline.elapsed:.1f} s; {state}",
-            advise("see why", "status") + advise("; see what it has", "snapshot list --node", member.name),
+            advise("see why", "status") + advise("; list its snapshots", "snapshot list --node", member.name),
             code="E_BEHIND",
         ),
     )
@@ -135,7 +135,7 @@ def why_not_led(view: View) -> str:
         return f"{view.without_leader}: "
     if view.voters_up < view.quorum:
         return f"{view.leader.node_name} has lost its quorum: "
-    return "" if barrier_of(view) else f"too few voters confirm that {view.leader.node_name} leads: "
+    return "" if barrier_of(view) else f"too few voters confirm that {view.leader.node_name} is the leader: "
 
 
 def longest_log(*members: Member) -> int:

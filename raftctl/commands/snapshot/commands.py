@@ -111,7 +111,7 @@ def trigger(
     """
     if node and all_:
         raise UsageError(
-            "--all and --node exclude each other", "--all means every member that is up", "leave one of them out"
+            "--all and --node cannot be used together", "--all means every member that is up", "use only one of them"
         )
     with ctx.cluster() as cluster:
         view = view_after_election(cluster) if node or all_ else view_with_time_left(cluster)
@@ -124,7 +124,7 @@ def trigger(
         left = (
             f"interrupted: {names} may still take a snapshot",
             "the request was sent, and a node finishes a snapshot that it has begun",
-            "see what there is: " + LIST,
+            "list the snapshots: " + LIST,
         )
         with tell_if_interrupted(lambda: left):
             if node or all_:
@@ -138,7 +138,7 @@ def trigger(
             ctx.note(f"{why_not_led(view)}{member.name} {did} the snapshot, and {lacks}")
     for member in view.members:
         if all_ and member not in chosen:
-            ctx.note(f"{member.absence}: it takes no snapshot")
+            ctx.note(f"{member.absence}: it is skipped")
     records = [{**snapshot_record(m.name, a.snapshot), "changed": a.changed} for m, a in taken]
     ctx.output.emit(
         Report(
@@ -171,9 +171,9 @@ def _take_on_leader(ctx: CommandContext, cluster: Cluster, view: View, leader: M
 
 def _unknown(member: Member, why: str, look: str) -> UnknownOutcomeError:
     return UnknownOutcomeError(
-        f"{member.name} may have taken a snapshot, or may still: its answer did not come",
+        f"{member.name} may have taken a snapshot, or may still take one: no response arrived",
         f"last known: {why}",
-        "see what there is: " + look + "; repeating the command is safe",
+        "list the snapshots: " + look + "; repeating the command is safe",
     )
 
 
@@ -220,7 +220,9 @@ def _would_trigger(ctx: CommandContext, chosen: list[Member]) -> None:
         status = member.status
         if status is None:
             raise Unreachable(
-                f"{member.name} does not answer", f"it is {member.condition}", advise("see who is up", "status")
+                f"{member.name} does not answer",
+                f"it is {member.condition}",
+                advise("check which nodes are up", "status"),
             )
         found.append((member.name, status.applied_index, status.applied_index > status.snapshot_index))
     names = [name for name, _, changes in found if changes]
@@ -248,7 +250,7 @@ def inspect(
     Example: raftctl snapshot inspect backup.snap --depth 2
     """
     if not separator:
-        raise UsageError("--separator cannot be empty", "a key has no such parts", "leave it out for '/'")
+        raise UsageError("--separator cannot be empty", "keys cannot be split on an empty string", "omit it to use '/'")
     stored, sha256, contents = read_snapshot(ctx, file, data_dir, depth=depth, separator=separator)
     heaviest = sorted(contents.prefixes.items(), key=lambda item: (-item[1].total_bytes, item[0]))
     others = Weight()

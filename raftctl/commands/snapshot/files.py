@@ -66,7 +66,7 @@ def opened(file: str | None, data_dir: str | None = None) -> Iterator[tuple[Stor
     """Give a snapshot's head and its checked chunks. Raises CommandError."""
     if (file is None) == (data_dir is None):
         raise UsageError(
-            "give SNAPSHOT or --data-dir",
+            "pass either SNAPSHOT or --data-dir",
             "neither was given" if file is None else "both were given",
             advise("write", "snapshot inspect SNAPSHOT") + advise(", or", "snapshot inspect --data-dir DIR"),
         )
@@ -81,7 +81,9 @@ def opened(file: str | None, data_dir: str | None = None) -> Iterator[tuple[Stor
             latest = SnapshotStore(f"{data_dir}/snapshots", fs, read_only=True).latest()
             if latest is None:
                 raise NotFound(
-                    f"{data_dir} holds no snapshot", "none was taken there yet", advise("take one", "snapshot trigger")
+                    f"{data_dir} contains no snapshot",
+                    "none was taken there yet",
+                    advise("take one", "snapshot trigger"),
                 )
             stored = latest
         yield stored, chunks_of(stored)
@@ -125,7 +127,7 @@ def read_standard_input(
         raise UsageError(
             "there is no snapshot on standard input",
             "it is closed" if sys.stdin is None else "it is a terminal",
-            "redirect it, or name a file",
+            "redirect it, or specify a file",
         )
     reader, digest, passage, stream = BlockReader(), hashlib.sha256(), ByteStats(), sys.stdin.buffer
 
@@ -211,7 +213,9 @@ class Backups:
             return cls(directory, parse_node_name(view.name), view.cluster_id, keep)
         except ValueError as error:
             raise UsageError(
-                f"no file can be named after the cluster {view.name!r}", f"a name {error}", "give FILE instead of --to"
+                f"the cluster name {view.name!r} cannot be used in a file name",
+                f"a name {error}",
+                "pass FILE instead of --to",
             ) from error
 
     def new_file(self, now: float) -> str:
@@ -281,7 +285,7 @@ def level_of(stored: StoredSnapshot) -> int:
     with storage_errors():
         level = read_level(chunks_of(stored))
     if level > FEATURE_LEVEL:
-        raise of_later_version(stored.path, f"it has feature level {level}, and this program knows {FEATURE_LEVEL}")
+        raise of_later_version(stored.path, f"it has feature level {level}, and this version supports {FEATURE_LEVEL}")
     return level
 
 

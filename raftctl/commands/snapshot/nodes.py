@@ -65,7 +65,7 @@ def missing_answer(member: Member, found: Answers[Any]) -> CommandError | None:
     """Return the error for a member that failed or did not answer; None if it did."""
     failure = found.failures.get(member.address)
     if failure is not None:
-        return Unreachable(f"{member.name} does not answer", str(failure), advise("see who is up", "status"))
+        return Unreachable(f"{member.name} does not answer", str(failure), advise("check which nodes are up", "status"))
     if member.address in found.failed:
         return command_error(failed_error(found.failed[member.address]))
     return None
@@ -160,7 +160,7 @@ def ask_member(cluster: Cluster, member: Member, request: Request[T], resume_s: 
             failure = found.failures[member.address]
             if isinstance(failure, ConnectionDenied):
                 # The copies of access.toml may differ.
-                raise CannotGive(f"{member.name} does not admit this client", command_error(denied_error(failure)))
+                raise CannotGive(f"{member.name} rejects this client", command_error(denied_error(failure)))
             if cluster.deadline.passed and not silent and wait_limit is None:
                 late = f"{member.name} has not finished within {cluster.deadline.seconds:.3g} s"
                 advice = "set a longer timeout, such as --timeout 10m; repeating the command is safe"
@@ -181,7 +181,7 @@ def ask_member(cluster: Cluster, member: Member, request: Request[T], resume_s: 
             raise MemberLost(
                 f"{member.name} does not answer",
                 why,
-                advise("see who is up", "status") + "; repeating the command is safe",
+                advise("check which nodes are up", "status") + "; repeating the command is safe",
             )
 
 
@@ -213,7 +213,7 @@ def given_by_any(
             reasons.append(cause.what)
         else:
             for reason in reasons:
-                ctx.note(f"{reason}: {member.name} gives the snapshot instead")
+                ctx.note(f"{reason}: {member.name} provides the snapshot instead")
             return member, given
         if each_s:
             cluster.deadline = Deadline(each_s)
@@ -245,7 +245,7 @@ def first_member(view: View, *, existing: bool = False) -> Member:
     """Return the member to ask first for a snapshot, as `furthest_member` does. Raises Unreachable if none answers."""
     member = furthest_member(view, existing=existing)
     if member is None:
-        raise Unreachable("no member answers", "; ".join(view.reasons), advise("see who is up", "status"))
+        raise Unreachable("no member answers", "; ".join(view.reasons), advise("check which nodes are up", "status"))
     return member
 
 
@@ -277,9 +277,9 @@ def _nobody(failures: dict[int, CommandError], reasons: Sequence[str]) -> Comman
             ]
             return error
     return Unreachable(
-        "no member can give a snapshot",
+        "no member can provide a snapshot",
         "; ".join(f"{error.what}: {error.why}" for error in failures.values()),
-        "bring a member back, and repeat the command, which is safe; or save what a data directory holds: "
+        "bring a member back, and repeat the command, which is safe; or save from a data directory: "
         + raftctl("snapshot save FILE --data-dir DIR"),
     )
 
@@ -303,7 +303,9 @@ def save_offline(
     inside = os.path.realpath(data_dir)
     if file != STANDARD_OUTPUT and os.path.commonpath([inside, os.path.realpath(file)]) == inside:
         raise UsageError(
-            f"{file} would be in {data_dir}", "nothing in a data directory is changed", "give a name outside of it"
+            f"{file} would be in {data_dir}",
+            "this command never writes to a data directory",
+            "choose a path outside it",
         )
     report = ctx.progress()
     state = rebuild(
@@ -349,14 +351,11 @@ def _remarks(state: Rebuilt) -> list[str]:
             f"the copy ends at entry {state.index}, and the log at entry {state.last_index}: {missing} "
             f"{'entry is' if missing == 1 else 'entries are'} not in the copy, and not known to be committed"
         )
-        remarks.append(
-            "with --entries all they would be in it: acknowledged writes may be among them, and writes that were never "
-            "acknowledged"
-        )
+        remarks.append("--entries all includes them: they may contain both acknowledged and unacknowledged writes")
     elif state.index > state.committed_index:
         remarks.append(
-            f"the entries after {state.committed_index} are in the copy, but not known to be committed: writes that "
-            "were never acknowledged may be among them"
+            f"the entries after {state.committed_index} are in the copy, but not known to be committed: they may "
+            "contain unacknowledged writes"
         )
     return remarks
 

@@ -200,7 +200,7 @@ def rehearse(
             read_both(restored, live, found, ctx.timeout, ctx.progress())
             read_s = time.monotonic() - begun - restore_s
     if behind is not None and behind < 0:
-        found.difference = f"the live cluster ends {counted(-behind, 'entry')} before the backup: it has lost them"
+        found.difference = f"the live cluster is {counted(-behind, 'entry')} behind the backup: it has lost them"
     record = {
         "ok": not found.difference,
         **head_record(stored),
@@ -295,9 +295,10 @@ def _live_cluster(
             raise
         if cluster_id and view.cluster_id != cluster_id:
             raise ConflictError(
-                f"the backup is of another cluster than the {view.name} that runs now",
-                f"it is of cluster {cluster_id}, and {view.cluster_id} answers; a restore or a recovery changes the id",
-                "name the right cluster, or rehearse without it: " + ctx.command_line(compare=False),
+                f"the backup does not belong to the running cluster {view.name}",
+                f"it belongs to cluster {cluster_id}, but the nodes belong to {view.cluster_id}; a restore or a "
+                "recovery changes the id",
+                "connect to the right cluster, or rehearse without it: " + ctx.command_line(compare=False),
             )
         yield cluster, view
 
@@ -339,10 +340,10 @@ def _explain(error: CommandError, children: list[Child]) -> None:
             error.why = "it was stopped, and its directory removed"
         error.details = error.details or children[0].log_tail()
         error.next_step = advise(
-            "give it longer with --timeout, or restore it to keep", "snapshot restore FILE -f FILE --name NODE"
+            "increase --timeout, or restore it permanently", "snapshot restore FILE -f FILE --name NODE"
         )
     if error.exit_code == EXIT_REFUSED:
-        error.next_step = "free some space, or name a directory on another disk in TMPDIR"
+        error.next_step = "free some space, or set TMPDIR to a directory on another disk"
 
 
 def _secure(ctx: CommandContext, plan: ClusterFile) -> TlsConfig | None:
@@ -366,7 +367,7 @@ def _scratch() -> Iterator[tuple[Path, list[Child]]]:
             directory.mkdir(mode=0o700)
         except OSError as error:
             raise UsageError(
-                f"cannot make {directory}", error.strerror or str(error), "name another place in TMPDIR"
+                f"cannot make {directory}", error.strerror or str(error), "set TMPDIR to another directory"
             ) from error
         yield directory, children
     finally:

@@ -99,8 +99,8 @@ def restore(
         return
     if level > 1:
         ctx.note(
-            "if programs use locks, stop all nodes of the old cluster and wait for the longest time to live of a lock "
-            "before you start the new cluster: until then, a holder may still be running"
+            "if programs use locks, stop all nodes of the old cluster and wait for the longest TTL of a lock before "
+            "you start the new cluster: until then, a holder may still be running"
         )
     if machine := machine_of(stored):
         ctx.note(f"when every node is restored from the same file, start the program of {machine} on each directory")
@@ -139,12 +139,13 @@ def _default_skip(ctx: CommandContext, cluster: ClusterFile, index: int, level: 
         raise RefusedError(
             f"the time in the id {cluster.id} is in the future",
             "a later restore could repeat this cluster's revisions and lock tokens",
-            f"check this machine's clock: date -u; if it is right, {advice}",
+            f"check this machine's clock: date -u; if it is correct, {advice}",
         )
     if start <= index:
         if index >= now * INDEXES_PER_S:
             advice = (
-                f"check this machine's clock: date -u; if it is right, give every node --skip-indexes {SKIP_TOKENS}"
+                "check this machine's clock: date -u; if it is correct, restore every node with --skip-indexes "
+                f"{SKIP_TOKENS}"
             )
         raise RefusedError(
             f"the time in the id {cluster.id} is too early for this snapshot",
@@ -199,7 +200,7 @@ def _leave_settings(path: str) -> None:
         return
     # Do not use the exit code of a full disk, because it means that nothing was done.
     raise InternalError(
-        f"{path} is restored and whole, but has no node.toml",
+        f"{path} is restored and intact, but has no node.toml",
         reason,
         "the node starts without it, with the default settings; see node.toml(5)",
         code="E_SETTINGS",

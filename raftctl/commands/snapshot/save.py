@@ -155,7 +155,11 @@ def save(
     if file is not None:
         _check_file(ctx, file, is_offline=data_dir is not None, force=force, dry_run=dry_run)
     if data_dir is not None:
-        _refuse(from_ is not None or existing, "--data-dir excludes --from and --existing", "no node is asked for it")
+        _refuse(
+            from_ is not None or existing,
+            "--data-dir cannot be used with --from or --existing",
+            "the snapshot is read from the directory, not from a node",
+        )
         assert file is not None, "--to was refused with --data-dir"
         save_offline(
             ctx,
@@ -201,10 +205,10 @@ def save(
 def _check_file(ctx: CommandContext, file: str, *, is_offline: bool, force: bool, dry_run: bool) -> None:
     """Raise CommandError if FILE cannot be written. Call it before a snapshot is taken."""
     if file != STANDARD_OUTPUT and not is_offline and os.path.isdir(file):
-        advice = "give the name of a file, or let the command name it: " + ctx.command_line(
+        advice = "specify a file name, or let the command choose one: " + ctx.command_line(
             file=None, to=file, force=False
         )
-        raise UsageError(f"cannot write {file}", "this is a directory's name", advice, code="E_FILE")
+        raise UsageError(f"cannot write {file}", "this is a directory", advice, code="E_FILE")
     check_target(file, replace=force)
     if not dry_run:
         refuse_terminal(file, "a snapshot")
@@ -254,9 +258,9 @@ def _missing_entries(giver: Member, index: int, before: View, after: View | None
         ends = f"the copy ends at entry {index}, and the log of {name} ended at entry {log_end}"
         return missing, f"{ends}: {missing} {'entry is' if missing == 1 else 'entries are'} not in the copy"
     if after is None:
-        return missing, f"{name} gave the snapshot, and entries may be missing: no member answers any more"
+        return missing, f"{name} provided the snapshot, and entries may be missing: no member answers anymore"
     if not is_chosen and ((why := why_not_led(after)) or missing):
-        return missing, f"{why}{name} gave the snapshot, and {may_miss(after, missing)}"
+        return missing, f"{why}{name} provided the snapshot, and {may_miss(after, missing)}"
     return missing, ""
 
 
@@ -283,14 +287,18 @@ def _is_current(view: View, giver: Member, *, is_named: bool) -> bool:
 def _check_words(file: str | None, to: str | None, keep: int | None, data_dir: str | None, *, force: bool) -> None:
     if (file is None) == (to is None):
         raise UsageError(
-            "give FILE or --to",
+            "pass either FILE or --to",
             "neither was given" if file is None else "both were given",
             advise("write", "snapshot save FILE") + advise(", or", "snapshot save --to DIR"),
         )
     if keep is not None and to is None:
-        raise UsageError("--keep needs --to", "only files that --to has named are removed", "give --to DIR, not FILE")
-    _refuse(to is not None and data_dir is not None, "--to excludes --data-dir", "it is for backups of a live cluster")
-    _refuse(to is not None and force, "--to excludes --force", "its file has a new name each time")
+        raise UsageError("--keep needs --to", "only files that --to created are removed", "pass --to DIR, not FILE")
+    _refuse(
+        to is not None and data_dir is not None,
+        "--to cannot be used with --data-dir",
+        "it is for backups of a live cluster",
+    )
+    _refuse(to is not None and force, "--to cannot be used with --force", "--to creates a new file each time")
 
 
 class _Target(NamedTuple):
@@ -322,7 +330,7 @@ def _given(
     except CannotGive as cause:
         is_full = cause.error.code == "E_NO_SPACE"
         if is_full:
-            cause.error.what = f"{member.name} cannot give a snapshot: {cause.error.what}"
+            cause.error.what = f"{member.name} cannot provide a snapshot: {cause.error.what}"
         if is_full or isinstance(cause.error, Unreachable):
             cause.error.next_step = cause.error.next_step + "; or " + other
         raise cause.error from cause
@@ -360,7 +368,7 @@ def _save_from(
     except CannotGive as cause:
         if target.is_file:
             raise
-        cause.error.details = ["only a part was written"]
+        cause.error.details = ["only part of it was written"]
         raise cause.error from cause
     return first.snapshot, write.sha256
 
@@ -390,8 +398,8 @@ def _would_save(
     ask_member(cluster, member, GetLog(0, NO_ENTRY, NO_ENTRY))
     kept = ask_member(cluster, member, ListSnapshots(0))
     if existing and not kept.snapshots:
-        what = f"{name} keeps no snapshot"
-        advice = "leave out --existing: the member then takes a snapshot"
+        what = f"{name} has no snapshot"
+        advice = "omit --existing: the member then takes a snapshot"
         raise CannotGive(what, NotFound(what, "none was taken there yet", advice))
     index = kept.snapshots[0].index if existing else None
     # A new snapshot has at least what the member has applied, and that of a leader has all acknowledged writes.
@@ -409,7 +417,7 @@ def _would_save(
 
 def _refuse(wrong: bool, what: str, why: str) -> None:
     if wrong:
-        raise UsageError(what, why, "leave one of them out")
+        raise UsageError(what, why, "use only one of them")
 
 
 def _copy(
@@ -431,11 +439,11 @@ def _copy(
     found = reader.head and (reader.head.index, reader.head.term)
     if found != (snapshot.index, snapshot.term):
         wrong = InternalError(
-            "the copy is another snapshot than the one announced",
+            "the copy does not match the announced snapshot",
             f"{found}, not {snapshot}",
             "repeat the command, or save from another member with --from",
         )
-        raise CannotGive(f"{member.name} sent another snapshot than the one announced", wrong)
+        raise CannotGive(f"{member.name} sent a snapshot that does not match the announced one", wrong)
 
 
 def _pieces(
@@ -460,7 +468,7 @@ def _pieces(
             if not is_bound:
                 raise
             advice = "repeat the command, which is safe; a copy into a file can continue with another member"
-            raise Unreachable(f"{error.what}, and only a part was written", error.why, advice) from error
+            raise Unreachable(f"{error.what}, and only part of it was written", error.why, advice) from error
         snapshot = snapshot or piece.snapshot
         if piece.snapshot != snapshot:
             changed = ConflictError(
@@ -469,11 +477,11 @@ def _pieces(
             raise CannotGive(f"{member.name} has replaced its snapshot", changed)
         if piece.offset != offset or not piece.data or zlib.crc32(piece.data) != piece.checksum:
             bad = InternalError(
-                f"{member.address} sent a bad piece of the snapshot",
+                f"{member.address} sent an invalid snapshot chunk",
                 f"at byte {offset} of {snapshot.file}",
                 "repeat the command, or save from another member with --from",
             )
-            raise CannotGive(f"{member.name} sent a bad piece of the snapshot", bad)
+            raise CannotGive(f"{member.name} sent an invalid snapshot chunk", bad)
         offset += len(piece.data)
         if not quick.passed:
             piece_bytes = min(2 * piece_bytes, PIECE_BYTES)
