@@ -73,7 +73,7 @@ def doctor(
         running = {d.content.data_dir: node for d in directories if (node := ask_running_node(d)) is not None}
         occupants = {d.content.data_dir: node for d in directories if (node := ask_occupant(d)) is not None}
         found = diagnose_directories(directories, running=running, occupants=occupants)
-        _emit(ctx, "", found)
+        _emit(ctx, None, found)
         _end(ctx, found, f"in {', '.join(data_dir)}")
         return
 
@@ -91,11 +91,11 @@ def doctor(
         error.next_step = advise(f"see why, on the machine of a node{place}", "doctor", *where)
         raise
     found, view = diagnose(facts), facts.view
-    _emit(ctx, headline(view), found)
+    _emit(ctx, view, found)
     _end(ctx, found, headline(view), view)
 
 
-def _emit(ctx: CommandContext, title: str, findings: Sequence[Finding]) -> None:
+def _emit(ctx: CommandContext, view: View | None, findings: Sequence[Finding]) -> None:
     """Print the findings, with commands that talk to the same cluster as this one.
 
     For people, notes alone go to standard error: nothing is wrong, and standard output stays silent.
@@ -110,7 +110,7 @@ def _emit(ctx: CommandContext, title: str, findings: Sequence[Finding]) -> None:
             text = f"{found.text}: " if found.next else found.text
             note(*wrap("note: ", printable(text), width, "  ", command=printable(found.next)))
         return
-    ctx.output.emit(findings_report(title, ready, terminal_width(sys.stdout)))
+    ctx.output.emit(findings_report(view, ready, terminal_width(sys.stdout)))
 
 
 def _end(ctx: CommandContext, findings: Sequence[Finding], where: str, view: View | None = None) -> None:

@@ -16,7 +16,7 @@ from raftctl.commands.events.sentences import sentence, type_and_fields
 from raftctl.commands.events.stream import EventStream, StreamedEvent
 from raftctl.commands.events.table import LEVEL_STYLES, day_and_time, level_of
 from raftctl.commands.events.time_range import Range
-from raftctl.output.report import Report
+from raftctl.output.report import Highlight, Report
 from raftctl.output.screen import LogLine, Page, Screen
 from raftctl.output.table import column_widths
 from raftctl.output.terminal import padded
@@ -142,26 +142,26 @@ def draw_live(ctx: CommandContext, on: AbstractContextManager[Screen], every: fl
 
 def page(watcher: SamplingThread, order: str, now: float, clock: float) -> Page:
     """Return what the screen shows at this moment. `now` is that of `time.monotonic()`, `clock` the time of day."""
-    notes, silent = [], ""
+    notes, silent, alarm = [], "", Highlight("all nodes  ", "SILENT")
     if watcher.silence is not None:
         since, error = watcher.silence
         notes.append(error.why)
-        silent = f"all nodes  SILENT  for {human_duration(now - since)}; still trying\n"
-    keys = f"q quit  {'p pause' if watcher.goes_on.is_set() else 'p go on (PAUSED)'}  s sort: {order}"
+        silent = f"{alarm.before}{alarm.word}  for {human_duration(now - since)}; still trying\n"
+    keys = f"q quit  {'p pause' if watcher.goes_on.is_set() else 'p resume (PAUSED)'}  s sort: {order}"
     today = local_time(rfc3339(clock))
     if watcher.latest is None:
-        title = silent or "asking the nodes\n"
-        return Page(Report("top", {}, f"{title}{today[11:19]}"), (), keys, notes, ())
+        title = silent or "querying the nodes\n"
+        return Page(Report("top", {}, f"{title}{today[11:19]}", highlights=[alarm]), (), keys, notes, ())
     taken, sample = watcher.latest
     sample = sample.older(now - taken)
     notes += [f"reason: {reason}" for reason in sample.view.reasons]
     notes += [watcher.events_missing] if watcher.events_missing else []
-    report = top_report(sample, order)
-    title = f"{silent}{report.title}  {today[11:19]}  answered {human_duration(sample.age)} ago"
+    report = top_report(sample, order).after(silent)
+    title = f"{report.title}  {today[11:19]}  answered {human_duration(sample.age)} ago"
     log = event_lines(watcher.events, today[:10], wide=watcher.is_wide)
     if watcher.folded:
         log.insert(0, LogLine("", f"{counted(watcher.folded, 'routine event')} folded; -o wide shows all", "dim"))
-    return Page(report._replace(title=title), IMPORTANCE, keys, notes, log)
+    return Page(report._replace(title=title, highlights=[alarm, *report.highlights]), IMPORTANCE, keys, notes, log)
 
 
 def event_lines(events: Sequence[StreamedEvent | Remark], today: str, *, wide: bool) -> list[LogLine]:

@@ -9,9 +9,9 @@ from typing import Any, Final, NamedTuple
 
 from raftctl.local.cluster_files import data_dir_of
 from raftctl.offline.node_directory import NodeProcess
-from raftctl.output.report import Report
+from raftctl.output.report import Highlight, Report
 from raftctl.output.shell_commands import wrap, wrap_advice
-from raftctl.view.cluster_view import Member, View
+from raftctl.view.cluster_view import Member, View, headline, verdict
 from raftctl.view.fetch import UNKNOWN_DIR, UNKNOWN_TLS_DIR, NodeReport, known_directories, known_tls_directories
 from raftnode.cli_common.advice import raftctl
 from raftnode.cli_common.text import path_word, printable, quote, quote_path
@@ -255,7 +255,7 @@ class Finding(NamedTuple):
         pad = " " * (12 if not width or width >= NARROW else 4)
         # Texts from nodes may contain anything, even line ends.
         lines = [
-            *wrap(f"  {self.severity.value:<8}  ", printable(self.text), width, pad),
+            *wrap_advice(f"  {self.severity.value:<8}  ", self.text, width, pad),
             *chain.from_iterable(wrap_advice(f"{pad}- ", line, width, f"{pad}  ") for line in self.evidence),
             *(f"{pad}  {printable(line)}" for line in self.table),
         ]
@@ -281,11 +281,16 @@ def count_findings(findings: Sequence[Finding]) -> str:
     return ", ".join(f"{count} {word}{'s' * (count > 1)}" for count, word in counts if count)
 
 
-def findings_report(headline: str, findings: Sequence[Finding], width: int = 0) -> Report:
-    """Return the report of the findings. `width` is that of `Finding.lines()`. Without findings, the table is empty."""
+def findings_report(view: View | None, findings: Sequence[Finding], width: int = 0) -> Report:
+    """Return the findings below the headline of `view`; without findings, no text. `width`: see `Finding.lines()`."""
     severity = worst(findings)
-    lines = list(wrap("", headline, width, "  ")) if headline and findings else []
+    lines: list[str] = []
+    highlights = []
+    if view is not None and findings:
+        lines += wrap("", headline(view), width, "  ")
+        highlights.append(verdict(view))
     for finding in findings:
+        highlights.append(Highlight("\n".join([*lines, "  "]), finding.severity.value))
         lines += finding.lines(width)
     return Report(
         "doctor",
@@ -294,4 +299,5 @@ def findings_report(headline: str, findings: Sequence[Finding], width: int = 0) 
         items="findings",
         item_schema="doctor.finding",
         names=[f"{f.code} {f.subject}".rstrip() for f in findings],
+        highlights=highlights,
     )

@@ -193,6 +193,10 @@ class Output:
                 from raftctl.output.terminal import wrapped_title
 
                 title = wrapped_title(title)
+            if self._wants_color():
+                from raftctl.output.table import painted_title
+
+                title = painted_title(title, report.highlights)
             _line(title)
         if report.columns:
             for text in self._table_lines(report):

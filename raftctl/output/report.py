@@ -30,6 +30,13 @@ class Column(NamedTuple):
         return None if value is None else escape_text(str(value))
 
 
+class Highlight(NamedTuple):
+    """A word of a title that has a color, such as HEALTHY. `before` is all of the title before that word."""
+
+    before: str
+    word: str
+
+
 class Report(NamedTuple):
     """The output of a command, for all formats.
 
@@ -45,6 +52,13 @@ class Report(NamedTuple):
     items: str = ""
     item_schema: str = ""
     names: Sequence[str] = ()
+    highlights: Sequence[Highlight] = ()
+    """In the order of the title."""
+
+    def after(self, text: str) -> "Report":
+        """Return the report with `text` at the start of its title."""
+        moved = [Highlight(text + before, word) for before, word in self.highlights]
+        return self._replace(title=text + self.title, highlights=moved)
 
 
 def table_rows(columns: Sequence[Column], records: Sequence[Json]) -> list[list[str | None]]:

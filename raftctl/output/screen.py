@@ -17,7 +17,7 @@ from rich.table import Table
 from rich.text import Text
 
 from raftctl.output.report import Report
-from raftctl.output.table import GAP, TableWriter, column_widths, fit, most_important, rich_table
+from raftctl.output.table import GAP, TableWriter, column_widths, fit, most_important, painted_title, rich_table
 from raftctl.output.terminal import hanging
 from raftnode.cli_common.interrupts import Terminated
 from raftnode.cli_common.text import printable
@@ -77,7 +77,7 @@ class Screen:
         if size != console.size:
             self._widths.clear()
         console.size = ConsoleDimensions(*size)
-        title = Text(printable(page.report.title, keep="\n"))
+        title = Text.from_ansi(painted_title(printable(page.report.title, keep="\n"), page.report.highlights))
         room = console.height - len(title.wrap(console, console.width))
         rows = len(page.report.rows)
         shown = rows if rows < room else max(1, room - 2)

@@ -6,7 +6,7 @@ from contextlib import suppress
 from itertools import zip_longest
 from typing import TYPE_CHECKING, Final
 
-from raftctl.output.report import Column, Report
+from raftctl.output.report import Column, Highlight, Report
 from raftctl.output.text import local_time
 from raftnode.cli_common.text import printable
 from raftnode.config.values import parse_whole
@@ -46,6 +46,16 @@ _STYLES: Final = {
     "full": "yellow",
     "down": "red",
     "unreachable": "red",
+}
+
+_HIGHLIGHTS: Final = {
+    "HEALTHY": "bold green",
+    "DEGRADED": "bold yellow",
+    "NO QUORUM": "bold red",
+    "NO LEADER": "bold red",
+    "SILENT": "bold red",
+    "critical": "bold red",
+    "warning": "bold yellow",
 }
 
 _CODES: Final = {"bold": "1", "dim": "2", "red": "31", "green": "32", "yellow": "33"}
@@ -133,6 +143,14 @@ def aligned(row: Sequence[str], widths: Sequence[int], styles: Sequence[str] = (
 def painted(text: str, style: str) -> str:
     """Return a text in a style, such as "bold red"."""
     return f"\x1b[{';'.join(_CODES[word] for word in style.split())}m{text}\x1b[0m" if text and style else text
+
+
+def painted_title(title: str, highlights: Sequence[Highlight]) -> str:
+    """Return a title with its highlights in color. A highlight that is not in its place is skipped."""
+    for before, word in reversed(highlights):
+        if title.startswith(before + word):
+            title = before + painted(word, _HIGHLIGHTS.get(word, "")) + title.removeprefix(before + word)
+    return title
 
 
 def cell_width(text: str) -> int:

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from raftctl.output.report import Column, Report
+from raftctl.output.report import Column, Highlight, Report
 from raftctl.output.text import escape_text, human_duration
 from raftctl.view.certificates import certificate_problems, reload_problems, tls_record
 from raftctl.view.problems import (
@@ -643,13 +643,18 @@ STATUS_COLUMNS: Final = (
 )
 
 
+def verdict(view: View) -> Highlight:
+    """Return the start of the headline: the cluster's name, and its health as a highlighted word."""
+    return Highlight(f"cluster {escape_text(view.name)}  ", view.health.upper().replace("-", " "))
+
+
 def headline(view: View) -> str:
     """Return "cluster demo  HEALTHY  3/3 voters up, quorum 2, tolerates 1 more failure"."""
-    word = view.health.upper().replace("-", " ")
+    name, health = verdict(view)
     # A node that is cut off does not know the state of the others.
     state = "answer" if any(problem.code == CUT_OFF for problem in view.problems) else "up"
     counts = f"{view.voters_up}/{counted(view.voters, 'voter')} {state}, quorum {view.quorum}"
-    title = f"cluster {escape_text(view.name)}  {word}  {counts}"
+    title = f"{name}{health}  {counts}"
     if view.voters_up >= view.quorum:
         more = "failure" if view.tolerates == 1 else "failures"
         title += f", tolerates {view.tolerates} more {more}"
@@ -670,6 +675,7 @@ def status_report(view: View, failures: Mapping[str, str]) -> Report:
         columns=STATUS_COLUMNS,
         rows=[_row(m) for m in view.members],
         names=[m.name for m in view.members],
+        highlights=[verdict(view)],
     )
 
 

@@ -247,6 +247,7 @@ def top_report(sample: Sample, order: str = "id") -> Report:
         columns=[Column(name, wide=name not in ALWAYS) for name in names],
         rows=[row for _, row in rows],
         names=status.names,
+        highlights=status.highlights,
     )
 
 

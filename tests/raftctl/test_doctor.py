@@ -7,6 +7,7 @@ import contextlib
 import errno
 import json
 import os
+import re
 import shlex
 import socket
 import subprocess
@@ -1200,6 +1201,13 @@ def test_doctor_breaks_its_lines_between_words(well: FakeCluster, columns: int) 
     whole = {word for word in (piped.stdout + piped.stderr).split() if len(word) < columns - 6}
     assert "heartbeat_interval" in piped.stdout
     assert whole <= set(shown), terminal.text
+
+
+def test_the_verdict_and_the_severities_have_colors(well: FakeCluster, cli: Cli) -> None:
+    well.details = {i: describe(f"n{i}", clock_ms=0, settings_problem="a critical warning here") for i in well.nodes}
+    green, yellow = "1;32mHEALTHY", "1;33mwarning"
+    for line, colored in (("status", [green]), ("top --count 1 -o table", [green]), ("doctor", [green, *[yellow] * 3])):
+        assert re.findall(r"\x1b\[(1;\d+m\w+)", cli(f"{line} --color always").out) == colored
 
 
 def test_every_check_is_in_the_table() -> None:

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from raftctl.output.formats import yaml_text
 from raftctl.output.output import Output
-from raftctl.output.report import Column, Report
+from raftctl.output.report import Column, Highlight, Report
 from raftctl.output.text import shown_time
 from tests.wire.strategies import CHARACTERS
 
@@ -50,6 +50,16 @@ def test_a_colour_table_reads_no_markup(capsys: pytest.CaptureFixture[str], monk
     text = capsys.readouterr().out
     assert "a[b]" in text
     assert "\x1b[" in text
+
+
+def test_a_title_has_color_only_at_its_highlights(capsys: pytest.CaptureFixture[str]) -> None:
+    """A name may look like a verdict."""
+    highlights = [Highlight("cluster HEALTHY  ", "DEGRADED")]
+    report = Report("status", {}, "cluster HEALTHY  DEGRADED  2/3", highlights=highlights).after("started: n1\n")
+    Output("table", "always").emit(report)
+    assert capsys.readouterr().out == "started: n1\ncluster HEALTHY  \x1b[1;33mDEGRADED\x1b[0m  2/3\n"
+    Output("table", "never").emit(report)
+    assert capsys.readouterr().out == "started: n1\ncluster HEALTHY  DEGRADED  2/3\n"
 
 
 def test_no_color_switches_colour_off(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:

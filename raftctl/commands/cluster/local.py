@@ -143,8 +143,9 @@ def up(
         ctx.output.emit(Report("cluster.up", result, title, names=started))
         return
     result["status"] = dict(report.data)
+    shown = report.after(f"{title}\n")
     ctx.output.emit(
-        Report("cluster.up", result, f"{title}\n{report.title}", report.columns, report.rows, names=started)
+        Report("cluster.up", result, shown.title, shown.columns, shown.rows, names=started, highlights=shown.highlights)
     )
     _say_who_moved(ctx, file, report)
     ctx.note(_export_line(file, addresses, credentials, report))
