@@ -8,7 +8,7 @@ from raftctl.diagnosis.findings import Facts, Finding, Severity, Step, service_s
 from raftctl.diagnosis.nodes import find_slow_links
 from raftctl.view.certificates import access_problem, client_problems, inherited_problem
 from raftctl.view.plan import plan_steps
-from raftnode.cli_common.advice import raftctl
+from raftnode.cli_common.advice import Advice, ShellCommand, raftctl
 from raftnode.cli_common.errors import ConflictError
 from raftnode.cli_common.text import quote
 from raftnode.config.settings import SETTINGS, TIMES_MAX, long_times
@@ -133,7 +133,9 @@ def _restart(facts: Facts, name: str) -> Step:
         return service_step("restart", on, is_embedded=is_embedded)
     stop = f"kill {details.process} && tail --pid={details.process} -f /dev/null"
     start = start_node(details.data_dir, is_embedded=is_embedded)
-    return Step("", on, f"{stop}; then {start}") if is_embedded else Step(f"{stop} && {start}", on)
+    return (
+        Step("", on, Advice(ShellCommand(stop), f"; then {start}")) if is_embedded else Step(f"{stop} && {start}", on)
+    )
 
 
 def find_plain_connections(facts: Facts) -> Iterator[Finding]:

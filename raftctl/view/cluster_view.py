@@ -16,7 +16,7 @@ from raftctl.view.problems import (
     replaced_data,
     replaced_problems,
 )
-from raftnode.cli_common.advice import Arguments, advise
+from raftnode.cli_common.advice import Arguments, advise, advise_shell
 from raftnode.cli_common.errors import NotFound, UsageError
 from raftnode.cli_common.text import did_you_mean, nearest
 from raftnode.client.dispatch.fanout import Answers
@@ -587,7 +587,7 @@ def _member_problem(member: Member, silent: FailedProbes, found: Sequence[Proble
     else:
         text = f"{member.name} is {member.condition}" + (f": {explained}" if explained else "")
     if member.state == REJECTED and has_quorum:
-        text += "; remove it, then: raftnode join --help"
+        text += advise_shell("; remove it, then", "raftnode join --help")
     return Problem(f"{member.kind}.{member.state}", member.name, text)
 
 

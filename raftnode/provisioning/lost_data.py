@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from raftnode.cli_common.advice import Advice, ShellCommand, advise_shell
 from raftnode.cli_common.errors import RefusedError
 from raftnode.cli_common.text import name_list, quote
 from raftnode.config import data_files
@@ -100,16 +101,16 @@ class LostData:
         asked = {voter.address for voter in self.cluster.voters}
         if len(running) < quorum and not self._is_disputed and any(node.address not in asked for node in silent):
             status = f"raftctl status {self._options(self.others)}"
-            return f"{AS_NEW_MEMBER}; the voters have changed, so first see who is up: {status}"
+            return advise_shell(f"{AS_NEW_MEMBER}; the voters have changed, so first see who is up", status)
         if self._is_disputed or len(holders) + len(unknown) < quorum:
-            return f"the data of a majority is lost: save the rest, and form a new cluster from it: {self._recover}"
+            return "the data of a majority is lost: save the rest, and form a new cluster from it: " + self._recover
         if len(running) >= quorum:
             return self._come_back(running)
         if len(holders) >= quorum:
-            return f"first {self._start(stopped)}; then {self._come_back(holders)}"
+            return "first " + self._start(stopped) + "; then " + self._come_back(holders)
         return (
             f"first start {_names([*stopped, *unknown])}, and repeat this command; if their data is lost too, save the "
-            f"rest: {self._recover}"
+            "rest: " + self._recover
         )
 
     @property
@@ -135,15 +136,19 @@ class LostData:
         else:
             where = f"on the machine of {_names(self._holders)}: "
             directories = [self.cluster.data_dir_there(node) for node in self._holders]
-        return f"{where}raftctl recover {' '.join(quote(str(path or 'DIR')) for path in directories)}"
+        return Advice(
+            where, ShellCommand(f"raftctl recover {' '.join(quote(str(path or 'DIR')) for path in directories)}")
+        )
 
     def _start(self, nodes: Sequence[ClusterNode]) -> str:
         if self.cluster.is_on_one_machine and self.cluster.path.name:
             chosen = " ".join(f"--node {quote(node.name)}" for node in nodes)
-            return f"start {_names(nodes)}: raftctl cluster up -f {quote(str(self.cluster.path))} {chosen}"
+            return advise_shell(
+                f"start {_names(nodes)}", f"raftctl cluster up -f {quote(str(self.cluster.path))} {chosen}"
+            )
         run = "; ".join(f"raftnode run --data-dir {quote(str(node.data_dir))}" for node in nodes)
         where = "in a terminal of its own" if self.cluster.is_on_one_machine else "on its machine"
-        return f"start {_names(nodes)}, each {where}: {run}"
+        return advise_shell(f"start {_names(nodes)}, each {where}", run)
 
     def _come_back(self, members: Sequence[ClusterNode]) -> str:
         node = next((member for member in self.members if member.name == self.node.name), self.node)
@@ -155,7 +160,7 @@ class LostData:
             make = f"where the authority is: raftctl tls node {quote(node.name)}"
             steps.insert(0, f"put its certificate into {quote(tls)} ({make})")
         where = "" if self.cluster.is_on_one_machine else ", on its machine"
-        return f"bring it back as a new member{where}: {'; then: '.join(steps)}"
+        return advise_shell(f"bring it back as a new member{where}", "; then: ".join(steps))
 
     def _options(self, nodes: Sequence[ClusterNode]) -> str:
         """Return the options with which raftctl reaches these nodes from the lost node's machine."""
@@ -207,16 +212,16 @@ def no_data_advice(path: Path, lost: LostData | None, *, ran: bool = False) -> t
     """
     back = f"if the directory was moved, move it back; {MOUNT}" if ran else MOUNT
     if lost is not None and lost.is_certain:
-        return lost.reason, f"{back}; if that is impossible, {lost.way_back}"
+        return lost.reason, f"{back}; if that is impossible, " + lost.way_back
     if ran:
         return "the node stopped, because what it had stored is gone", f"{back}; if that is impossible, {AS_NEW_MEMBER}"
     name = "NAME" if lost is None else lost.node.name
     make = f"raftnode format --cluster-file cluster.toml --name {quote(name)} --data-dir {quote(str(path))}"
-    way = f"the cluster has never run, so format it: {make}"
+    way: str = advise_shell("the cluster has never run, so format it", make)
     if lost is None or not lost.peer_records:
         # No other node says whether the cluster has run.
         way = f"{MOUNT}; if the node had data there, {AS_NEW_MEMBER}"
-        way += f"; only for a cluster that has never run, format it: {make}"
+        way += advise_shell("; only for a cluster that has never run, format it", make)
     return "a node runs from a directory that was formatted for it", way
 
 

@@ -1203,6 +1203,25 @@ def test_doctor_breaks_its_lines_between_words(well: FakeCluster, columns: int) 
     assert whole <= set(shown), terminal.text
 
 
+def test_a_command_in_the_advice_of_a_node_can_be_pasted(
+    cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """At any width of the terminal."""
+    missing, plain, other = tmp_path / "missing", format_alone(tmp_path / "plain"), format_alone(tmp_path / "other")
+    (plain / "node.toml").write_text('[node]\nlisten = "0.0.0.0:7001"\n')
+    authority().issue(other / "tls", "raft://demo/node/n2")
+    commands = {
+        missing: f"raftnode format --cluster-file cluster.toml --name NAME --data-dir {missing}",
+        plain: "raftctl tls node n1",
+        other: "raftctl tls node n1",
+    }
+    for directory, command in commands.items():
+        for width in range(30, 100, 9):
+            monkeypatch.setattr("raftctl.commands.doctor.terminal_width", lambda _, width=width: width)
+            evidence = cli("doctor --data-dir", str(directory)).out.partition(" next:")[0]
+            assert command in re.sub(r" \\\n +", " ", evidence), evidence
+
+
 def test_the_verdict_and_the_severities_have_colors(well: FakeCluster, cli: Cli) -> None:
     well.details = {i: describe(f"n{i}", clock_ms=0, settings_problem="a critical warning here") for i in well.nodes}
     green, yellow = "1;32mHEALTHY", "1;33mwarning"

@@ -6,6 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import EXIT_USAGE, CommandError, UsageError
 from raftnode.cli_common.text import quote
 from raftnode.config import data_files
@@ -119,8 +120,8 @@ class TlsFiles:
             raise UsageError(
                 f"refusing to listen at {', '.join(reachable)} without TLS",
                 f"anyone who can connect could read and change all data; {self.directory} has no certificate",
-                f"get its certificate where the cluster's authority is: raftctl tls node {quote(self.node)}; "
-                "if the cluster has no authority yet, see PROTECT A CLUSTER WITH TLS in raft-operations(7); "
+                advise("get its certificate where the cluster's authority is", "tls node", self.node)
+                + "; if the cluster has no authority yet, see PROTECT A CLUSTER WITH TLS in raft-operations(7); "
                 f'or, on a network that you trust, write mode = "off" under [tls] in {quote(str(self._settings_file))}',
                 code="E_TLS_MISSING",
             )
@@ -131,8 +132,7 @@ class TlsFiles:
             f"{self.node} cannot speak TLS with the files in {self.directory}",
             reason,
             next_step
-            or "copy its files there again; where the authority is, this says how: "
-            f"raftctl tls node {quote(self.node)}",
+            or advise("copy its files there again; where the authority is, this says how", "tls node", self.node),
         )
 
 
