@@ -1,5 +1,6 @@
 """How docstrings become Markdown, and how Markdown becomes a manual page."""
 
+import re
 from pathlib import Path
 
 import pytest
@@ -37,6 +38,19 @@ def test_a_docstring_keeps_its_examples_lists_and_sections() -> None:
         "- `x`: First line.",
     ]
     assert list(api.markdown(doc)) == expected
+
+
+def test_the_python_reference_has_no_internal_methods_and_no_repeated_text() -> None:
+    """`AsyncClient` links to `Client`, and a constructor's docstring has its own heading."""
+    pages = {path.name: text for path, text in api.pages()}
+    client = pages["python-client.md"]
+    assert client.count("read is never stale") == client.count("The lock is not reentrant") == 1
+    assert "with `await`: [`put`](#clientput)" in client
+    assert "`on_lost` runs in the event loop" in client
+    assert not re.findall(r"### `\w+\.(?:encoded|a?send|a?throw)`", client)
+    assert "### `Network.send`" in pages["python-testing.md"]
+    assert "### `Wal.truncate`" not in pages["python-core.md"]
+    assert "### `Node.__init__`" in pages["python-embedded.md"]
 
 
 def test_a_citation_in_a_docstring_becomes_a_link() -> None:

@@ -22,6 +22,10 @@ Function = ast.FunctionDef | ast.AsyncFunctionDef
 SIGNATURE_WIDTH: Final = 88
 SPECIAL_METHODS: Final = ("__enter__", "__aenter__", "__iter__", "__aiter__", "__next__", "__anext__")
 """Listed if they have a docstring."""
+UNLISTED_METHODS: Final = ("encoded", "send", "throw", "asend", "athrow")
+"""Methods of raftnode.client that only the library or the generator protocol calls."""
+TWINS: Final = {"AsyncClient": "Client", "AsyncMirror": "Mirror", "BlockingNode": "Node"}
+"""The entry of each key links to that of its value, and has only the text that differs."""
 SECTION: Final = re.compile(r"(Args|Attributes|Raises|Returns|Yields):\n")
 LIST_MARKER: Final = re.compile(r"^(- |\d+\. )", re.MULTILINE)
 
@@ -210,7 +214,7 @@ def _entry(module: str, name: str) -> Iterator[str]:
     assert found is not None, f"{module} does not define {name}"
     yield f"## {name}"
     if isinstance(found.node, ast.ClassDef):
-        yield from _class(name, found)
+        yield from _class(module, name, found)
     else:
         code = _signature(found) if isinstance(found.node, Function) else _assignment(found)
         yield from (fenced("python", code), *markdown(found.doc))
@@ -237,13 +241,16 @@ def _members(found: Definition) -> dict[str, Definition]:
     return members
 
 
-def _class(name: str, found: Definition) -> Iterator[str]:
+def _class(module: str, name: str, found: Definition) -> Iterator[str]:
     members = _members(found)
-    shown = {key: it for key, it in members.items() if not key.startswith("_") or (key in SPECIAL_METHODS and it.doc)}
-    fields = {key: member for key, member in shown.items() if not isinstance(member.node, Function)}
+    fields = {key: it for key, it in members.items() if not key.startswith("_") and not isinstance(it.node, Function)}
+    methods = {key: it for key, it in members.items() if isinstance(it.node, Function) and _is_listed(key, it)}
     body = [_assignment(field) for field in fields.values()]
-    if "__init__" in members and not _takes_private_class(members["__init__"]):
-        body.append(_signature(members["__init__"]))
+    if (constructor := members.get("__init__")) and not _takes_private_class(constructor):
+        if constructor.doc:
+            methods = {"__init__": constructor, **methods}
+        else:
+            body.append(_signature(constructor))
     bases = [
         text
         for owner in _private_bases(found)
@@ -255,11 +262,51 @@ def _class(name: str, found: Definition) -> Iterator[str]:
     yield from markdown(found.doc)
     if documented := [paragraph(f"`{key}`: {field.doc}", "- ") for key, field in fields.items() if field.doc]:
         yield "\n".join(documented)
-    if "__init__" in members:
-        yield from markdown(members["__init__"].doc)
-    for key, member in shown.items():
-        if key not in fields:
-            yield from (f"### `{name}.{key}`", fenced("python", _signature(member)), *markdown(member.doc))
+    if name in TWINS:
+        twin = _find(module, TWINS[name])
+        assert twin is not None, f"{module} does not define {TWINS[name]}"
+        yield from _differences(name, methods, _members(twin))
+    else:
+        for key, method in methods.items():
+            yield from (*_heading(name, key, method), *markdown(method.doc))
+
+
+def _is_listed(name: str, method: Definition) -> bool:
+    """Whether a method has an entry. One without a docstring is an override, which its base class describes."""
+    is_internal = name in UNLISTED_METHODS and method.module.startswith("raftnode.client")
+    return bool(method.doc) and not is_internal and (not name.startswith("_") or name in SPECIAL_METHODS)
+
+
+def _heading(owner: str, name: str, method: Definition) -> tuple[str, str]:
+    return f"### `{owner}.{name}`", fenced("python", _signature(method))
+
+
+def _differences(name: str, methods: dict[str, Definition], originals: dict[str, Definition]) -> Iterator[str]:
+    """Yield links to the methods that a class shares with its twin, then the other methods without the shared text."""
+    twin = TWINS[name]
+    same: dict[str, list[str]] = {}
+    entries: list[str] = []
+    for key, method in methods.items():
+        blocks = list(markdown(method.doc))
+        if original := originals.get(key):
+            shared, target = set(markdown(original.doc)), f"#{twin.lower()}{key}"
+            if shared.issuperset(blocks) and _interface(method) == _interface(original):
+                how = ", with `await`" if isinstance(method.node, ast.AsyncFunctionDef) else ""
+                same.setdefault(how, []).append(f"[`{key}`]({target})")
+                continue
+            summary, *details = blocks
+            if shared.intersection(details):
+                own = [block for block in details if block not in shared]
+                blocks = [summary, *own, f"See [`{twin}.{key}`]({target}) for the rest."]
+        entries += [*_heading(name, key, method), *blocks]
+    for how, links in same.items():
+        yield textwrap.fill(f"As in `{twin}`{how}: {', '.join(links)}.", WIDTH)
+    yield from entries
+
+
+def _interface(method: Definition) -> str:
+    """Return a method's parameters and return type."""
+    return " ".join(map(ast.unparse, filter(None, (method.as_function.args, method.as_function.returns))))
 
 
 def _takes_private_class(constructor: Definition) -> bool:
