@@ -97,7 +97,7 @@ def format_command(
 
     path, identity, changed = format_node(ClusterFile.load(cluster_file), name, data_dir, check_first_start)
     node = f"node {identity.node_id} ({identity.node_name}) of cluster {identity.cluster_name}"
-    say = "formatted" if changed else "was formatted already:"
+    say = "formatted" if changed else "was already formatted:"
     _say(f"{say} {path}: {node} {identity.cluster_id}; changed: {str(changed).lower()}")
 
 
@@ -165,8 +165,8 @@ def join(
         _say_certificate_is_missing(name, own, credentials, is_embedded=is_embedded)
         own = credentials
     if access and access != AccessList.load(own / ACCESS_FILE).digest:
-        _warn("this node does not have the access.toml of the others: revoked clients may get in here")
-        _say(f"see how to copy it, where the authority is: raftctl tls node {quote(name)}")
+        _warn("this node does not have the access.toml of the others: revoked clients may be able to connect to it")
+        _say(f"to see how to copy it, run on the machine that has the CA: raftctl tls node {quote(name)}")
     if changed and is_embedded:
         _say(f"start the cluster's program with this name and the data directory {quote(data_dir)}")
     elif changed:
@@ -231,7 +231,7 @@ def config_reload(data_dir: DataDirOption, timeout: TimeoutOption = "30s") -> No
         _warn(f"these changes need a restart: {', '.join(result.restart_needed)}")
     if result.failures:
         first, *others = result.failures
-        advice = "the node keeps the previous values of what it refused; correct that, then reload again"
+        advice = "the node keeps the previous values of the refused settings; correct them, then reload again"
         error = UsageError(f"the node of {data_dir} refused settings or TLS files", first, advice, code="E_SETTINGS")
         error.details = others
         raise error
@@ -259,7 +259,10 @@ def _say_certificate_is_missing(name: str, own: Path, credentials: Path, *, is_e
     if is_embedded and is_own:
         _say(f"give its Node the certificate: credentials={os.path.abspath(credentials)!r}")
     elif is_embedded:
-        _say(f"its Node needs a certificate in credentials=; where the authority is: raftctl tls node {quote(name)}")
+        _say(
+            "its Node needs a certificate in credentials=; on the machine that has the CA: "
+            f"raftctl tls node {quote(name)}"
+        )
     elif is_own:
         source, target = quote(credentials), quote(own)
         found = own.parent.stat()
@@ -267,7 +270,7 @@ def _say_certificate_is_missing(name: str, own: Path, credentials: Path, *, is_e
         install = "install" if found.st_uid == os.geteuid() else f"install -o {found.st_uid} -g {found.st_gid}"
         _say(f"first copy its certificate: {install} -d -m 700 {target} && {install} -m 600 {source}/* {target}/")
     else:
-        _say(f"first put its certificate into {own}; where the authority is: raftctl tls node {quote(name)}")
+        _say(f"first put its certificate into {own}; on the machine that has the CA: raftctl tls node {quote(name)}")
 
 
 def _say(text: str) -> None:
@@ -294,7 +297,7 @@ def _note_replaced(arguments: Sequence[str]) -> None:
             value = following
         if name.startswith("--") and name != "--timeout":
             if given.get(name, value) != value:
-                typer.echo(f"{quote(f'{name} {given[name]}')} does not count: the same option is given again", err=True)
+                typer.echo(f"{quote(f'{name} {given[name]}')} is ignored: the same option is given again", err=True)
             given[name] = value
 
 

@@ -42,7 +42,11 @@ class Gauge(NamedTuple):
 GAUGES: Final = (
     Gauge("raftnode_start_time_seconds", "When the node started.", lambda s, d: _date(s.started_at)),
     Gauge("raftnode_clock_seconds", "The node's time of day.", lambda s, d: d.clock_ms / 1000),
-    Gauge("raftnode_has_leader", "1 if the node leads or knows a leader.", lambda s, d: int(s.leader_id is not None)),
+    Gauge(
+        "raftnode_has_leader",
+        "1 if the node is the leader or knows a leader.",
+        lambda s, d: int(s.leader_id is not None),
+    ),
     Gauge(
         "raftnode_leader_contact_seconds", "Time since the leader's last message.", lambda s, d: _s(s.leader_contact_ms)
     ),

@@ -50,13 +50,13 @@ _DENIALS: Final = {
     ),
     REJECT_TLS_NAME: _Denial(
         "E_TLS_NAME",
-        "{address} refuses the certificate of {owner}: it names another cluster, or nobody",
+        "{address} refuses the certificate of {owner}: it is for another cluster, or has no identity",
         "{address} has a certificate with an unexpected name",
     ),
     REJECT_TLS_REQUIRED: _Denial(
         "E_TLS_REQUIRED",
-        "{address} admits only callers with a certificate or a token",
-        "{address} admits only callers with a certificate or a token",
+        "{address} requires a certificate or a token",
+        "{address} requires a certificate or a token",
     ),
     REJECT_TLS_PLAIN: _Denial(
         "E_TLS_PLAIN",
@@ -101,10 +101,9 @@ def _advice(refused: RefusedConnection) -> str:
     renew = raftctl("tls renew", refused.owner or "NAME")
     return {
         # Name a DIR, because the credentials in use are from the wrong authority.
-        REJECT_TLS_CA: advise(
-            "use credentials from the authority of that cluster", "tls client NAME --role ROLE --pki DIR"
-        ),
-        REJECT_TLS_EXPIRED: "if that clock is right, renew it where the authority is, then copy it over: " + renew,
+        REJECT_TLS_CA: advise("use credentials from that cluster's CA", "tls client NAME --role ROLE --pki DIR"),
+        REJECT_TLS_EXPIRED: "if that clock is right, renew it on the machine that has the CA, then copy it over: "
+        + renew,
         REJECT_TLS_NOT_YET: "compare the clocks of the two machines: date -u; or renew the certificate: " + renew,
         REJECT_TLS_NAME: "check that the address and the credentials belong to the same cluster",
         REJECT_TLS_REQUIRED: "give the directory with your credentials: --credentials DIR",
@@ -118,7 +117,7 @@ def _denied_advice(cause: str, owner: str) -> str:
     client, token = raftctl("tls client NAME --role ROLE"), raftctl("tls token NAME --role ROLE --file FILE")
     name = owner or "NAME"
     ask = f"somebody revoked it on purpose: ask why; if {quote(name)} should still have access, get a new certificate"
-    renew, copy = advise(ask, "tls renew", name), "copy the authority's access.toml to that node"
+    renew, copy = advise(ask, "tls renew", name), "copy the CA's access.toml to that node"
     other = "a certificate for another name: " + client if owner else "a token for another name: " + token
     by_cause = {
         DENIED_CERTIFICATE: renew,

@@ -122,7 +122,7 @@ def _output_failed(error: OSError) -> NoReturn:
     raise OutputFailed(
         "cannot write to standard output",
         error.strerror or str(error),
-        "what the command did stands; only its output is missing",
+        "the command took effect; only its output is missing",
     ) from error
 
 

@@ -17,7 +17,7 @@ Text: TypeAlias = bytes | str
 """A key or a value; a str is sent as UTF-8."""
 
 Duration: TypeAlias = float | timedelta
-"""A length of time; a number counts seconds."""
+"""A timedelta, or a number of seconds."""
 
 Reading: TypeAlias = Literal["linearizable", "local"]
 """The consistency of a read."""
@@ -91,7 +91,7 @@ def check_seconds(name: str, value: Duration) -> float:
     if isinstance(value, bool) or not hasattr(value, "__float__"):
         raise TypeError(f"{name} must be a number of seconds, not {type(value).__name__}")
     if not value >= 0:
-        raise ValueError(f"{name} must be a number of seconds from 0 on, not {value}")
+        raise ValueError(f"{name} must be a non-negative number of seconds, not {value}")
     try:
         return float(value)
     except OverflowError:

@@ -29,7 +29,7 @@ class AsyncClient(Operations):
         async with AsyncClient("10.0.0.1:7001,10.0.0.2:7001") as client:
             await client.put("greeting", "hello")
 
-    Any number of operations may be under way at the same time; they share a few connections to each node.
+    Any number of operations may run concurrently; they share a few connections to each node.
     """
 
     def __init__(
@@ -64,7 +64,7 @@ class AsyncClient(Operations):
         await self.close()
 
     async def close(self) -> None:
-        """Close every connection. Calls under way end, and later calls raise ClientClosed.
+        """Close every connection. Calls in progress are aborted, and later calls raise ClientClosed.
 
         It first waits up to 2 seconds for locks that are being acquired or released, so that none stays taken. A lock
         that is held is no longer renewed, but its holder can still release it.
@@ -83,7 +83,7 @@ class AsyncClient(Operations):
 
     @property
     def counters(self) -> dict[str, int]:
-        """What this client has done so far, for a metrics library. The numbers only grow.
+        """This client's counters, for a metrics library. They only increase.
 
         They are calls, not_done, unknown and refused (how calls ended), retries, connections and leader_changes.
         """
@@ -105,12 +105,14 @@ class AsyncClient(Operations):
         default this host's name. If this process dies, the lock expires after `ttl` seconds. With `slots`, it is a
         semaphore for that many clients, which use the keys KEY/1, KEY/2 and so on.
 
-        The first answer may take the client's timeout, and raises as any write does. Later, an outage counts as
-        waiting. The lock is not reentrant, and waiting clients get it in the order of their arrival.
+        The first request may take up to the client's timeout, and raises as any write does. Later, an outage counts as
+        waiting. The lock is not reentrant, and waiting clients acquire it in arrival order.
 
         `on_lost` is called once with a LockLost if the lock is lost or the client is closed. If no node renews the
-        lock, the call comes up to 5 seconds before another client can have it. From then on, the lock counts as lost.
-        An exception of `on_lost` is logged. It runs in the event loop, so it must not block; it may be async.
+        lock, the call comes up to 5 seconds before another client can acquire it. From then on, the lock counts as
+        lost. An exception of `on_lost` is logged.
+
+        `on_lost` runs in the event loop, so it must not block; it may be async.
         """
         return AsyncLock(self._store, key, value, ttl=ttl, wait=wait, slots=slots, on_lost=on_lost)
 
@@ -130,10 +132,10 @@ class AsyncClient(Operations):
         keys_only: bool = False,
         timeout: Duration | None = None,
     ) -> AsyncListing:
-        """Iterate over the keys that begin with `prefix`, in byte order: at most `limit`, from the key `start` on.
+        """Iterate over the keys that begin with `prefix`, in byte order: at most `limit`, starting at the key `start`.
 
-        Keys are read in pages of a thousand, each at a later revision; `timeout` is for each page. `keys_only`: with
-        empty values. A watch can continue from the iterator's `revision`, which is that of the first page.
+        Keys are read in pages of 1,000, each at a later revision; `timeout` applies to each page. With `keys_only`, the
+        values are empty. A watch can continue from the iterator's `revision`, which is that of the first page.
         """
         return AsyncListing(self._store.pages(prefix, start=start, limit=limit, keys_only=keys_only, timeout=timeout))
 
@@ -148,7 +150,7 @@ class AsyncClient(Operations):
         """Iterate over the changes of keys that begin with `prefix`, as they happen, oldest first.
 
         The watch begins after revision `after`, or by default when the iteration begins. It ends after `timeout`
-        seconds, or by default never. A Gap takes the place of changes that the nodes no longer have.
+        seconds, or by default never. A Gap replaces changes that the nodes no longer have.
 
         If a node is silent for `silence` seconds or falls behind, the watch continues at another node. Raises NotDone
         if no node answers within the client's timeout, or only nodes that are behind; the next step tries again. While
@@ -169,10 +171,11 @@ class AsyncClient(Operations):
             async with client.mirror("flags/") as flags:
                 print(flags["flags/new-checkout"], flags.revision)
 
-        At first, all keys are read; `timeout` is for each thousand of them. `silence` is the same as in `watch()`.
+        The mirror first reads all keys; `timeout` applies to each page of 1,000. `silence` is the same as in `watch()`.
 
         `on_change` gets each later `Change`, in order, when the mirror has it. After a gap, it gets one for each key
-        that differs. Its exceptions are logged. It runs in the mirror's task and may be a coroutine function. The
-        mirror waits for it.
+        that differs. Its exceptions are logged.
+
+        `on_change` runs in the mirror's task and may be a coroutine function. The mirror waits for it.
         """
         return AsyncMirror(partial(self._watches.cache, prefix, timeout=timeout, silence=silence, on_change=on_change))

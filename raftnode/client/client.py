@@ -44,8 +44,9 @@ class Client:
 
     `endpoints` are some of the cluster's addresses, as "host:port,..." or a list. `cluster_id` names the cluster: nodes
     of other clusters are ignored, with a warning. Without it, the first node that answers decides; if the endpoints
-    belong to several clusters, a majority of one cluster's voters must answer. An operation may take `timeout` seconds.
-    Within that time, it finds and follows the leader. A write is applied once, even if it is sent several times.
+    belong to several clusters, a majority of one cluster's voters must answer. An operation times out after `timeout`
+    seconds. Within that time, it finds and follows the leader. A write is applied once, even if it is sent several
+    times.
 
     `credentials` is a directory with ca.crt, client.crt and client.key. With it, the client uses TLS, and connects only
     to nodes of the cluster in its certificate. New connections use renewed files. With a `token`, only ca.crt is
@@ -93,7 +94,7 @@ class Client:
         self.close()
 
     def close(self) -> None:
-        """Close every connection. Calls of other threads end, and later calls raise ClientClosed.
+        """Close every connection. Calls in other threads are aborted, and later calls raise ClientClosed.
 
         A lock is no longer renewed, but its holder can still release it. A `with` opens the client again.
         """
@@ -101,7 +102,7 @@ class Client:
 
     @property
     def counters(self) -> dict[str, int]:
-        """What this client has done so far, for a metrics library. The numbers only grow.
+        """This client's counters, for a metrics library. They only increase.
 
         They are calls, not_done, unknown and refused (how calls ended), retries, connections and leader_changes.
         """
@@ -122,7 +123,7 @@ class Client:
         With `expected_revision`, only if the key is at that revision (0: it does not exist). Raises Conflict.
 
         With `ttl`, the key expires that many seconds after its last write, or a little later; 0 means never. Without
-        it, a write keeps the key's TTL. With `locked`, write only while this client has that lock. Raises LockLost.
+        it, a write keeps the key's TTL. With `locked`, write only while this client holds that lock. Raises LockLost.
         """
         return run(
             self._operations.put(
@@ -140,9 +141,9 @@ class Client:
         return run(self._operations.get(key, consistency=consistency, timeout=timeout))
 
     def ttl(self, key: Text, *, timeout: Duration | None = None) -> float | None:
-        """Return the seconds until a key expires; math.inf if it has no time to live, None if it does not exist.
+        """Return the seconds until a key expires; math.inf if it has no TTL, None if it does not exist.
 
-        The key may live longer: a write or a renewal starts its time again, and a new leader may extend it.
+        The key may live longer: a write or a renewal restarts its TTL, and a new leader may extend it.
         0 means that it is about to expire. Raises VersionMismatch if the leader is older than 0.3.0.
         """
         return run(self._operations.ttl(key, timeout=timeout))
@@ -155,7 +156,7 @@ class Client:
         locked: HeldLock | None = None,
         timeout: Duration | None = None,
     ) -> bool:
-        """Remove a key, and return whether it was there.
+        """Remove a key, and return whether it existed.
 
         With `expected_revision`, only if the key is at that revision. Raises Conflict. `locked` is as in `put()`.
         """
@@ -164,15 +165,15 @@ class Client:
     def delete_prefix(self, prefix: Text, *, timeout: Duration | None = None) -> int:
         """Remove all keys that begin with `prefix`, and return their number. The prefix must not be empty.
 
-        Keys are removed in byte order, a thousand at one revision; `timeout` is for each thousand. If the call fails
-        after the first thousand, it raises OutcomeUnknown: call it again to remove the rest.
+        Keys are removed in byte order, in batches of 1,000 with one revision each; `timeout` applies to each batch. If
+        the call fails after the first batch, it raises OutcomeUnknown: call it again to remove the rest.
         """
         return run(self._operations.delete_prefix(prefix, timeout=timeout))
 
     def history(self, key: Text, *, timeout: Duration | None = None) -> History:
         """Return the recent changes of a key, oldest first. The result says if the nodes no longer have older ones.
 
-        It takes several requests; `timeout` is for each of them.
+        It takes several requests; `timeout` applies to each.
         """
         return run(self._operations.history(key, timeout=timeout))
 
@@ -185,10 +186,10 @@ class Client:
         keys_only: bool = False,
         timeout: Duration | None = None,
     ) -> Listing:
-        """Iterate over the keys that begin with `prefix`, in byte order: at most `limit`, from the key `start` on.
+        """Iterate over the keys that begin with `prefix`, in byte order: at most `limit`, starting at the key `start`.
 
-        Keys are read in pages of a thousand, each at a later revision; `timeout` is for each page. `keys_only`: with
-        empty values. A watch can continue from the iterator's `revision`, which is that of the first page.
+        Keys are read in pages of 1,000, each at a later revision; `timeout` applies to each page. With `keys_only`, the
+        values are empty. A watch can continue from the iterator's `revision`, which is that of the first page.
         """
         return Listing(self._store.pages(prefix, start=start, limit=limit, keys_only=keys_only, timeout=timeout))
 
@@ -226,7 +227,7 @@ class Client:
         """Iterate over the changes of keys that begin with `prefix`, as they happen, oldest first.
 
         The watch begins after revision `after`, or by default when the iteration begins. It ends after `timeout`
-        seconds, or by default never. A Gap takes the place of changes that the nodes no longer have.
+        seconds, or by default never. A Gap replaces changes that the nodes no longer have.
 
         If a node is silent for `silence` seconds or falls behind, the watch continues at another node. Raises NotDone
         if no node answers within the client's timeout, or only nodes that are behind; the next step tries again. While
@@ -247,11 +248,13 @@ class Client:
             with client.mirror("flags/") as flags:
                 print(flags["flags/new-checkout"], flags.revision)
 
-        At first, all keys are read; `timeout` is for each thousand of them. `silence` is the same as in `watch()`.
+        The mirror first reads all keys; `timeout` applies to each page of 1,000. `silence` is the same as in `watch()`.
 
         `on_change` gets each later `Change`, in order, when the mirror has it. After a gap, it gets one for each key
-        that differs. Its exceptions are logged. It runs in the mirror's thread, and the mirror waits for it. With
-        `on_change`, the keys are read at once, and the mirror runs until it or the client is closed.
+        that differs. Its exceptions are logged.
+
+        `on_change` runs in the mirror's thread, and the mirror waits for it. With `on_change`, the keys are read at
+        once, and the mirror runs until it or the client is closed.
         """
         return Mirror(partial(self._watches.cache, prefix, timeout=timeout, silence=silence, on_change=on_change))
 
@@ -264,13 +267,13 @@ class Client:
         locked: HeldLock | None = None,
         timeout: Duration | None = None,
     ) -> Transacted:
-        """Do all operations in `then` at one revision if every condition in `when` holds, else those in `otherwise`.
+        """Run `then` if every condition in `when` is true, else `otherwise`, atomically and at one revision.
 
             done = client.txn(when=[Value("a", "1"), Absent("b")], then=[Put("b", "2"), Delete("a")])
 
         The conditions are Value, Absent and Unchanged, the operations Put, Delete, Increment and Get. Each key may be
-        written once. `done.held` says whether the conditions held, and `done.results` has a result for each operation.
-        If an operation cannot be done, nothing changes. Raises Refused.
+        written once. `done.held` says whether the conditions were true, and `done.results` has a result for each
+        operation. If an operation fails, nothing changes and the call raises Refused.
 
         `locked` is as in `put()`. With it, `otherwise` may only read.
         """
@@ -292,12 +295,14 @@ class Client:
         default this host's name. If this process dies, the lock expires after `ttl` seconds. With `slots`, it is a
         semaphore for that many clients, which use the keys KEY/1, KEY/2 and so on.
 
-        The first answer may take the client's timeout, and raises as any write does. Later, an outage counts as
-        waiting. The lock is not reentrant, and waiting clients get it in the order of their arrival.
+        The first request may take up to the client's timeout, and raises as any write does. Later, an outage counts as
+        waiting. The lock is not reentrant, and waiting clients acquire it in arrival order.
 
         `on_lost` is called once with a LockLost if the lock is lost or the client is closed. If no node renews the
-        lock, the call comes up to 5 seconds before another client can have it. From then on, the lock counts as lost.
-        An exception of `on_lost` is logged. It runs in a new thread.
+        lock, the call comes up to 5 seconds before another client can acquire it. From then on, the lock counts as
+        lost. An exception of `on_lost` is logged.
+
+        `on_lost` runs in a new thread.
         """
         return Lock(self._store, key, value, ttl=ttl, wait=wait, slots=slots, on_lost=on_lost)
 
@@ -313,7 +318,11 @@ class Client:
         return run(self._operations.members(timeout=timeout))
 
     def status(self, *, timeout: Duration | None = None) -> Statuses:
-        """Return the status of every node that answers, in the order of their ids. Raises NoNodeAnswers."""
+        """Return the status of every node that answers, in the order of their ids. Raises NoNodeAnswers.
+
+        In the leader's status, `MemberStatus.state` says whether each member can acknowledge an entry now. It is None
+        if `timeout` is too short to wait for a silent member.
+        """
         return run(self._operations.status(timeout=timeout))
 
     def call(self, request: Request[T], *, timeout: Duration | None = None) -> T:

@@ -36,7 +36,7 @@ class Deadline:
 
     def silence(self, missing: str = "answer") -> str:
         """Return text that says how long nothing arrived. The last try may have begun when no time was left."""
-        return f"no {missing} " + (f"in {self.elapsed:.1f} s" if self.elapsed >= 0.1 else "before the time was up")
+        return f"no {missing} " + (f"in {self.elapsed:.1f} s" if self.elapsed >= 0.1 else "before the timeout")
 
     def silence_after_connect(self) -> str:
         """Return the same for a node that accepted the connection. The system accepts even for a stopped process."""

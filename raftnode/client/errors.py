@@ -3,7 +3,7 @@
 ClientError
   NotDone             nothing happened: safe to repeat
     NoNodeAnswers     no node answered, or not the node that was asked
-    NoLeader          nodes answered, but no leader took the request in time
+    NoLeader          nodes answered, but no leader accepted the request in time
   OutcomeUnknown      it may have happened, or may still happen
     SessionLost       the cluster no longer knows the session of the write
   Refused             nothing happened, and repeating it does not help
@@ -134,11 +134,14 @@ class NoNodeAnswers(NotDone):
 
     def __init__(self, failures: Mapping[str, ConnectionFailed]) -> None:
         self.failures = dict(failures)
-        super().__init__("; ".join(map(str, self.failures.values())) or "there was no address to ask, or no time")
+        super().__init__(
+            "; ".join(map(str, self.failures.values()))
+            or "no node was asked: there was no address, or the timeout had passed"
+        )
 
 
 class NoLeader(NotDone):
-    """Nodes answered, but no leader took the request within `seconds`.
+    """Nodes answered, but no leader accepted the request within `seconds`.
 
     `said` is the last error message of a node ("": none). `statuses` and `failures` show the last known state of
     the nodes. `statuses` is empty if all nodes have stopped since they answered.
@@ -151,7 +154,9 @@ class NoLeader(NotDone):
         self.said = said
         self.statuses = list(statuses)
         self.failures = dict(failures)
-        super().__init__(f"no leader took the request within {round(seconds, 3):g} s" + (f": {said}" if said else ""))
+        super().__init__(
+            f"no leader accepted the request within {round(seconds, 3):g} s" + (f": {said}" if said else "")
+        )
 
 
 class OutcomeUnknown(ClientError):
@@ -164,7 +169,7 @@ class OutcomeUnknown(ClientError):
 
 
 class SessionLost(OutcomeUnknown):
-    """The cluster forgot the session before it answered any try of the write."""
+    """The cluster forgot the session before it answered any attempt of the write."""
 
 
 class Refused(ClientError):
@@ -192,11 +197,11 @@ class Conflict(Refused):
 
 
 class LockTaken(Conflict):
-    """Timed out waiting for the lock. `current` is its key; the value says who has it."""
+    """Timed out waiting for the lock. `current` is its key; the value identifies the holder."""
 
 
 class LockLost(Refused):
-    """This client does not have the lock any more. `holder` is the lock's key if another client has it, if known."""
+    """This client no longer holds the lock. `holder` is the lock's key if another client is known to hold it."""
 
     def __init__(self, reason: str, holder: KeyValue | None = None) -> None:
         self.holder = holder
@@ -208,9 +213,9 @@ UNREADABLE_ANSWER: Final = "unreadable-answer"
 
 
 class VersionMismatch(Refused):
-    """The node runs another version: it does not know the request, or this client cannot read its answer.
+    """The node runs another version: it does not know the request, or this client cannot read its response.
 
-    `version` is the node's, such as "0.1.0". `reason_code` is UNREADABLE_ANSWER if its answer cannot be read.
+    `version` is the node's, such as "0.1.0". `reason_code` is UNREADABLE_ANSWER if its response cannot be read.
     """
 
     def __init__(self, reason: str, version: str, reason_code: str = "") -> None:
@@ -236,7 +241,7 @@ class NotTrusted(NotAllowed):
 
 
 class WrongCluster(Refused):
-    """The endpoints are not all of one cluster, or not of cluster `expected`.
+    """The endpoints are not all in one cluster, or not in cluster `expected`.
 
     `found` has the endpoints of each cluster that answered, by the cluster's name and id. `reason` is what the
     foreign nodes said.
@@ -249,7 +254,7 @@ class WrongCluster(Refused):
 
     @property
     def is_mixed(self) -> bool:
-        """Whether it is unclear which cluster the endpoints mean. If not, no endpoint is of cluster `expected`."""
+        """Whether it is unclear which cluster the endpoints mean. If not, no endpoint is in cluster `expected`."""
         return len(self.found) > 1 and any(cluster_id == self.expected for _, cluster_id in self.found)
 
 
@@ -262,8 +267,8 @@ class ClientClosed(ClientError):
 
 _ADVICE: Final = {
     REJECT_TLS_REQUIRED: 'name the directory that has them: Client(..., credentials="DIR")',
-    REJECT_TLS_PLAIN: "leave out credentials=, or switch TLS on at the nodes",
-    REJECT_TLS_CA: "use credentials= from the authority of this cluster",
+    REJECT_TLS_PLAIN: "leave out credentials=, or enable TLS on the nodes",
+    REJECT_TLS_CA: "use credentials= from this cluster's CA",
 }
 
 

@@ -60,7 +60,7 @@ class Operations:
         With `expected_revision`, only if the key is at that revision (0: it does not exist). Raises Conflict.
 
         With `ttl`, the key expires that many seconds after its last write, or a little later; 0 means never. Without
-        it, a write keeps the key's TTL. With `locked`, write only while this client has that lock. Raises LockLost.
+        it, a write keeps the key's TTL. With `locked`, write only while this client holds that lock. Raises LockLost.
         """
         check_integer("expected_revision", expected_revision, least=0)
         name, content = as_bytes("key", key), as_bytes("value", value)
@@ -111,9 +111,9 @@ class Operations:
         return (await self._store.read(query, kv.GetResult, timeout, as_consistency(consistency))).item
 
     async def ttl(self, key: Text, *, timeout: Duration | None = None) -> float | None:
-        """Return the seconds until a key expires; math.inf if it has no time to live, None if it does not exist.
+        """Return the seconds until a key expires; math.inf if it has no TTL, None if it does not exist.
 
-        The key may live longer: a write or a renewal starts its time again, and a new leader may extend it.
+        The key may live longer: a write or a renewal restarts its TTL, and a new leader may extend it.
         0 means that it is about to expire. Raises VersionMismatch if the leader is older than 0.3.0.
         """
         found = await self._store.call(GetTtl(0, as_bytes("key", key)), timeout)
@@ -129,7 +129,7 @@ class Operations:
         locked: HeldLock | None = None,
         timeout: Duration | None = None,
     ) -> bool:
-        """Remove a key, and return whether it was there.
+        """Remove a key, and return whether it existed.
 
         With `expected_revision`, only if the key is at that revision. Raises Conflict. `locked` is as in `put()`.
         """
@@ -142,8 +142,8 @@ class Operations:
     async def delete_prefix(self, prefix: Text, *, timeout: Duration | None = None) -> int:
         """Remove all keys that begin with `prefix`, and return their number. The prefix must not be empty.
 
-        Keys are removed in byte order, a thousand at one revision; `timeout` is for each thousand. If the call fails
-        after the first thousand, it raises OutcomeUnknown: call it again to remove the rest.
+        Keys are removed in byte order, in batches of 1,000 with one revision each; `timeout` applies to each batch. If
+        the call fails after the first batch, it raises OutcomeUnknown: call it again to remove the rest.
         """
         command = kv.DeletePrefix(as_bytes("prefix", prefix))
         if not command.prefix:
@@ -163,7 +163,7 @@ class Operations:
     async def history(self, key: Text, *, timeout: Duration | None = None) -> History:
         """Return the recent changes of a key, oldest first. The result says if the nodes no longer have older ones.
 
-        It takes several requests; `timeout` is for each of them.
+        It takes several requests; `timeout` applies to each.
         """
         name = as_bytes("key", key)
         present = await self._store.read(kv.Get(name), kv.GetResult, timeout)
@@ -215,13 +215,13 @@ class Operations:
         locked: HeldLock | None = None,
         timeout: Duration | None = None,
     ) -> Transacted:
-        """Do all operations in `then` at one revision if every condition in `when` holds, else those in `otherwise`.
+        """Run `then` if every condition in `when` is true, else `otherwise`, atomically and at one revision.
 
             done = await client.txn(when=[Value("a", "1"), Absent("b")], then=[Put("b", "2"), Delete("a")])
 
         The conditions are Value, Absent and Unchanged, the operations Put, Delete, Increment and Get. Each key may be
-        written once. `done.held` says whether the conditions held, and `done.results` has a result for each operation.
-        If an operation cannot be done, nothing changes. Raises Refused.
+        written once. `done.held` says whether the conditions were true, and `done.results` has a result for each
+        operation. If an operation fails, nothing changes and the call raises Refused.
 
         `locked` is as in `put()`. With it, `otherwise` may only read.
         """

@@ -70,7 +70,7 @@ class ClientStats:
         if leader != self._leader:
             if self._leader:
                 self.leader_changes += 1
-                self._log("%s leads now, after %s", leader, self._leader)
+                self._log("the leader is now %s, after %s", leader, self._leader)
             self._leader = leader
 
     def repeats(self, reason: str) -> None:
@@ -78,7 +78,7 @@ class ClientStats:
         self.retries += 1
         if (now := time.monotonic()) >= self._quiet_until:
             self._quiet_until = now + LOG_INTERVAL_S
-            self._log("trying again (%d times so far): %s", self.retries, reason)
+            self._log("retrying (%d so far): %s", self.retries, reason)
 
 
 def log_warning(text: str, error: BaseException | None = None) -> None:

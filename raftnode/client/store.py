@@ -84,5 +84,5 @@ class Store:
 async def with_permit(dispatcher: Dispatcher, send: Callable[[], Awaitable[T]], deadline: Deadline) -> T:
     """Call `send` once the client has room for another call. Raises NotDone if it has none by the deadline."""
     if (answer := await dispatcher.network.scope().semaphore.run(send, deadline)) is None:
-        raise NotDone(f"not sent within {deadline.seconds:g} s, because other calls of this client were under way")
+        raise NotDone(f"not sent within {deadline.seconds:g} s, because other calls of this client were in progress")
     return answer

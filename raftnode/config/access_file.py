@@ -163,7 +163,7 @@ def _token(path: Path, entry: Mapping[str, Any]) -> Token:
         raise wrong("sha256", "must be the 64 hexadecimal digits of the token's SHA-256")
     for key in ("roles", "prefixes"):
         if not isinstance(entry.get(key, []), list) or not all(isinstance(text, str) for text in entry.get(key, [])):
-            raise wrong(key, "must be a list of texts")
+            raise wrong(key, "must be a list of strings")
     until = entry.get("until")
     if until is not None and (not isinstance(until, datetime.datetime) or until.tzinfo is None):
         raise wrong("until", "must be a date and time with its zone, such as 2027-03-01T00:00:00Z")

@@ -314,7 +314,7 @@ def _check_distinct(path: Path, nodes: tuple[ClusterNode, ...]) -> None:
             value = identity(node, what)
             if value is not None and value in seen:
                 where = ", on the same machine" if what == "data_dir" else ""
-                allowed = f"must be its own: node[{seen[value]}] has the same{where}"
+                allowed = f"must be unique: node[{seen[value]}] has the same{where}"
                 raise SettingsError(path, f"node[{number}].{what}", str(getattr(node, what)), allowed)
             seen[value] = number
 

@@ -426,7 +426,7 @@ def read_file(path: Path, *, missing_ok: bool = False, opener: Opener | None = N
     except (FileNotFoundError, NotADirectoryError):
         if missing_ok:
             return None
-        missing = SettingsError(path, "", None, "there is no such file")
+        missing = SettingsError(path, "", None, "the file does not exist")
         missing.next_step = "check the path"
         raise missing from None
     except OSError as error:
@@ -447,7 +447,7 @@ def unknown(kind: str, name: str, known: Iterable[str]) -> str:
     """Return the text for an unknown key, with the most similar known key."""
     options = sorted(known)
     near = nearest(name, options)
-    hint = f"did you mean {near!r}?" if near is not None else f"known here: {', '.join(options)}"
+    hint = f"did you mean {near!r}?" if near is not None else f"valid names: {', '.join(options)}"
     return f"unknown {kind} {name!r}; {hint}"
 
 

@@ -22,7 +22,7 @@ def parse_whole(value: object, least: int = 0, most: int = WHOLE_MAX) -> int:
     elif isinstance(value, int) and not isinstance(value, bool):
         number = value
     if number is None or not least <= number <= most:
-        raise ValueError(f"must be a whole number from {least} to {most}")
+        raise ValueError(f"must be an integer from {least} to {most}")
     return number
 
 

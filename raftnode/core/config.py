@@ -21,7 +21,7 @@ class RaftConfig:
         group_id: The Raft group, if a process hosts several. Messages of other groups are refused.
         peers: The other voters.
         learners: The other learners: they receive entries, and do not count toward a quorum.
-        observers: The other observers: permanent read-only copies.
+        observers: The other observers: permanent read-only replicas.
         starts_as_learner: This node is a learner until the log promotes it. For a node that joins.
         starts_as_observer: This node is an observer. Excludes `starts_as_learner`.
         joined: This node joined a running cluster, so the members given here are not those at the beginning of the log.
@@ -30,18 +30,18 @@ class RaftConfig:
             `heartbeat_interval`; ten times that is usual.
         election_timeout_max: The longest such time: each timeout is drawn at random between the two.
         heartbeat_interval: How often a leader contacts each member, with or without entries to send.
-        pre_vote: Ask whether an election could be won before starting one, so that a node that was cut off does not
-            depose a leader on its return (thesis 9.6).
+        pre_vote: Ask whether an election could be won before starting one, so that a partitioned node does not
+            depose the leader when it reconnects (thesis 9.6).
         check_quorum: A leader steps down if no majority has answered it for an election timeout. Voters refuse to
             depose a leader that is in contact with them (thesis 4.2.3, 6.2).
         contexts: Opaque bytes for members of the first configuration, such as addresses: see `ConfChange`.
-        append_entries_max: The most entries in one AppendEntries; never more than 65,536.
-        append_bytes_max: The most bytes of data in one AppendEntries; one entry may be longer.
-        inflight_messages_max: The most unacknowledged AppendEntries to one voter or learner.
-        inflight_bytes_max: The most unacknowledged bytes of data to one voter or learner.
+        append_entries_max: The maximum number of entries in one AppendEntries; never more than 65,536.
+        append_bytes_max: The maximum bytes of data in one AppendEntries; one entry may be longer.
+        inflight_messages_max: The maximum number of unacknowledged AppendEntries to one voter or learner.
+        inflight_bytes_max: The maximum unacknowledged bytes of data to one voter or learner.
         observer_inflight_messages_max: `inflight_messages_max` for an observer.
         observer_inflight_bytes_max: `inflight_bytes_max` for an observer.
-        ready_bytes_max: The most bytes of committed data in one Ready; one entry may be longer.
+        ready_bytes_max: The maximum bytes of committed data in one Ready; one entry may be longer.
         log_cache_bytes_max: How many bytes of the newest entries stay in memory. Older applied ones are read from the
             storage.
         commit_broadcast_delay: How long a leader waits for an entry that can carry a new commit index to the followers,
@@ -54,7 +54,7 @@ class RaftConfig:
             promotion. False: a learner never votes.
         lease_reads: `read_index()` answers without a round of messages while the leader holds a lease (thesis
             6.4.1). Stale reads are possible if clocks drift by more than `clock_drift_max`, or if the node's clock
-            stands still: a hypervisor that pauses or moves a virtual machine may stop all of its clocks. Needs
+            is paused: a hypervisor that pauses or moves a virtual machine may stop all of its clocks. Needs
             `check_quorum`.
         clock_drift_max: How far clocks may drift apart in an election timeout, as a fraction of it, in [0, 1).
         read_hedge_delay: A read asks only the fastest voters that make a quorum, and all members if it is not confirmed
@@ -142,9 +142,9 @@ class RaftConfig:
         )
         _require(
             not (self.starts_as_learner and self.starts_as_observer),
-            "starts_as_learner and starts_as_observer exclude each other",
+            "starts_as_learner and starts_as_observer are mutually exclusive",
         )
-        _require(self.group_id >= 0, f"group_id is {self.group_id}; it may not be negative")
+        _require(self.group_id >= 0, f"group_id is {self.group_id}; it must not be negative")
         _require(self.heartbeat_interval > 0, f"heartbeat_interval is {self.heartbeat_interval}; it must be above 0")
         _require(
             self.election_timeout_min > self.heartbeat_interval,
@@ -172,10 +172,10 @@ class RaftConfig:
         ):
             _require(check_index(name, getattr(self, name)) > 0, f"{name} is {getattr(self, name)}; it must be above 0")
         for name in ("commit_broadcast_delay", "read_hedge_delay", "spare_batch_delay"):
-            _require(getattr(self, name) >= 0, f"{name} is {getattr(self, name)}; it may not be negative")
+            _require(getattr(self, name) >= 0, f"{name} is {getattr(self, name)}; it must not be negative")
         if self.log_cache_bytes_min is not None:
             least = check_index("log_cache_bytes_min", self.log_cache_bytes_min)
-            _require(least >= 0, f"log_cache_bytes_min is {least}; it may not be negative")
+            _require(least >= 0, f"log_cache_bytes_min is {least}; it must not be negative")
         check_priority(self.priority)
         _require(
             self.catch_up_timeout > self.heartbeat_interval,

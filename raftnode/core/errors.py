@@ -85,7 +85,7 @@ class ShutdownError(RaftError):
 
 
 class InvariantError(RaftError):
-    """A safety property of Raft does not hold: a bug or corrupted state. The node must stop."""
+    """A safety property of Raft is violated: a bug or corrupted state. The node must stop."""
 
 
 def permission_denied(error: BaseException) -> bool:

@@ -29,7 +29,7 @@ class Configuration(msgspec.Struct, frozen=True, array_like=True):
         learners: The nodes that receive entries, usually to become voters.
         learners_next: Outgoing voters that become learners when the joint configuration is left: a demotion may not
             take away a vote that the outgoing half still counts.
-        observers: The nodes that are permanent read-only copies.
+        observers: The nodes that are permanent read-only replicas.
         contexts: Opaque bytes of members, such as their addresses.
         highest_id: The highest node id ever used, so that a removed node's id is not reused.
     """
@@ -108,8 +108,8 @@ class ConfChange(msgspec.Struct, frozen=True, array_like=True):
     Attributes:
         kind: What to do.
         peer: The node to change.
-        context: Opaque bytes to keep for the member in `Configuration.contexts`, such as its address; None: keep
-            the present ones.
+        context: Opaque bytes to keep for the member in `Configuration.contexts`, such as its address; None keeps
+            the current bytes.
     """
 
     kind: ChangeKind
@@ -128,7 +128,7 @@ class ConfChange(msgspec.Struct, frozen=True, array_like=True):
 
     @classmethod
     def add_observer(cls, peer: NodeId, context: bytes | None = None) -> "ConfChange":
-        """Add `peer` as a permanent read-only copy."""
+        """Add `peer` as a permanent read-only replica."""
         return cls(ChangeKind.ADD_OBSERVER, peer, context)
 
     @classmethod
@@ -232,7 +232,7 @@ def check_configuration(configuration: Configuration) -> None:
         raise SerializationError("a configuration has no voter")
     if len(configuration.members()) > MEMBERS_MAX:
         raise SerializationError(
-            f"a configuration has {len(configuration.members())} members; {MEMBERS_MAX} is the most"
+            f"a configuration has {len(configuration.members())} members; the limit is {MEMBERS_MAX}"
         )
     everyone = [*configuration.voters, *configuration.learners, *configuration.observers]
     if len(set(everyone)) != len(everyone):

@@ -20,7 +20,7 @@ Sender: TypeAlias = Annotated[NodeId, msgspec.Meta(ge=1, le=INDEX_MAX)]
 """The node that sends a request. Checked like a Number."""
 
 ENTRIES_MAX: Final = 65_536
-"""The most entries in one AppendEntries. Without this limit, empty entries could keep a receiver busy for seconds."""
+"""The limit on entries in one AppendEntries. Without it, empty entries could keep a receiver busy for seconds."""
 
 
 class AppendEntriesRequest(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=10):
@@ -54,7 +54,7 @@ class AppendEntriesRequest(msgspec.Struct, frozen=True, array_like=True, gc=Fals
 
 
 class AppendEntriesResponse(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=11):
-    """The answer to AppendEntriesRequest. `conflict_index` lets the leader skip a conflicting tail at once (§5.3).
+    """The response to AppendEntriesRequest. `conflict_index` lets the leader skip a conflicting tail at once (§5.3).
 
     Attributes:
         term: The sender's current term (§5.1).
@@ -68,8 +68,8 @@ class AppendEntriesResponse(msgspec.Struct, frozen=True, array_like=True, gc=Fal
             the request's `prev_log_term`; else 0.
         conflict_term: That entry's term.
         group_id: The Raft group of the request.
-        cannot_store: Why the sender takes no new entries now, for example because its disk is full; empty: it takes
-            them. Until then the leader sends it only empty requests.
+        cannot_store: Why the sender accepts no new entries now, for example because its disk is full; empty if it
+            accepts them. Until then the leader sends it only empty requests.
         cannot_dial: The members to which the sender cannot connect, each with the reason; None: no such member. For the
             program around the core, which ignores it.
     """
@@ -116,7 +116,7 @@ class RequestVoteRequest(msgspec.Struct, frozen=True, array_like=True, gc=False,
 
 
 class RequestVoteResponse(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=13):
-    """The answer to RequestVoteRequest.
+    """The response to RequestVoteRequest.
 
     Attributes:
         term: The sender's current term (§5.1).
@@ -157,10 +157,10 @@ class PreVoteRequest(msgspec.Struct, frozen=True, array_like=True, gc=False, tag
 
 
 class PreVoteResponse(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=15):
-    """The answer to PreVoteRequest.
+    """The response to PreVoteRequest.
 
     Attributes:
-        term: The sender's current term, whatever the answer (§5.1).
+        term: The sender's current term, whatever the vote (§5.1).
         vote_granted: Whether this node would vote for the sender of the request.
         group_id: The Raft group of the request.
         requested_term: The request's term.
@@ -218,11 +218,11 @@ class InstallSnapshotRequest(msgspec.Struct, frozen=True, array_like=True, gc=Fa
 
 
 class InstallSnapshotResponse(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=17):
-    """The answer to InstallSnapshotRequest.
+    """The response to InstallSnapshotRequest.
 
     Attributes:
         term: The sender's current term (§5.1).
-        last_included_index: The snapshot that the answer is about; 0: the sender of the request does not lead.
+        last_included_index: The snapshot that the response is about; 0: the sender of the request does not lead.
         next_offset: Where the next chunk begins, in bytes.
         installed: Whether this request put the snapshot in force: if so, the caller loads its machine from it.
         group_id: The Raft group of the request.
@@ -238,7 +238,7 @@ class InstallSnapshotResponse(msgspec.Struct, frozen=True, array_like=True, gc=F
 
     @property
     def promised_index(self) -> int | None:
-        """None if this request put the snapshot in force: the log is cut durably first."""
+        """None if this request put the snapshot in force: the log is durably truncated first."""
         return None if self.installed else 0
 
 

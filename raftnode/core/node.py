@@ -94,7 +94,7 @@ def _guarded(
         if self._failure is not None:
             raise self._stopped()
         if not self._restored:
-            raise InvalidState(f"restore() comes before {method.__name__}()")
+            raise InvalidState(f"restore() must be called before {method.__name__}()")
         try:
             return method(self, *args, **kwargs)
         except BaseException as error:
@@ -112,7 +112,7 @@ def _after_restore(
     @functools.wraps(method)
     def checked(self: "RaftNode", /, *args: P.args, **kwargs: P.kwargs) -> R:
         if not self._restored:
-            raise InvalidState(f"restore() comes before {method.__name__}()")
+            raise InvalidState(f"restore() must be called before {method.__name__}()")
         return method(self, *args, **kwargs)
 
     return checked
@@ -137,7 +137,7 @@ class RaftNode:
     Errors: NotLeader, ProposalRejected, InvalidRequest, GroupNotFound, ValueError and TypeError refuse one call, and
     nothing has changed. An exception in the middle of a change stops the node: a StorageError, an InvariantError, or
     any other one of a storage, a clock or an rng. Further calls raise ShutdownError, except those that only look at its
-    state in memory, such as `status()`. To continue, make a new RaftNode from the same storage.
+    state in memory, such as `status()`. To continue, create a new RaftNode from the same storage.
 
     Threads: a node has no lock. One thread calls it at a time; in asyncio, one task, without an `await` between
     `take_ready()` and the last of its duties. Reentrancy: `storage`, `clock` and `rng` must not call the node.
@@ -153,9 +153,9 @@ class RaftNode:
     ) -> None:
         """Create a node. The storage is not used before `restore()`.
 
-        `clock` returns seconds that never go back: by default `time.monotonic()`, or CLOCK_BOOTTIME with `lease_reads`,
-        because a lease also ends while the machine is suspended. `rng` draws the election timeouts; by default it is a
-        new one. Raises ValueError or TypeError for a configuration that cannot work.
+        `clock` returns monotonic seconds: by default `time.monotonic()`, or CLOCK_BOOTTIME with `lease_reads`,
+        because a lease also expires while the machine is suspended. `rng` draws the election timeouts; by default it is
+        a new one. Raises ValueError or TypeError for a configuration that cannot work.
         """
         config.validate()
         clock = clock_for(clock, lease_reads=config.lease_reads)
@@ -179,7 +179,7 @@ class RaftNode:
 
     @property
     def config(self) -> RaftConfig:
-        """The settings that this node was made with."""
+        """The settings that this node was created with."""
         return self._state.config
 
     @property
@@ -244,7 +244,7 @@ class RaftNode:
 
     @property
     def transfer_target(self) -> NodeId | None:
-        """The voter that this leader is handing over to; None: no transfer is under way."""
+        """The voter that this leader is handing over to; None: no transfer is in progress."""
         return self._state.transfer_target
 
     @property
@@ -366,9 +366,9 @@ class RaftNode:
         `snapshot` is the durable snapshot from which the caller has loaded, or will load, its machine;
         `SnapshotMeta()` stands for a machine that has applied nothing. The log may begin before it. A log that ends
         before it, or conflicts with it, restarts after it: a crash came after the snapshot was saved and before the log
-        was cut (figure 13). Without `snapshot` the log's snapshot point counts as applied. Committed entries after it
-        are delivered with the next commit. If the storage keeps the commit index (`CommitStorage`), they are delivered
-        from the first `take_ready()` on.
+        was truncated (figure 13). Without `snapshot` the log's snapshot point counts as applied. Committed entries
+        after it are delivered with the next commit. If the storage keeps the commit index (`CommitStorage`), they are
+        delivered from the first `take_ready()` on.
 
         The members come from the log, else from the snapshot or the storage's snapshot point, else from the
         configuration. `restore(applied_index, configuration, applied_term)` is the deprecated form of release 0.1.0.
@@ -378,7 +378,7 @@ class RaftNode:
         if the members at the snapshot point are not stored anywhere; InvalidState for a second call.
         """
         if self._restored:
-            raise InvalidState("this node is restored already: make a new RaftNode to start again")
+            raise InvalidState("this node is already restored: create a new RaftNode to start again")
         applied = applied_from(snapshot, configuration, applied_term, applied_index)
         if self._failure is not None:
             raise self._stopped()
@@ -408,7 +408,7 @@ class RaftNode:
         Calling it late, or more often than needed, is safe. Learners and observers never campaign.
 
         `as_of` is the time on the node's clock at which the caller last collected messages; by default, now. A timeout
-        that ends after it waits for the next call, because a message may be unread. Raises ValueError for NaN.
+        that expires after it waits for the next call, because a message may be unread. Raises ValueError for NaN.
         """
         state = self._state
         now = state.clock()
@@ -464,7 +464,7 @@ class RaftNode:
 
     @_after_restore
     def next_send_deadline(self) -> float:
-        """Return when `take_ready()` gives messages that a leader holds back now; infinity: it holds none.
+        """Return when `take_ready()` releases the messages that a leader is delaying; infinity if there are none.
 
         They need no `tick()`. `next_deadline()` is never later than this.
         """
@@ -559,7 +559,7 @@ class RaftNode:
             raise InvalidArgumentType(f"kind is {kind!r}; it must be an EntryKind")
         self._check_leader(state)
         if kind is EntryKind.CONFIGURATION:
-            raise ProposalRejected("members are changed with propose_conf_change()")
+            raise ProposalRejected("use propose_conf_change() to change the members")
         index = state.log.last_index + 1
         replication.append(state, [LogEntry(state.current_term, index, data, kind)])
         return index
@@ -612,7 +612,7 @@ class RaftNode:
 
     @_guarded
     def transfer_leadership(self, peer: NodeId) -> None:
-        """Hand over to the voter `peer`, within one `election_timeout_max`; `Ready.transfers` gives the outcome.
+        """Transfer leadership to the voter `peer`, within one `election_timeout_max`; see `Ready.transfers`.
 
         Raises NotLeader, ProposalRejected.
         """
@@ -620,7 +620,7 @@ class RaftNode:
 
     @_guarded
     def cancel_transfer(self) -> bool:
-        """Cancel the transfer under way and accept proposals again. Return whether there was one.
+        """Cancel the transfer in progress and accept proposals again. Return whether there was one.
 
         A target that was asked to campaign may still win. `Ready.transfers` gives the outcome. Raises NotLeader.
         """
@@ -687,9 +687,9 @@ class RaftNode:
 
     @_guarded
     def handle_append_entries_response(self, peer: NodeId, response: AppendEntriesResponse) -> None:
-        """Record a member's answer. Only that of a voter may advance the commit index.
+        """Record a member's response. Only a voter's response can advance the commit index.
 
-        An answer from another group, a node that is not a member, or an older term has no effect.
+        A response from another group, a node that is not a member, or an older term has no effect.
         """
         _check_kind(response, AppendEntriesResponse)
         if self._is_stray(peer, response.group_id):
@@ -700,8 +700,8 @@ class RaftNode:
     def can_wait(self, peer: NodeId, response: AppendEntriesResponse) -> bool:
         """Whether `response` may be handled later, together with the next message, because nothing waits for it.
 
-        An example is a slow follower's answer to an entry that is committed already. Waiting saves a `Ready` for each
-        such answer. Handle it before `next_deadline()`.
+        An example is a slow follower's response to an entry that is committed already. Waiting saves a `Ready` for each
+        such response. Handle it before `next_deadline()`.
         """
         return replication.can_wait(self._state, peer, response)
 
@@ -723,7 +723,7 @@ class RaftNode:
     def handle_request_vote_response(self, peer: NodeId, response: RequestVoteResponse) -> None:
         """Count a vote of the current term, once for each voter.
 
-        An answer from another group, a node that is not a member, or an older term has no effect.
+        A response from another group, a node that is not a member, or an older term has no effect.
         """
         _check_kind(response, RequestVoteResponse)
         if self._is_stray(peer, response.group_id):
@@ -745,7 +745,7 @@ class RaftNode:
     def handle_pre_vote_response(self, peer: NodeId, response: PreVoteResponse) -> None:
         """Count a pre-vote; a majority starts the election.
 
-        An answer from another group, a node that is not a member, or to a pre-vote for another term has no effect.
+        A response from another group, a node that is not a member, or to a pre-vote for another term has no effect.
         """
         _check_kind(response, PreVoteResponse)
         if self._is_stray(peer, response.group_id):
@@ -796,9 +796,9 @@ class RaftNode:
 
     @_guarded
     def handle_install_snapshot_response(self, peer: NodeId, response: InstallSnapshotResponse) -> None:
-        """Record a member's answer to a snapshot chunk.
+        """Record a member's response to a snapshot chunk.
 
-        An answer from another group, a node that is not a member, or an older term has no effect.
+        A response from another group, a node that is not a member, or an older term has no effect.
         """
         _check_kind(response, InstallSnapshotResponse)
         if self._is_stray(peer, response.group_id):

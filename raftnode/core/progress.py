@@ -73,7 +73,7 @@ class Progress:
         self.log_end: int | None = None
         """Where its log ends, as given in a refusal of a round after `match_round`; None: no such refusal."""
         self.cannot_store = ""
-        """Why it takes no entries, from its last answer; empty: it takes them."""
+        """Why it accepts no entries, from its last answer; empty if it accepts them."""
         self.must_send = True
         """Send a request even if it is empty: a heartbeat, a read's round, a commit index."""
         self.sent_commit = 0

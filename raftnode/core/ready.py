@@ -96,13 +96,13 @@ class Ready(msgspec.Struct, gc=False):
         reads: (read id, index) of reads that were confirmed: serve them once the machine has applied `index`
             (thesis 6.4).
         reads_aborted: Ids of reads that will not be confirmed, because this node stopped leading or gets no
-            answers from a majority. Ask again, or ask another node.
+            responses from a majority. Ask again, or ask another node.
         transfers: Leadership transfers that have ended. Each transfer that this node began is reported once.
         promotions: Automatic promotions that have ended. Each promotion that this node began is reported once.
         removed: This node was removed from the cluster. Set once, when the change is committed: it may be shut down.
             Do not rely on it: the leader stops sending to a member once it has appended the removal, so the member may
-            never learn of it. It then keeps asking for votes, which the others refuse, and its data gets old. So the
-            program that proposed the removal should stop that node when the change is committed.
+            never learn of it. It then keeps asking for votes, which the others refuse, and its data becomes stale. So
+            the program that proposed the removal should stop that node when the change is committed.
     """
 
     __dataclass_fields__: ClassVar[dict[str, Field[Any]]]

@@ -163,7 +163,7 @@ def would_replace_committed(state: RaftState, request: AppendEntriesRequest) -> 
 
 
 def handle_append_entries_response(state: RaftState, peer: NodeId, response: AppendEntriesResponse) -> None:
-    """Handle a member's answer. Those of an older term, and of nodes that are not members, are ignored."""
+    """Handle a member's response. Those of an older term, and of nodes that are not members, are ignored."""
     progress = state.progress.get(peer)
     if progress is None and not state.configuration.holds(peer):
         return
@@ -220,7 +220,7 @@ def member_caught_up(state: RaftState, progress: Progress, now: float) -> None:
 
 
 def record_answer(state: RaftState, progress: Progress, round_: int, now: float) -> None:
-    """Record a member's answer of the current term, to any request. It confirms the round that it names."""
+    """Record a member's response of the current term, to any request. It confirms the round that it names."""
     progress.last_contact = now
     if state.round >= round_ > progress.acked_round:
         progress.acked_round = round_

@@ -58,7 +58,7 @@ def handle_install(state: RaftState, request: InstallSnapshotRequest) -> Install
 
 
 def handle_install_response(state: RaftState, peer: NodeId, response: InstallSnapshotResponse) -> None:
-    """Handle a member's answer to a chunk. After an installed snapshot, the next entry is its index + 1."""
+    """Handle a member's response to a chunk. After an installed snapshot, the next entry is its index + 1."""
     if not state.configuration.holds(peer):
         return
     if response.term > state.current_term:

@@ -16,7 +16,7 @@ class PeerStatus:
     Attributes:
         peer: The member.
         progress: "probe": where its log matches is not known yet. "replicate": entries are sent without waiting for
-            answers. "snapshot": it needs a snapshot first.
+            responses. "snapshot": it needs a snapshot first.
         match_index: The highest index up to which its log is known to match.
         next_index: The next entry to send.
         inflight_messages: How many AppendEntries it has not answered.
@@ -25,7 +25,7 @@ class PeerStatus:
         promotable: It is a learner that caught up in less than an election timeout, and still answers.
         acked_round: The newest round of messages that it answered: see `RaftNode.probe_members()`.
         lost_after: Where its log ends, if it has lost entries that it acknowledged in this term; else None.
-        cannot_store: Why it takes no new entries now, as it reported; empty: it takes them.
+        cannot_store: Why it accepts no new entries now, as it reported; empty if it accepts them.
     """
 
     peer: NodeId
@@ -62,7 +62,7 @@ class RaftStatus:
         configuration_index: The entry that put the members in force; 0: none, they are those of the configuration.
         configuration: The members in force: the latest in the log, committed or not.
         configuration_committed: Whether the entry at `configuration_index` is committed.
-        transfer_target: The voter that this leader is handing over to; None: no transfer is under way.
+        transfer_target: The voter that this leader is handing over to; None: no transfer is in progress.
         pending_reads: How many reads wait for their round of messages.
         peers: A leader's view of each other member; empty elsewhere.
         votes_granted: The voters that supported its last campaign.

@@ -19,8 +19,8 @@ class LogStorage(Protocol):
     `append`, `truncate`, `compact` and `save_hard_state` may be staged; what was staged becomes durable in the
     order of the calls. How is up to the storage and the caller: with a `sync()` in step 2 of `Ready`, for example, or
     within each call. Every method raises StorageError when the disk fails. This, or any other exception, stops the node
-    for good. `raftnode.testing.check_log_storage()` checks a storage against all of this; `check_file_storage()` is for
-    one that keeps its data in files.
+    permanently. `raftnode.testing.check_log_storage()` checks a storage against all of this; `check_file_storage()` is
+    for one that keeps its data in files.
     """
 
     @property
@@ -120,7 +120,7 @@ class MemStorage(ConfigurationStorage):
     """A ConfigurationStorage in memory. Everything is durable at once, for as long as the object lives."""
 
     def __init__(self) -> None:
-        """An empty log, and the hard state of a new node."""
+        """Create an empty log, with the hard state of a new node."""
         self._entries: list[LogEntry] = []
         self._snapshot = (0, 0)
         self._configuration: Configuration | None = None

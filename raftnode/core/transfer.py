@@ -28,7 +28,7 @@ def begin(state: RaftState, peer: NodeId) -> None:
     if state.role is not NodeRole.LEADER:
         raise NotLeader(state.leader_id)
     if peer == state.node_id:
-        raise ProposalRejected(f"node {peer} leads already")
+        raise ProposalRejected(f"node {peer} is already the leader")
     if peer not in state.configuration.voters:
         raise ProposalRejected(f"node {peer} is not a voter, so it cannot lead")
     if state.transfer_target == peer:

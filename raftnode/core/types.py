@@ -44,10 +44,10 @@ class NodeRole(enum.Enum):
         FOLLOWER: It follows a leader, or waits for one.
         PRE_CANDIDATE: It asks whether it could win an election (thesis 9.6).
         CANDIDATE: It asks for votes (§5.2).
-        LEADER: It takes proposals.
+        LEADER: It accepts proposals.
         LEARNER: It receives entries in order to become a voter, and never campaigns. It votes only for a candidate
             whose log makes it a voter already: see `RaftNode.handle_request_vote()`.
-        OBSERVER: It is a permanent read-only copy, and never votes, campaigns, counts, or becomes a voter.
+        OBSERVER: It is a permanent read-only replica, and never votes, campaigns, counts, or becomes a voter.
     """
 
     FOLLOWER = "follower"

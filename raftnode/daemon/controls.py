@@ -78,9 +78,7 @@ class Controls:
             found = NodeSettings.from_values(self._config, self.read_file())
         except SettingsError as error:
             self._log.line("error", "settings.refused", reason=str(error), advice="correct the file: nothing changed")
-            self.failures = [
-                f"{error}; correct it, then have it read again: {reload_command(self._data_dir.absolute())}"
-            ]
+            self.failures = [f"{error}; correct it, then reload: {reload_command(self._data_dir.absolute())}"]
             return Reloaded()
         self.failures = []
         changed = [s for s in SETTINGS if s.value_in(found) != s.value_in(self.settings)]
@@ -108,6 +106,6 @@ class Controls:
                 "limits.lowered",
                 connections=clients_max,
                 wanted=self.settings.connections_max,
-                reason="the limit of open files allows no more",
+                reason="the open file limit allows no more connections",
                 advice="raise it (LimitNOFILE= of systemd, ulimit -n), or lower limits.connections",
             )

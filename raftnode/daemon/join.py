@@ -102,7 +102,7 @@ def join(request: JoinRequest) -> Joined:
 
     def left() -> tuple[str, str, str]:
         return (
-            f"interrupted: {request.name} may be a member already",
+            f"interrupted: {request.name} may already be a member",
             f"{request.data_dir} is not formatted",
             _again(request),
         )
@@ -182,7 +182,7 @@ def _check_same(request: JoinRequest, trust: "TlsConfig | None", identity: NodeI
         if answer.status.cluster_id != cluster_id:
             raise ConflictError(
                 f"{request.data_dir} belongs to another cluster",
-                f"it is of cluster {cluster_id}; {endpoint} is of {answer.status.cluster_name} "
+                f"it belongs to cluster {cluster_id}; {endpoint} belongs to {answer.status.cluster_name} "
                 f"{answer.status.cluster_id}",
                 f"give the node a new --data-dir; or, if no node needs the old one, {_move(request.data_dir)}",
                 code="E_DATA_DIR",
@@ -190,8 +190,8 @@ def _check_same(request: JoinRequest, trust: "TlsConfig | None", identity: NodeI
         # Only the leader's list counts, because other nodes may not know yet that the node has joined.
         if answer.status.role == "leader" and all(m.id != identity.node_id for m in answer.status.members):
             raise errors.RefusedError(
-                f"{name} was removed from the cluster, and {request.data_dir} is what it left",
-                f"node {identity.node_id} never comes back; {name} can join as a new member, without its old data",
+                f"{name} was removed from the cluster, and {request.data_dir} holds its old data",
+                f"node {identity.node_id} cannot rejoin; {name} can join as a new member, without its old data",
                 f"stop it if it still runs, then {_move(request.data_dir)}",
                 code="E_MEMBER_REMOVED",
             )
@@ -236,7 +236,7 @@ def _check_resumable(request: JoinRequest, member: MemberStatus) -> None:
     if (request.name, request.address) != (member.name, member.address):
         raise ConflictError(
             f"the cluster has another member {member.name} at {member.address}",
-            f"asked for: {request.name} at {request.address}; names and addresses belong to one member each",
+            f"asked for: {request.name} at {request.address}; names and addresses must be unique",
             "choose another one, or remove the member first: "
             f"raftctl member remove {quote(member.name)} {request.options}",
             code="E_MEMBER_EXISTS",
@@ -244,7 +244,7 @@ def _check_resumable(request: JoinRequest, member: MemberStatus) -> None:
     if member.kind != request.capacity or member.match_index:
         raise errors.RefusedError(
             f"{member.name} is a {member.kind} of the cluster, and {request.data_dir} is not formatted",
-            "a member without the data directory in which it made promises cannot come back under its id",
+            "a member that has lost its data directory cannot rejoin under its old id",
             f"remove it, then repeat this command: raftctl member remove {quote(member.name)} {request.options}",
             code="E_MEMBER_WIPED",
         )
@@ -254,7 +254,7 @@ def _format(request: JoinRequest, leader: NodeStatus, members: Sequence[MemberSt
     own = next((m for m in members if m.name == request.name), None)
     if own is None:
         raise Unreachable(
-            "the leader's answer lacks the new member",
+            "the leader's response does not list the new member",
             f"it named {', '.join(m.name for m in members)}",
             "repeat the command",
             code="E_PROTOCOL",
@@ -301,7 +301,7 @@ def _denied(request: JoinRequest, error: NotAllowed) -> CommandError:
 
 def _refused(request: JoinRequest, error: Refused) -> CommandError:
     return errors.RefusedError(
-        f"the cluster does not take {request.name} in",
+        f"the cluster refuses to add {request.name}",
         error.reason,
         f"see the members: raftctl member list {request.options}",
         code="E_REFUSED",
@@ -327,7 +327,7 @@ def _gave_up(request: JoinRequest, error: ClientError, lost: str) -> CommandErro
     if isinstance(error, NoLeader):
         said = error.said or next((s.no_leader_reason for s in error.statuses if s.no_leader_reason), "none leads")
         return errors.NoLeaderError(
-            f"the cluster has no leader that takes {request.name} in",
+            f"the cluster has no leader to add {request.name}",
             said,
             f"{asked}; repeat the command when it has one",
             code="E_NO_LEADER",

@@ -152,8 +152,8 @@ def log_failure(log: LogWriter, error: Exception, *, started: bool) -> None:
         log.line("error", "node.failed", cause=cause, error=repr(error), where="".join(format_exception(error)))
         return
     advice = {
-        "data-lost": "nothing was acknowledged since; the next lines say how the node comes back",
-        "open-files": "nothing was acknowledged since, and the disk is fine; raise the limit of open files "
+        "data-lost": "nothing was acknowledged since; the next lines say how to recover the node",
+        "open-files": "nothing was acknowledged since, and the disk is fine; raise the open file limit "
         "(LimitNOFILE= of systemd, ulimit -n; fs.file-max for the whole system), then start the node again",
         "storage": "nothing was acknowledged since; check the disk, then start the node again"
         if started

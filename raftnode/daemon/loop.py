@@ -454,7 +454,7 @@ class Runtime:
         if limiter.may_ask(connection, request):
             return True
         limit = f"{limiter.clients_max} clients are connected, which is the limit (limits.connections)"
-        connection.answer(Failed(request.id, ErrorCode.BUSY, f"{limit}: only operators are served beyond it"))
+        connection.answer(Failed(request.id, ErrorCode.BUSY, f"{limit}: only operators can still connect"))
         return False
 
     def dial_failed(self, peer: int, reason: str, code: str) -> None:

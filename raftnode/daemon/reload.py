@@ -77,7 +77,9 @@ def request_reload(data_dir: Path, seconds: float) -> Reloaded:
         # Any user can bind an abstract address that is free.
         if (user := _peer_user(connection)) not in (0, os.geteuid(), directory.st_uid):
             why = f"a process of user {user} answers in its place, and that user does not own the directory"
-            raise NotAllowedError(f"cannot reach the node of {data_dir}", why, "end that process, and restart the node")
+            raise NotAllowedError(
+                f"cannot reach the node of {data_dir}", why, "stop that process, and restart the node"
+            )
         try:
             with connection.makefile("rb") as answer:
                 result = msgspec.json.decode(answer.read(), type=Reloaded)
@@ -85,7 +87,7 @@ def request_reload(data_dir: Path, seconds: float) -> Reloaded:
             is_late = isinstance(error, TimeoutError)
             raise UnknownOutcomeError(
                 f"the node of {data_dir} did not report the result of the reload",
-                f"no answer came within {format_duration(seconds)}" if is_late else "it closed the connection",
+                f"no response within {format_duration(seconds)}" if is_late else "it closed the connection",
                 "look for settings.reloaded or settings.refused in its log",
             ) from error
     if result.is_denied:
@@ -96,7 +98,7 @@ def request_reload(data_dir: Path, seconds: float) -> Reloaded:
 
 def _not_taken(data_dir: Path, error: OSError) -> Unreachable:
     """Return the error for a failed connection. It advises SIGHUP only for a daemon, because that ends a program."""
-    what = f"no node of {data_dir} takes the request"
+    what = f"no node of {data_dir} accepts the request"
     if not isinstance(error, ConnectionRefusedError):
         return Unreachable(what, error.strerror or str(error), "check the path")
     try:

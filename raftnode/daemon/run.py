@@ -63,7 +63,7 @@ def _run_node(data_path: Path, config: Path | None) -> int:
         except DataDirLost as lost:
             raise lost_while_running(lost, data_dir.identity) from lost
         except SystemExit:
-            log.line("info", "node.stopped", reason="it was asked to before it had started")
+            log.line("info", "node.stopped", reason="a stop was requested during startup")
             raise
         finally:
             data_dir.close()

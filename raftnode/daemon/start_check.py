@@ -126,8 +126,8 @@ def lost_while_running(lost: DataDirLost, identity: NodeIdentity) -> CommandErro
         )
     return InternalError(
         what.format("changed"),
-        f"{lost.reason}; the node stopped, because what it had stored may be gone",
-        f"put back what was there, and start the node again; if that is impossible, {AS_NEW_MEMBER}",
+        f"{lost.reason}; the node stopped, because its data may be lost",
+        f"put the original files back, and start the node again; if that is impossible, {AS_NEW_MEMBER}",
         code="E_DATA_DIR",
     )
 

@@ -56,7 +56,7 @@ def keep_legacy_plaintext(legacy_plaintext: LegacyPlaintext, listen: str, log: L
         "warn",
         "tls.missing",
         listen=listen,
-        reason="anyone who can connect can read and change all data; it runs so because version 0.1.0 did",
+        reason="anyone who can connect can read and change all data; TLS is off because it was off in version 0.1.0",
         advice="see MOVE A RUNNING CLUSTER TO TLS in raft-operations(7); on a network that you trust, "
         'write mode = "off" under [tls] in node.toml',
     )

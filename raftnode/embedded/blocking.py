@@ -50,7 +50,7 @@ class BlockingNode(Generic[M]):
         settings: Mapping[str, Mapping[str, object]] | None = None,
         credentials: str | os.PathLike[str] | None = None,
     ) -> None:
-        """Check the arguments, and touch no file yet. Raises ValueError and TypeError."""
+        """Create the node, but open no file yet. Raises ValueError or TypeError for invalid arguments."""
         self._node = Node(
             data_dir,
             machine,
@@ -70,7 +70,7 @@ class BlockingNode(Generic[M]):
     # Start and stop.
 
     def start(self) -> Self:
-        """Start the node, and return it when the machine has what the directory shows to be committed.
+        """Start the node, and return it once the machine has applied the entries that are recorded as committed.
 
         It runs until `stop()`, or until the program exits. Raises NodeFailed.
         """
@@ -111,7 +111,7 @@ class BlockingNode(Generic[M]):
             self._close()
 
     def with_timeout(self, timeout: Duration) -> Self:
-        """Return a handle for the same node, whose calls and waits each end within `timeout` seconds.
+        """Return a handle for the same node, whose calls and waits each time out after `timeout` seconds.
 
         This does not limit how long `reading()` waits for its turn.
         """
@@ -123,7 +123,7 @@ class BlockingNode(Generic[M]):
 
     @contextlib.contextmanager
     def reading(self) -> Iterator[M]:
-        """Give this node's copy of the state, which does not change in the block. It may be behind: see `refresh()`.
+        """Yield this node's copy of the state, which does not change in the block. It may be behind: see `refresh()`.
 
         Only read it, and copy what you need afterwards. Keep the block short, because commands and other readers wait
         for its end. A call or a wait in the block raises RuntimeError.
@@ -137,7 +137,7 @@ class BlockingNode(Generic[M]):
 
     @property
     def machine(self) -> M:
-        """What `reading()` gives. Outside such a block it raises RuntimeError, because a command may be half done."""
+        """The state that `reading()` yields. Raises RuntimeError outside the block, where a command may be running."""
         self._check_process()
         if not self._lock.is_reading:
             raise RuntimeError(
@@ -148,7 +148,7 @@ class BlockingNode(Generic[M]):
 
     @property
     def leader(self) -> str | None:
-        """The name of the leader, as far as this node knows; None: it knows none, or does not run."""
+        """The leader's name, as far as this node knows; None if it knows no leader or is not running."""
         self._check_process()
         return self._node.leader
 
@@ -193,7 +193,7 @@ class BlockingNode(Generic[M]):
         return self._run(lambda: self._node.apply(method, *args, **kwargs))
 
     def refresh(self) -> None:
-        """Wait until `reading()` shows every command that ended before this call, on any node. Raises NotDone."""
+        """Wait until `reading()` shows every command that completed before this call, on any node. Raises NotDone."""
         self._run(self._node.refresh)
 
     def add_member(

@@ -19,7 +19,7 @@ _DEPTH_MAX: Final = 3
 
 
 class CommandFailed(RaftError):
-    """The command ran on every node, but its result or exception cannot be given to the caller. Do not repeat it."""
+    """The command ran on every node, but its result or exception cannot be returned to the caller. Do not repeat it."""
 
 
 class SnapshotTooNew(MachineFailed, SerializationError):

@@ -88,7 +88,7 @@ def reload_inexact(machine: msgspec.Struct) -> None:
                 loaded = [item for each in value for item in _reloaded(codec, [each])]
         if found := differences(value, loaded):
             warn(
-                f"the field {name} is converted for good, as a snapshot of version 0.2.0 may have done on another "
+                f"the field {name} is converted permanently, as a snapshot of version 0.2.0 may have done on another "
                 f"node: the value{found[0].text(value)} from now on"
             )
         setattr(machine, name, loaded)

@@ -173,11 +173,11 @@ class Lifecycle:
             reason = self.why_stopped() or _why_apart(self.started().status)
             return NotDone(reason) if reason else error
         if not self.is_running:
-            return OutcomeUnknown(f"the call was under way, and may take effect: {self.why_stopped()}")
+            return OutcomeUnknown(f"the call was in progress, and may take effect: {self.why_stopped()}")
         return error
 
     def why_stopped(self) -> str:
-        """Return why the node takes no calls; empty: it takes them."""
+        """Return why the node accepts no calls; empty if it accepts them."""
         if (failure := self._take_failure()) is not None:
             return str(failure)
         if self._is_stopped:

@@ -24,8 +24,8 @@ _MARK: Final = "__raft_command__"
 def command(method: Method) -> Method:
     """Mark a method of a Machine as a command, which `node.apply()` runs on every node.
 
-    Its parameters and its result need annotations. It must be deterministic: no clock, no random numbers, no order of a
-    set, no input or output. Pass such values as arguments. `raftnode.testing.check_machine()` looks for mistakes.
+    Its parameters and its result need annotations. It must be deterministic: no clock, no random numbers, no set order,
+    no I/O. Pass such values as arguments. `raftnode.testing.check_machine()` looks for mistakes.
 
     If it raises an exception, its changes up to that point remain, on every node alike. So check first, and change
     afterwards.
@@ -113,7 +113,7 @@ class Machine(msgspec.Struct):
     def migrate(self, previous: Any) -> None:
         """Fill this new machine from one of the class `machine_previous`. It must be deterministic, like a command.
 
-        The default takes over all fields. Override it if a field is removed, renamed or gets another type.
+        The default copies all fields. Override it if a field is removed, renamed or changes its type.
         """
         for name in previous.__struct_fields__:
             setattr(self, name, getattr(previous, name))

@@ -57,13 +57,14 @@ class Node(Generic[M]):
         async with Node("/var/lib/app", Counters(), name="a", members=members, credentials="/etc/app/tls") as node:
             total = await node.apply(Counters.add, "visits")
 
-    The block begins when the machine has what the directory shows to be committed; there may be no leader yet. At its
-    end, a leader hands over and the node closes its files. Both raise NodeFailed.
+    The block begins once the machine has applied the entries that the directory records as committed; there may be no
+    leader yet. At its end, a leader transfers leadership and the node closes its files. Entering and leaving can raise
+    NodeFailed.
 
     Commands run in the program's event loop. Sockets and files are served by a thread, so a slow disk does not delay
     the program. That thread also calls the machine's `dump()` and `load()`, never during a command.
 
-    Each call ends within the setting `limits.request_timeout`, unless it has a `timeout`: see `with_timeout()`.
+    Each call times out after the setting `limits.request_timeout`, unless it has a `timeout`: see `with_timeout()`.
     """
 
     def __init__(
@@ -80,21 +81,21 @@ class Node(Generic[M]):
         settings: Mapping[str, Mapping[str, object]] | None = None,
         credentials: str | os.PathLike[str] | None = None,
     ) -> None:
-        """Check the arguments, and touch no file yet. Raises ValueError and TypeError.
+        """Create the node, but open no file yet. Raises ValueError or TypeError for invalid arguments.
 
         Args:
-            data_dir: The node's own directory. It is made if it is missing, unless a member knows that it had data.
+            data_dir: The node's own directory. It is created if it is missing, unless a member knows that it had data.
             machine: A new instance. The node fills it from its disk.
             name: This member's name.
             members: The names and "host:port" addresses of a new cluster's voters, the same on each of them.
             join: In place of `members`: addresses of a running cluster, "host:port,...". The node joins it as a
                 learner. `add_member()` or `raftctl member promote` gives it a vote.
             address: With `join`: the "host:port" at which the others reach this node.
-            observer: With `join`: join as a copy that never votes.
-            cluster: With `members`: the cluster's name. By default that in the certificate, or "embedded".
+            observer: With `join`: join as a replica that never votes.
+            cluster: With `members`: the cluster's name. Defaults to the name in the certificate, or "embedded".
             settings: Sections and keys as in node.toml(5), such as {"raft": {"heartbeat_interval": "50ms"}}. They take
                 precedence over the node.toml in the directory.
-            credentials: A directory with ca.crt, node.crt and node.key, which switches TLS on. By default `tls` in the
+            credentials: A directory with ca.crt, node.crt and node.key, which enables TLS. By default `tls` in the
                 data directory. An address that other machines can reach needs TLS, or {"tls": {"mode": "off"}}.
 
         Only a new directory needs `members` or `join`. Afterwards, the log says who is a member.
@@ -128,12 +129,12 @@ class Node(Generic[M]):
             self._lifecycle.raise_unseen_failure()
 
     def with_timeout(self, timeout: Duration) -> Self:
-        """Return a handle for the same node, whose calls and waits each end within `timeout` seconds.
+        """Return a handle for the same node, whose calls and waits each time out after `timeout` seconds.
 
             await node.with_timeout(2).apply(Counters.add, "visits")
 
         The time may be longer than `limits.request_timeout`, and replaces the default `timeout` of a method. A call
-        that runs out of time raises NotDone or OutcomeUnknown, and a wait raises TimeoutError.
+        that times out raises NotDone or OutcomeUnknown, and a wait raises TimeoutError.
         """
         handle = copy.copy(self)
         handle._timeout = check_seconds("timeout", timeout)
@@ -152,7 +153,7 @@ class Node(Generic[M]):
 
     @property
     def leader(self) -> str | None:
-        """The name of the leader, as far as this node knows; None: it knows none, or does not run.
+        """The leader's name, as far as this node knows; None if it knows no leader or is not running.
 
         Another node may have taken over already. Only a command can decide that something happens once.
         """
@@ -209,15 +210,15 @@ class Node(Generic[M]):
     async def apply(self, method: Callable[Concatenate[M, P], T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Run a command once on every node, and return its result as soon as a majority has it on disk.
 
-        Any node can call this. On a follower, `machine` may lack the change until `refresh()`. Calls that are under
-        way at the same time run in any order. If the call is cancelled, the command runs once or not at all.
+        Any node can call this. On a follower, `machine` may lack the change until `refresh()`. Concurrent calls
+        run in any order. If the call is cancelled, the command runs once or not at all.
 
         Raises:
             TypeError: The arguments do not fit the command. Nothing happened.
             NotDone: Nothing happened, for example because there is no leader. It is safe to call again.
             OutcomeUnknown: The command may have run, or may still run.
             Refused: Nothing happened, and calling again does not help until the cause is removed.
-            CommandFailed: The command ran, but its result or exception cannot be given to the caller.
+            CommandFailed: The command ran, but its result or exception cannot be returned to the caller.
             Exception: The command raised it. Its changes up to that point remain, on every node alike.
         """
         adapter = self._adapter
@@ -245,7 +246,7 @@ class Node(Generic[M]):
             raise self._lifecycle.explained(error) from None
 
     async def refresh(self) -> None:
-        """Wait until `machine` has every command that ended before this call, on any node. Raises NotDone."""
+        """Wait until `machine` has every command that completed before this call, on any node. Raises NotDone."""
         await self._refresh(*self._begin())
 
     async def _refresh(self, dispatcher: Dispatcher, deadline: Deadline) -> None:

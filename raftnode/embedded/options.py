@@ -164,7 +164,7 @@ class NodeOptions:
         try:
             owner = Credentials(self.tls_directory).owner
         except CredentialsError as error:
-            advice = f"make them where the authority is: raftctl tls node {quote(self.name)}"
+            advice = f"create them on the machine that has the CA: raftctl tls node {quote(self.name)}"
             raise UsageError(f"cannot use the credentials in {self.tls_directory}", str(error), advice) from error
         return "" if owner is None else owner.cluster
 

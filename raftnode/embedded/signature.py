@@ -148,7 +148,7 @@ def declared_parameters(method: Callable[..., Any]) -> list[inspect.Parameter]:
         raise TypeError(f"@command needs a plain method, not {method!r}")
     title, inner = method.__qualname__, inspect.unwrap(method)
     if inspect.iscoroutinefunction(inner) or inspect.isasyncgenfunction(inner) or inspect.isgeneratorfunction(inner):
-        raise TypeError(f"{title} cannot be async or a generator: a command runs to its end before the next begins")
+        raise TypeError(f"{title} cannot be async or a generator: a command must finish before the next begins")
     signature = inspect.signature(method)
     if not signature.parameters:
         raise TypeError(f"{title} needs the parameter self")

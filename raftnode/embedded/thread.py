@@ -71,7 +71,7 @@ T = TypeVar("T")
 
 
 class NodeFailed(RaftError):
-    """An embedded node cannot start, or has stopped because of an error. The text says why, and what to do."""
+    """An embedded node cannot start, or has stopped because of an error. The message says why, and what to do."""
 
 
 class NodeThread:

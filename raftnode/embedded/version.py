@@ -148,7 +148,7 @@ class Version:
         if not isinstance(self.name, str) or not 0 < len(self.name) <= NAME_LENGTH_MAX:
             raise TypeError(f"{title}.machine_name must be a str of 1 to {NAME_LENGTH_MAX} characters, not annotated")
         if type(self.number) is not int or not 0 < self.number < 2**31:
-            raise TypeError(f"{title}.machine_version must be an int from 1 on, not annotated")
+            raise TypeError(f"{title}.machine_version must be a positive int, not annotated")
         if taken := [name for name in cls.__struct_fields__ if hasattr(Machine, name)]:
             raise TypeError(f"{title} cannot have the field {taken[0]}, because Machine uses that name")
         if forgotten := _unannotated_containers(cls):

@@ -48,7 +48,7 @@ class MachineWatch(Protocol):
         """Stop waiting, and return an answer that says that nothing has changed."""
 
     def end(self) -> None:
-        """Stop waiting: `wake` is no longer called. Harmless when repeated. A later `look()` continues from here."""
+        """Stop waiting: `wake` is no longer called. It is idempotent. A later `look()` continues from here."""
 
 
 class Loader(Protocol):

@@ -90,7 +90,7 @@ def format_node(
             f"it belongs to {present.capacity} {present.node_id} ({present.node_name}, {present.address}) of "
             f"cluster {present.cluster_name} {present.cluster_id}; asked for: voter {node.id} "
             f"({node.name}, {node.address}) of cluster {cluster.name} {cluster.id}",
-            "use another --data-dir; a directory is never formatted over",
+            "use another --data-dir; format never overwrites a directory",
             code="E_DATA_DIR",
         )
     leave_template(path)
@@ -115,7 +115,7 @@ def existing_identity(path: Path) -> NodeIdentity | None:
 
 @contextmanager
 def formatting(path: Path) -> Iterator[None]:
-    """Keep other commands from formatting `path`, which is made if it is missing. Explains errors as CommandError."""
+    """Keep other commands from formatting `path`, which is created if missing. Explains errors as CommandError."""
     with denials_explained():
         try:
             RealFilesystem().make_directory(str(path))
@@ -125,7 +125,7 @@ def formatting(path: Path) -> Iterator[None]:
             raise data_dir_problem(error) from error
         except NoSpaceError as error:
             raise RefusedError(
-                f"there is no room for the data directory {path}",
+                f"there is not enough free space for the data directory {path}",
                 str(error),
                 "free some space, or choose another disk, and repeat the command",
                 code="E_NO_SPACE",

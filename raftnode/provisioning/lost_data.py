@@ -147,7 +147,7 @@ class LostData:
                 f"start {_names(nodes)}", f"raftctl cluster up -f {quote(str(self.cluster.path))} {chosen}"
             )
         run = "; ".join(f"raftnode run --data-dir {quote(str(node.data_dir))}" for node in nodes)
-        where = "in a terminal of its own" if self.cluster.is_on_one_machine else "on its machine"
+        where = "in its own terminal" if self.cluster.is_on_one_machine else "on its machine"
         return advise_shell(f"start {_names(nodes)}, each {where}", run)
 
     def _come_back(self, members: Sequence[ClusterNode]) -> str:
@@ -157,7 +157,7 @@ class LostData:
         if all(node.id in peer_record.known for peer_record in self.peer_records.values()):
             steps.insert(0, f"raftctl member remove {quote(node.name)} --yes {self._options(members)}")
         if self.needs_tls and not os.path.exists(tls := self.path / data_files.TLS):
-            make = f"where the authority is: raftctl tls node {quote(node.name)}"
+            make = f"on the machine that has the CA: raftctl tls node {quote(node.name)}"
             steps.insert(0, f"put its certificate into {quote(tls)} ({make})")
         where = "" if self.cluster.is_on_one_machine else ", on its machine"
         return advise_shell(f"bring it back as a new member{where}", "; then: ".join(steps))
@@ -214,7 +214,7 @@ def no_data_advice(path: Path, lost: LostData | None, *, ran: bool = False) -> t
     if lost is not None and lost.is_certain:
         return lost.reason, f"{back}; if that is impossible, " + lost.way_back
     if ran:
-        return "the node stopped, because what it had stored is gone", f"{back}; if that is impossible, {AS_NEW_MEMBER}"
+        return "the node stopped, because its data is lost", f"{back}; if that is impossible, {AS_NEW_MEMBER}"
     name = "NAME" if lost is None else lost.node.name
     make = f"raftnode format --cluster-file cluster.toml --name {quote(name)} --data-dir {quote(str(path))}"
     way: str = advise_shell("the cluster has never run, so format it", make)
@@ -222,7 +222,7 @@ def no_data_advice(path: Path, lost: LostData | None, *, ran: bool = False) -> t
         # No other node says whether the cluster has run.
         way = f"{MOUNT}; if the node had data there, {AS_NEW_MEMBER}"
         way += advise_shell("; only for a cluster that has never run, format it", make)
-    return "a node runs from a directory that was formatted for it", way
+    return "a node needs a directory that was formatted for it", way
 
 
 def _names(nodes: Iterable[ClusterNode]) -> str:

@@ -112,7 +112,7 @@ def _explain_mixed(data_dir: str) -> tuple[str, str] | None:
     """Explain a data directory that has files of another user."""
     if not data_dir or not os.access(data_dir, os.R_OK | os.X_OK) or not (foreign := foreign_file(data_dir)):
         return None
-    return describe_foreign(data_dir, foreign), f"give all of it to its owner: {chown_command(data_dir)}"
+    return describe_foreign(data_dir, foreign), f"give the whole directory one owner: {chown_command(data_dir)}"
 
 
 def describe_foreign(data_dir: str, foreign: str) -> str:
@@ -130,7 +130,7 @@ def _explain_other(path: str, data_dir: str) -> tuple[str, str] | None:
     name, own = user_name(owner), user_name(user)
     reason = f"{path} belongs to {name}, and this command runs as {own}"
     if data_dir and not os.path.exists(data_dir):
-        return reason, f"move the data directory to a place that {own} may enter"
+        return reason, f"move the data directory to a place that {own} can access"
     if data_dir and owner == 0:
         group = _group_name(os.getegid())
         command = f"sudo chown -R {own}:{group} {quote(data_dir)}"

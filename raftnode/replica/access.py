@@ -154,7 +154,7 @@ class Access(Component):
             return False
         if self._owner_of(session) in ("", by):
             return True
-        message = f"session {session} was not opened by {by}: open another one, and write in that"
+        message = f"session {session} was not opened by {by}: open a new session for the write"
         self._deny(client, request, Denial(message), session=session)
         return False
 
@@ -176,9 +176,9 @@ class Access(Component):
         prefixes = caller.identity.prefixes
         allowed = ", ".join(map(printable, prefixes[:SHOWN_MAX])) + (", ..." if len(prefixes) > SHOWN_MAX else "")
         if self._keyed is None:
-            asked = "the state machine cannot say which keys this request concerns"
+            asked = "the state machine cannot tell which keys this request uses"
         else:
-            asked = f"this request concerns {printable(key) if key else 'all keys'}"
+            asked = f"this request uses {printable(key) if key else 'all keys'}"
         reason = f"{caller.identity} may use only keys that begin with {allowed}, and {asked}"
         if not key:
             return _use_other_client(reason, caller, request)

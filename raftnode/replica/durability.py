@@ -143,7 +143,7 @@ class Durability(Component):
             self._kept_level = self._level
 
     def _note_disk_full(self, reason: str) -> None:
-        """Note why the disk takes no entries; empty: it takes them."""
+        """Note why the disk accepts no entries; empty if it accepts them."""
         if reason and not self._reason:
             self._events.emit("storage.full", self._node.current_term, reason=reason)
         elif self._reason and not reason:

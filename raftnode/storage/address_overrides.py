@@ -55,7 +55,7 @@ def read_overrides(data_dir: str) -> dict[int, AddressOverride]:
         return msgspec.json.decode(read_whole(fs, path), type=dict[int, AddressOverride])
     except (StorageError, msgspec.MsgspecError, UnicodeDecodeError) as error:
         update = f"raftctl member update NAME --address HOST:PORT --data-dir {quote(data_dir)}"
-        advice = f"delete {FILE_NAME}, and say again where the members are: {update}"
+        advice = f"delete {FILE_NAME}, and set the members' addresses again: {update}"
         raise DataDirError(data_dir, f"{FILE_NAME} cannot be read: {error}", advice) from error
 
 

@@ -336,7 +336,7 @@ class DataDir:
             return 0
 
     def close(self) -> None:
-        """Release the lock. Harmless when repeated."""
+        """Release the lock. It is idempotent."""
         self._lock.release()
 
     def _check_log(self) -> None:
@@ -354,7 +354,7 @@ class _Version(msgspec.Struct):
 def _impossible(identity: NodeIdentity) -> str | None:
     """Return why this identity is impossible although its checksum is right; None if it is possible."""
     if not 1 <= identity.node_id <= ID_MAX or identity.capacity not in CAPACITIES:
-        return f"it is of a {identity.capacity!r} with the node id {identity.node_id}"
+        return f"it describes a {identity.capacity!r} with the node id {identity.node_id}"
     configuration = identity.configuration
     try:
         check_configuration(configuration)
@@ -362,7 +362,7 @@ def _impossible(identity: NodeIdentity) -> str | None:
         return str(error)
     # It may be joint: a node that joins in the middle of a change gets both sets of voters.
     both = {*configuration.voters_outgoing} & {*configuration.learners, *configuration.observers}
-    return f"a configuration lists a node in two capacities: {sorted(both)}" if both else None
+    return f"a configuration lists a node as two kinds of member: {sorted(both)}" if both else None
 
 
 def _check_unused(fs: Filesystem, path: str) -> None:
@@ -392,7 +392,9 @@ def _check_unused(fs: Filesystem, path: str) -> None:
             data_files.TLS,
             "lost+found",
         ):
-            raise DataDirError(path, f"it holds the foreign file {name}", "move it away, or choose another directory")
+            raise DataDirError(
+                path, f"it contains the unexpected file {name}", "move it away, or choose another directory"
+            )
     for name in (data_files.WAL, data_files.SNAPSHOTS, data_files.EVENTS):
         directory = posixpath.join(path, name)
         if name in names and fs.is_directory(directory) and not _log_untouched(fs, directory):

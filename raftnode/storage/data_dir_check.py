@@ -45,7 +45,7 @@ class DataDirCheck:
         path, identity = self._data_dir.path, self._data_dir.identity
         try:
             if read_identity(path, self._fs) != identity:
-                return f"its {data_files.IDENTITY} is of another node"
+                return f"its {data_files.IDENTITY} belongs to another node"
             if lost := self._wal.lost_file():
                 return f"{lost} is not the file that the node writes to"
             if not self._fs.is_directory(self._data_dir.snapshots_path):

@@ -78,14 +78,14 @@ class File(Protocol):
         """Return whether its path still names this file. False only if it was certainly removed or replaced."""
 
     def close(self) -> None:
-        """Close the file. Harmless when repeated."""
+        """Close the file. It is idempotent."""
 
 
 class FileLock(Protocol):
     """An exclusive lock that this process holds until `release()` or its end."""
 
     def release(self) -> None:
-        """Release the lock. Harmless when repeated."""
+        """Release the lock. It is idempotent."""
 
 
 class Filesystem(Protocol):

@@ -215,7 +215,7 @@ class DataDirReader:
             try:
                 stored = read_head(path, self._fs)
                 if name != f"snapshot-{stored.index:020d}-{stored.term:020d}.snap":
-                    raise SnapshotDamaged(path, 8, f"its head says index {stored.index}, term {stored.term}")
+                    raise SnapshotDamaged(path, 8, f"its header says index {stored.index}, term {stored.term}")
                 found.append(stored)
             except MissingFileError:
                 # A running node removed it, because it has newer ones.
@@ -235,7 +235,7 @@ class DataDirReader:
                     posixpath.join(self.path, data_files.SNAPSHOTS),
                     0,
                     index,
-                    f"the log begins after entry {index}, and the newest whole snapshot covers only entry {covered}",
+                    f"the log begins after entry {index}, and the newest intact snapshot covers only entry {covered}",
                     NEW_MEMBER,
                 )
             )

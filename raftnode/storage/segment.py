@@ -101,7 +101,7 @@ class WalDamaged(FileDamaged):
             LATER_ADVICE
             if is_whole
             else "the log before this entry is intact, but this node may have acknowledged what follows: do not "
-            "cut it by hand; remove the node from the cluster and bring it back as a new member with an "
+            "truncate it by hand; remove the node from the cluster and bring it back as a new member with an "
             "empty data directory"
         )
         what = "cannot be read" if is_whole else "is damaged"
@@ -155,20 +155,20 @@ def encode_head(head: SegmentHead) -> bytes:
     covered = struct.pack("<HI", FORMAT_VERSION, len(payload)) + payload
     data = _HEAD.pack(_MAGIC, FORMAT_VERSION, len(payload), zlib.crc32(covered)) + payload
     if len(data) > HEAD_BYTES:
-        raise StorageError(f"a segment's head takes {len(data)} bytes, over {HEAD_BYTES}")
+        raise StorageError(f"a segment's header takes {len(data)} bytes, over {HEAD_BYTES}")
     return data.ljust(HEAD_BYTES, b"\0")
 
 
 def decode_head(data: bytes, file: str) -> SegmentHead:
     """Return what a segment's first 512 bytes say. Raises WalDamaged, OtherFormat."""
     if len(data) != HEAD_BYTES:
-        raise WalDamaged(file, 0, 0, f"the segment's head is {len(data)} bytes long, not {HEAD_BYTES}")
+        raise WalDamaged(file, 0, 0, f"the segment's header is {len(data)} bytes long, not {HEAD_BYTES}")
     magic, version, length, crc = _HEAD.unpack_from(data)
     payload = data[_HEAD.size : _HEAD.size + length]
     if magic != _MAGIC or crc != zlib.crc32(struct.pack("<HI", version, length) + payload):
-        raise WalDamaged(file, 0, 0, "the segment's head does not match its checksum")
+        raise WalDamaged(file, 0, 0, "the segment's header does not match its checksum")
     if any(data[_HEAD.size + length :]):
-        raise WalDamaged(file, _HEAD.size + length, 0, "the segment's head is not followed by zeros")
+        raise WalDamaged(file, _HEAD.size + length, 0, "the segment's header is not followed by zeros")
     if version != FORMAT_VERSION:
         raise OtherFormat(
             f"{file} has log format {version}, and this program reads format {FORMAT_VERSION}: "
@@ -177,12 +177,12 @@ def decode_head(data: bytes, file: str) -> SegmentHead:
     try:
         head = _head_decoder.decode(payload)
     except (msgspec.MsgspecError, RecursionError) as error:
-        raise WalDamaged(file, 0, 0, f"the segment's head is invalid: {error}") from error
+        raise WalDamaged(file, 0, 0, f"the segment's header is invalid: {error}") from error
     if reason := impossible(head.hard_state, head.snapshot, head.sequence, head.sync, head.last_index):
-        raise WalDamaged(file, 0, 0, f"the segment's head is invalid: {reason}")
+        raise WalDamaged(file, 0, 0, f"the segment's header is invalid: {reason}")
     if head.snapshot.index > head.last_index:
         reason = f"a log that ends at {head.last_index} is compacted to {head.snapshot.index}"
-        raise WalDamaged(file, 0, 0, f"the segment's head is invalid: {reason}")
+        raise WalDamaged(file, 0, 0, f"the segment's header is invalid: {reason}")
     return head
 
 
@@ -379,7 +379,7 @@ class SegmentScan:
                 self._judge(offset, header)
                 return
             if header.sync != self.sync + 1 or (group and header.remaining != remaining - 1):
-                raise self._damaged(offset, f"write {header.sync} was found where {self.sync + 1} belongs")
+                raise self._damaged(offset, f"write {header.sync} was found where {self.sync + 1} was expected")
             remaining = header.remaining
             group.append(BatchAt(batch, offset, header.size))
             offset += header.size
@@ -411,7 +411,7 @@ class SegmentScan:
             raise self._damaged(offset, "a batch does not match its checksum")
         found = self._later_sync(offset)
         if found is not None:
-            raise self._damaged(offset, f"a batch does not check, but a later one is at byte {found}")
+            raise self._damaged(offset, f"a batch does not match its checksum, but a later one is at byte {found}")
         self.torn_bytes = blank_from - self.end
 
     def _partly_unwritten(self, offset: int, header: BatchHeader | None) -> bool:
@@ -454,7 +454,7 @@ def scrub_segment(file: File, head: SegmentHead, last_sync: int, *, last: bool) 
     """
     file.uncache(0, file.size())
     if decode_head(file.pread(HEAD_BYTES, 0), file.path) != head:
-        raise WalDamaged(file.path, 0, head.last_index + 1, "the segment's head has changed")
+        raise WalDamaged(file.path, 0, head.last_index + 1, "the segment's header has changed")
     scan = SegmentScan(file, head, last=last, durable_sync=last_sync)
     for group in scan.groups():
         if entries := group[-1].batch.entries:
@@ -462,7 +462,9 @@ def scrub_segment(file: File, head: SegmentHead, last_sync: int, *, last: bool) 
         yield scan.end - scan.newest
     # No crash happened since the log was opened, so what looks like a torn write is damage.
     if scan.torn_bytes or scan.sync < last_sync:
-        raise WalDamaged(file.path, scan.end, scan.next_index, "the end of the segment is not as it was written")
+        raise WalDamaged(
+            file.path, scan.end, scan.next_index, "the end of the segment has changed since it was written"
+        )
 
 
 _encoder: Final = msgspec.msgpack.Encoder()

@@ -177,13 +177,13 @@ class BlockReader:
         buffer = self._buffer
         if not self._begun:
             if not MAGIC.startswith(bytes(buffer[: len(MAGIC)])):
-                raise Malformed(0, "it does not begin as a snapshot")
+                raise Malformed(0, "it does not begin with a snapshot header")
             if len(buffer) < len(MAGIC):
                 return None
             self._consume(len(MAGIC))
             self._begun = True
         if self.finished and buffer:
-            raise Malformed(self._offset, "something follows the end")
+            raise Malformed(self._offset, "it has data after its end")
         if len(buffer) < BLOCK.size:
             return None
         length, crc = BLOCK.unpack_from(buffer)
@@ -212,7 +212,7 @@ class BlockReader:
             head = _head_decoder.decode(payload)
             decode_configuration(head.configuration)
         except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError, SerializationError) as error:
-            raise Malformed(len(MAGIC), f"its head is invalid: {error}") from error
+            raise Malformed(len(MAGIC), f"its header is invalid: {error}") from error
         if head.format_version not in (FORMAT_VERSION, FORMAT_EXACT):
             reason = f"it has format {head.format_version}, and this program reads {FORMAT_VERSION} and {FORMAT_EXACT}"
             raise Malformed(len(MAGIC), reason, is_whole=True)
@@ -303,7 +303,7 @@ def _checked_chunks(stored: StoredSnapshot, read: Callable[[int], bytes]) -> Ite
     head = reader.head
     found = head and (head.index, head.term, reader.checksum)
     if found != (stored.index, stored.term, stored.checksum):
-        raise SnapshotDamaged(stored.path, len(MAGIC), "it is another snapshot than before")
+        raise SnapshotDamaged(stored.path, len(MAGIC), "it was replaced by a different snapshot")
 
 
 def block_crc(payload: bytes, previous: int) -> int:

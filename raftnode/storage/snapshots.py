@@ -84,7 +84,7 @@ class SnapshotStore:
         read_only: bool = False,
         cluster_id: str = "",
     ) -> None:
-        """Open the directory, which is made if it is missing, and remove unfinished files.
+        """Open the directory, which is created if it is missing, and remove unfinished files.
 
         `fs` is for tests: the operating system's files by default. `keep` is how many snapshots stay; pinned ones stay
         too. `cluster_id` is put into the snapshots that are taken here. With `read_only` nothing is changed: use it to
@@ -110,7 +110,7 @@ class SnapshotStore:
         self._fs.sync_directory(self._path)
 
     def list(self) -> builtins.list[StoredSnapshot]:
-        """Return the stored snapshots, newest first. Raises SnapshotDamaged if a head is damaged."""
+        """Return the stored snapshots, newest first. Raises SnapshotDamaged if a header is damaged."""
         return [self._stored(path) for path in self.paths()]
 
     def find(self, index: int, term: int) -> StoredSnapshot | None:
@@ -119,7 +119,7 @@ class SnapshotStore:
         return self._stored(path) if self._fs.exists(path) else None
 
     def intact(self) -> tuple[builtins.list[StoredSnapshot], builtins.list[SnapshotDamaged]]:
-        """Return the snapshots whose heads can be read, newest first, and why the others cannot."""
+        """Return the snapshots whose headers can be read, newest first, and why the others cannot."""
         found, damaged = [], []
         for path in self.paths():
             try:
@@ -226,7 +226,7 @@ class SnapshotStore:
     def _stored(self, path: str) -> StoredSnapshot:
         stored, match = read_head(path, self._fs), _NAME.fullmatch(posixpath.basename(path))
         if match is None or (int(match[1]), int(match[2])) != (stored.index, stored.term):
-            raise SnapshotDamaged(path, len(MAGIC), f"its head says index {stored.index}, term {stored.term}")
+            raise SnapshotDamaged(path, len(MAGIC), f"its header says index {stored.index}, term {stored.term}")
         return stored
 
     def _create_part(self, path: str) -> File:
@@ -329,7 +329,7 @@ class SnapshotWriter:
 
     def _open_file(self) -> File:
         if self._file is None:
-            raise StorageError(f"{self._path} was finished or given up before")
+            raise StorageError(f"{self._path} was already finished or aborted")
         return self._file
 
     def _close(self) -> None:
@@ -367,9 +367,9 @@ class SnapshotReceiver:
         Raises SnapshotRejected if bytes before `offset` are missing, which changes nothing, or if the bytes are wrong.
         """
         if self._file is None:
-            raise StorageError(f"{self._path} was finished or given up before")
+            raise StorageError(f"{self._path} was already finished or aborted")
         if offset > self._next:
-            raise SnapshotRejected(f"snapshot bytes from {offset}: the next expected are from {self._next}")
+            raise SnapshotRejected(f"snapshot bytes from {offset}: the expected offset is {self._next}")
         data = data[self._next - offset :]
         if not data:
             return
@@ -379,7 +379,7 @@ class SnapshotReceiver:
             raise self._reject(error.offset, error.reason) from error
         head = self._reader.head
         if head is not None and (head.index, head.term) != (self.index, self.term):
-            raise self._reject(0, f"its head says index {head.index}, term {head.term}")
+            raise self._reject(0, f"its header says index {head.index}, term {head.term}")
         if self._loader is not None:
             try:
                 for chunk in chunks:
@@ -402,7 +402,7 @@ class SnapshotReceiver:
         which stops the node, and not NoSpaceError, which does not.
         """
         if self._file is None:
-            raise StorageError(f"{self._path} was finished or given up before")
+            raise StorageError(f"{self._path} was already finished or aborted")
         try:
             self._reader.finish()
         except Malformed as error:
@@ -435,7 +435,7 @@ class SnapshotReceiver:
     def _reject(self, offset: int, reason: str) -> SnapshotRejected:
         self.abort()
         return SnapshotRejected(
-            f"the snapshot of index {self.index} and term {self.term} that a peer sent is bad at byte "
+            f"the snapshot of index {self.index} and term {self.term} that a peer sent is invalid at byte "
             f"{offset}: {reason}"
         )
 

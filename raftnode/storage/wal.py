@@ -111,8 +111,8 @@ class Wal(LogStorage):
 
         `fs` is for tests: the operating system's files by default. A new file is begun every `segment_bytes`.
         Small writes are followed by up to `room_bytes` of zeros, which make the writes after them faster.
-        A torn tail is cut, and described by `recovery.cut`. With `read_only` nothing is changed: use it to read another
-        process's log. Raises WalDamaged for any other damage.
+        A torn tail is truncated, and described by `recovery.cut`. With `read_only` nothing is changed: use it to read
+        another process's log. Raises WalDamaged for any other damage.
         """
         wal = cls(fspath(path), fs or RealFilesystem(), segment_bytes, room_bytes, read_only=read_only)
         try:
@@ -417,7 +417,7 @@ class Wal(LogStorage):
         if not self.has_unsynced:
             return
         if self._read_only:
-            raise StorageError(f"the log in {self._path} was opened for reading only")
+            raise StorageError(f"the log in {self._path} was opened read-only")
         try:
             self._write_staged()
         except LogFullError:
@@ -466,9 +466,9 @@ class Wal(LogStorage):
         """Durably record that the log may end before a snapshot of entry `index`. Call it before that snapshot exists.
 
         Call this only if you also call `check_snapshot()` at the start, which would refuse such a log. The log ends
-        before a snapshot from a leader until it is cut to that snapshot: call this before `SnapshotReceiver.finish()`.
-        If you apply entries before they are durable here, this node's own snapshot may cover entries that `sync()` had
-        no free space for: then call this before `SnapshotWriter.finish()` too.
+        before a snapshot from a leader until it is compacted to that snapshot: call this before
+        `SnapshotReceiver.finish()`. If you apply entries before they are durable here, this node's own snapshot may
+        cover entries that `sync()` had no free space for: then call this before `SnapshotWriter.finish()` too.
         """
         self._check()
         # A staged compaction counts its entries as stable, even if they were never written.
@@ -549,7 +549,7 @@ class Wal(LogStorage):
             self._fs.sync_directory(self._path)
 
     def close(self) -> None:
-        """Close the files. What is staged and not synced is lost. Harmless when repeated."""
+        """Close the files. What is staged and not synced is lost. It is idempotent."""
         if self._failure is None and self.recovery.segments and not self._read_only:
             # Synced data is safe even if this fails.
             with suppress(StorageError):
@@ -558,7 +558,7 @@ class Wal(LogStorage):
         self.abandon()
 
     def abandon(self) -> None:
-        """Close the files and write nothing more, as a crash would. Harmless when repeated."""
+        """Close the files and write nothing more, as a crash would. It is idempotent."""
         self._failure = self._failure or StorageError("it was closed")
         self._watermark.close()
         self._close_segments()
@@ -569,7 +569,7 @@ class Wal(LogStorage):
 
     def _check(self) -> None:
         if self._failure is not None:
-            text = f"the log in {self._path} takes no more calls: {self._failure}"
+            text = f"the log in {self._path} can no longer be used: {self._failure}"
             raise StorageError(text) from self._failure
 
     def _newest(self) -> tuple[int, Segment]:

@@ -158,7 +158,7 @@ class LogOpening:
         if found != expected:
             raise WalDamaged(
                 path, 0, self.last_index + 1,
-                f"the segment's head continues from entry {head.last_index} and write {head.sync}, but what "
+                f"the segment's header continues from entry {head.last_index} and write {head.sync}, but what "
                 f"is before it ends at entry {self.last_index} and write {self.sync_count}",
             )  # fmt: skip
 
@@ -191,14 +191,14 @@ class LogOpening:
             return f"a truncation at {batch.truncate} discards committed entries: those up to {self.commit_index}"
         for expected, entry in enumerate(batch.entries, self.last_index + 1):
             if entry.index != expected:
-                return f"entry {entry.index} was found where {expected} belongs"
+                return f"entry {entry.index} was found where {expected} was expected"
         if reason := self._check_terms(batch):
             return reason
         if batch.entries:
             self.index.add(self.last_index + 1, sequence, offset, size)
             self.last_index += len(batch.entries)
         if not 0 <= batch.commit <= self.last_index:
-            return f"entry {batch.commit} is said to be committed, and the log ends at {self.last_index}"
+            return f"entry {batch.commit} is recorded as committed, but the log ends at {self.last_index}"
         self.commit_index = max(self.commit_index, batch.commit)
         return None
 

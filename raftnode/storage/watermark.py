@@ -79,7 +79,7 @@ class WatermarkFile:
         return index <= self._ahead
 
     def close(self) -> None:
-        """Close the file. Harmless when repeated."""
+        """Close the file. It is idempotent."""
         if self._file is not None:
             # NFS may report a full disk only now. The mark is then older, which is safe.
             with suppress(NoSpaceError):

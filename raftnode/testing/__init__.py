@@ -1,5 +1,7 @@
-"""Tools for testing programs around `RaftNode`: simulated time, disks that lose unsynced writes, a network to cut, and
-`Stage`, a cluster that a test directs. Deterministic: no threads, no sockets, no files, no sleeps. Begin with stage.py.
+"""Deterministic tools for testing programs around `RaftNode`: no threads, no sockets, no files, no sleeps.
+
+Start with `Stage`, a cluster that a test directs. It has simulated time, disks that lose unsynced writes, and a network
+that can be partitioned.
 
     stage = Stage(3)
     stage.elect(1)

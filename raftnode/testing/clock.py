@@ -32,7 +32,7 @@ class Clock:
     """
 
     def __init__(self, now: float = 100.0) -> None:
-        """A clock that shows `now`, in seconds."""
+        """Create a clock that starts at `now`, in seconds."""
         self.now = now
         self._events: list[tuple[float, int, Callable[..., object], tuple[Any, ...]]] = []
         self._count = 0

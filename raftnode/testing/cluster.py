@@ -1,4 +1,4 @@
-"""A cluster of real nodes for the tests of a service. A test can kill, freeze and cut off its nodes."""
+"""A cluster of real nodes for the tests of a service. A test can kill, freeze and partition its nodes."""
 
 import contextlib
 import os
@@ -45,11 +45,11 @@ class ProxyProcess:
         """From now on, carry nothing to or from these nodes, and everything between the others."""
         self._control.sendall(" ".join(map(str, nodes)).encode() + b"\n")
         if not self._control.recv(1):
-            raise AssertionError(f"the proxies ended with exit code {self._process.wait()}: see {self._log}")
+            raise AssertionError(f"the proxies exited with code {self._process.wait()}: see {self._log}")
 
 
 class Fault:
-    """A frozen or cut off node. `with` undoes the fault at the end of the block, and gives the node's name.
+    """A frozen or partitioned node. `with` undoes the fault at the end of the block, and yields the node's name.
 
     Attributes:
         name: The node's name.
@@ -70,7 +70,7 @@ class RaftCluster:
     """Three nodes, n1, n2 and n3, in their own processes: the fixture `raft_cluster`.
 
     Faults take effect before the call returns. It does not wait for the next leader, because the service under test
-    should live through the election; `wait_leader()` does.
+    should survive the election; `wait_leader()` does.
 
     A method raises ValueError if no node has the name, if a node to kill or freeze is down, or if a node to start runs.
     """
@@ -105,18 +105,18 @@ class RaftCluster:
         return self._resources.enter_context(Client(self.endpoints, timeout=timeout, **options))
 
     def wait_leader(self) -> str:
-        """Wait until a node that is neither frozen nor cut off leads a majority; return its name."""
+        """Wait until a node that is neither frozen nor partitioned leads a majority; return its name."""
         return self._nodes.wait_leader()
 
     def followers(self) -> list[str]:
-        """Wait for a leader; return the names of the other nodes that are not killed, frozen or cut off."""
+        """Wait for a leader; return the names of the other nodes that are not killed, frozen or partitioned."""
         leader = self.wait_leader()
         return sorted(set(self._nodes.running) - self._nodes.silent - {leader})
 
     def kill(self, name: str | None = None) -> str:
-        """End a node's process with SIGKILL; without a name, the leader's. Return the name, for `start()`.
+        """Kill a node's process with SIGKILL; without a name, the leader's. Return the name, for `start()`.
 
-        Killing a frozen node ends its freeze. A node that is cut off stays cut off.
+        Killing a frozen node ends its freeze. A partitioned node stays partitioned.
         """
         name = self._running_node(name)
         self._nodes.kill(name)
@@ -125,7 +125,7 @@ class RaftCluster:
         return name
 
     def kill_leader(self) -> str:
-        """End the leader's process with SIGKILL; return the node's name."""
+        """Kill the leader's process with SIGKILL; return the node's name."""
         return self.kill()
 
     def start(self, name: str) -> None:
@@ -148,7 +148,7 @@ class RaftCluster:
     def cut(self, name: str | None = None) -> Fault:
         """Partition a node from the other nodes and from all clients; without a name, the leader.
 
-        Nothing is carried to or from it, but no connection breaks. What was sent arrives when the fault is undone.
+        No data reaches or leaves it, but no connection breaks. What was sent arrives when the fault is undone.
         """
         name = name or self.wait_leader()
         self._check_name(name)

@@ -21,7 +21,7 @@ class Disk(MemStorage):
     """
 
     def __init__(self, on_durable: Callable[[int, Sequence[LogEntry]], None] | None = None) -> None:
-        """`on_durable(term of the entry before, entries)` is called with the entries that become durable."""
+        """Create an empty disk. `on_durable(term of the entry before, entries)` gets entries as they become durable."""
         super().__init__()
         self.durable = MemStorage()
         self._unsynced: list[_Write] = []

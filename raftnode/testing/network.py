@@ -16,7 +16,7 @@ DELAYED_SECONDS = 0.05
 
 @dataclass
 class Packet:
-    """Something on its way from one node to another.
+    """A packet in transit from one node to another.
 
     Attributes:
         source: The node that sent it.
@@ -70,7 +70,7 @@ class Network(Generic[P]):
         delay: tuple[float, float] = (0.0, 0.0),
         rng: random.Random | None = None,
     ) -> None:
-        """`deliver(packet)` passes a packet to its target, and returns whether the target was up."""
+        """Create a network. `deliver(packet)` passes a packet to its target, and returns whether the target was up."""
         self._clock = clock
         self._deliver = deliver
         self._rng = rng if rng is not None else random.Random(0)
@@ -96,7 +96,7 @@ class Network(Generic[P]):
         self.blocked.add((source, target))
 
     def heal(self) -> None:
-        """Make the network perfect again, and send on what was held."""
+        """Remove all network faults, and send the held packets."""
         self.blocked.clear()
         self.loss = self.duplication = 0.0
         self.delay = self._usual_delay
@@ -104,7 +104,7 @@ class Network(Generic[P]):
         self.release()
 
     def release(self) -> None:
-        """Stop holding packets, and send on what was held."""
+        """Stop holding packets, and send the held packets."""
         self.hold = lambda packet: False
         held, self.held = self.held, deque()
         for packet in held:
@@ -132,7 +132,7 @@ class Network(Generic[P]):
         return self._rng.uniform(*self.delay)
 
     def arrive(self, packet: P) -> bool:
-        """Deliver a packet now, unless its way is blocked. Return whether it was received."""
+        """Deliver a packet now, unless its route is blocked. Return whether it was received."""
         if self._is_blocked(packet):
             self.happened["blocked"] += 1
             return False

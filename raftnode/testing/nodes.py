@@ -191,7 +191,7 @@ class NodeProcesses:
                 return statuses
             if not deadline.pause():
                 logs = "\n".join(map(self._log_end, self.names))
-                raise AssertionError(f"waited {READY_SECONDS:.0f} s in vain: {what}; {statuses}\n{logs}")
+                raise AssertionError(f"timed out after {READY_SECONDS:.0f} s: {what}; {statuses}\n{logs}")
 
     def wait_started(self, *names: str) -> None:
         """Wait until these nodes answer; without names, all. Raises AssertionError as soon as one of them has ended."""

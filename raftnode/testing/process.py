@@ -45,7 +45,7 @@ class Process:
         disk: Disk | None = None,
         rng: random.Random | None = None,
     ) -> None:
-        """A process that does not run yet: see `start()`."""
+        """Create the process without starting it: see `start()`."""
         self.config = config
         self.disk = disk if disk is not None else Disk()
         self.snapshot = SnapshotMeta()

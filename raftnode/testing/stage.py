@@ -24,7 +24,7 @@ class Stage:
 
     Attributes:
         clock: The time.
-        network: What carries the messages: cut it, lose or hold packets.
+        network: The simulated network, which can be partitioned and can lose or hold packets.
         first: The members at the beginning.
         options: Settings of every node's `RaftConfig`.
         processes: Each node's program, by id.
@@ -32,7 +32,7 @@ class Stage:
     """
 
     def __init__(self, size: int = 3, *, first: Configuration | None = None, **options: Any) -> None:
-        """`first`: other members than voters 1 to `size`. `options`: of every node's `RaftConfig`."""
+        """Start the nodes. `first` replaces the default voters, 1 to `size`. `options` go to each `RaftConfig`."""
         self.clock = Clock()
         self.network: Network[Letter] = Network(self.clock, self._deliver)
         self.first = first if first is not None else make_configuration(range(1, size + 1))
@@ -102,7 +102,7 @@ class Stage:
             self.network.cut(node, *(other for other in self.processes if other not in group))
 
     def heal(self) -> None:
-        """Make the network perfect again: see `Network.heal()`."""
+        """Remove all network faults: see `Network.heal()`."""
         self.network.heal()
 
     def settle(self) -> None:
@@ -133,7 +133,7 @@ class Stage:
         """Advance time until `holds()` is true. Raises AssertionError after `seconds`."""
         end = self.clock.now + seconds
         while not holds():
-            assert self.clock.now < end, "the condition never held"
+            assert self.clock.now < end, "the condition never became true"
             self.run(STEP_SECONDS)
 
     def elect(self, node: NodeId) -> RaftNode:

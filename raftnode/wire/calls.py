@@ -246,7 +246,7 @@ class PieceReader:
             raise OfKeyValueStore("it is a snapshot of the key-value store")
         part = decode_as(_parts, body, "a snapshot of an embedded machine")
         if self._has_ended:
-            raise FrameError("a machine's snapshot goes on after its end")
+            raise FrameError("a machine's snapshot has data after its end")
         if self.header is None and isinstance(part, MachineHeader):
             self.header = part
         elif self.header is None or isinstance(part, MachineHeader):

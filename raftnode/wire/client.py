@@ -48,13 +48,13 @@ class ErrorCode(enum.Enum):
     """There was no leader or no quorum in time. Retry later."""
     TIMED_OUT = "timed_out"
     OVERWRITTEN = "overwritten"
-    """Another leader's entry took the place of this write: it did not happen. Retry."""
+    """Another leader's entry replaced this write: it did not happen. Retry."""
     BUSY = "busy"
     """Too much is in flight, or the leader is handing over. Retry."""
     BAD_REQUEST = "bad_request"
     TOO_LARGE = "too_large"
     SESSION_EXPIRED = "session_expired"
-    """The session is no longer known, so an earlier try may have taken effect."""
+    """The session is no longer known, so an earlier attempt may have taken effect."""
     REFUSED = "refused"
     """A safety check forbids it; `message` explains why, and `reason_code` says which check."""
     NOT_FOUND = "not_found"
@@ -102,9 +102,9 @@ AnswerT_co = TypeVar("AnswerT_co", covariant=True)
 
 
 class Request(msgspec.Struct, Generic[AnswerT_co], frozen=True, array_like=True, gc=False):
-    """The base of all requests. The parameter is the type of the answer: a `Written` answers a `Request["Written"]`.
+    """The base of all requests. The parameter is the type of the response: a `Written` answers a `Request["Written"]`.
 
-    `id` is the client's choice. Requests that are under way on one connection have different ids. The class variables
+    `id` is the client's choice. Requests in flight on one connection have different ids. The class variables
     and methods are all that access checks, routing and clients know about a request.
     """
 
@@ -115,11 +115,11 @@ class Request(msgspec.Struct, Generic[AnswerT_co], frozen=True, array_like=True,
     needs_state: ClassVar = False
     """Whether a node answers only after it has applied everything that it knew to be committed when it started."""
     uses_keys: ClassVar = False
-    """Whether it needs one of the node's limited places for data clients."""
+    """Whether it needs one of the node's limited slots for data clients."""
     shows_all_keys: ClassVar = False
     """Whether callers that are limited to some prefixes are refused."""
     changes: ClassVar = False
-    """Whether it may have changed something if its answer is lost."""
+    """Whether it may have changed something if its response is lost."""
     is_later: ClassVar = False
     """Whether a node of 0.1.0 closes the connection on it."""
 
@@ -130,7 +130,7 @@ class Request(msgspec.Struct, Generic[AnswerT_co], frozen=True, array_like=True,
         return 0.0
 
     def is_repeatable(self) -> bool:
-        """Return whether it may be sent again if its answer is lost."""
+        """Return whether it may be sent again if its response is lost."""
         return True
 
     def has_later_parts(self) -> bool:
@@ -519,7 +519,7 @@ AnyRequest = (
 
 
 class MemberStatus(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A member as the answering node sees it. Only a leader knows what follows `kind`; elsewhere that is None."""
+    """A member as the answering node sees it. The fields after `kind` are None unless that node is the leader."""
 
     id: int
     name: str
@@ -555,7 +555,7 @@ class TlsStatus(msgspec.Struct, frozen=True, array_like=True, gc=False):
     mode: str
     """"required", "optional" or "off"."""
     until: str = ""
-    """When its certificate or its authority expires (RFC 3339, UTC); empty: it has none."""
+    """When its certificate or its CA expires (RFC 3339, UTC); empty: it has none."""
     access: str = ""
     """The SHA-256 of its access.toml, in hexadecimal digits; empty: it has none."""
     clients: int = 0
@@ -566,7 +566,7 @@ class TlsStatus(msgspec.Struct, frozen=True, array_like=True, gc=False):
     plain_peers: list[int] = []
     """The members whose links with this node are without TLS, by id."""
     authority_until: str = ""
-    """When the authority of its certificate ends; empty: not known."""
+    """When its CA certificate expires; empty: not known."""
     inherited: bool = False
     """Whether it accepts everyone from other machines, only because version 0.1.0 did."""
     ending_certificates: dict[str, str] = {}
@@ -615,7 +615,7 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     tls: TlsStatus | None = None
     """None: the node's version has no TLS."""
     reload_failures: list[str] = []
-    """Why settings or TLS files on its disk are not in force, each with what to do. It still uses the former ones."""
+    """Why settings or TLS files on its disk are not in effect, each with a remedy. It still uses the previous ones."""
     priority: float = 1.0
     """Its `raft.priority`. A drained member has a lower one in elections."""
     cannot_dial_codes: dict[int, str] = {}
@@ -627,9 +627,9 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     machine: MachineTuple | None = None
     """The machine of a node that is embedded in a program; None: a daemon with the key-value store."""
     damaged_files: dict[str, str] = {}
-    """Each damaged file that is not healed yet, with the reason. While there is one, the node cannot start again."""
+    """Each damaged file that is not healed yet, with the reason. Until then, the node cannot restart."""
     declarations: Declarations = ()
-    """Those of `machine`, if the request asked for them."""
+    """The declarations of `machine`, if the request asked for them."""
 
 
 class LogEntryView(msgspec.Struct, frozen=True, array_like=True, gc=False):

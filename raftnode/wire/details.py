@@ -123,7 +123,7 @@ def decode_details(data: bytes) -> NodeDetails:
 
 COUNTERS: Final = {
     "clients_idle": "Idle clients that were closed to make room for others.",
-    "clients_slow": "Clients that were closed because they did not read their answers, or did not finish a frame.",
+    "clients_slow": "Clients that were closed because they did not read their responses, or did not finish a frame.",
     "connections_refused": "Connections that were closed at once, because the node was at its limit.",
     "dials_rejected": "Connections from this node that another node refused.",
     "elections_no_leader": "Elections that this node began because it had no leader.",

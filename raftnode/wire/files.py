@@ -66,7 +66,7 @@ def exposure(path: str, found: os.stat_result) -> str:
     is_root = os.geteuid() == 0
     if os.statvfs(path).f_flag & os.ST_RDONLY:
         group = "" if is_root else " and fsGroup"
-        advice = f"its disk is read-only; for a secret of Kubernetes, set defaultMode: 0400{group}"
+        advice = f"its disk is read-only; for a Kubernetes secret, set defaultMode: 0400{group}"
     elif is_roots and not is_root:
         advice = f"as root, chmod 640 {quote(path)}"
     else:

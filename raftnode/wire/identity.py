@@ -96,7 +96,7 @@ def parse_identity(uri: str) -> Identity:
     parse_node_name(cluster)
     parse_node_name(name)
     if kind not in (NODE, CLIENT):
-        raise ValueError(f"is of a {kind[:40]!r}, not of a node or a client")
+        raise ValueError(f"names a {kind[:40]!r}, not a node or a client")
     grants = [] if query is None else query.split("&")
     if kind == NODE and query is not None:
         raise ValueError("grants something to a node, which may do everything")

@@ -44,7 +44,7 @@ TRANSACT_READ_BYTES_MAX: Final = 64 * 1024
 
 
 class KeyValue(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A key's present state. `version` counts its writes since it was created (1 at creation)."""
+    """A key's current state. `version` counts its writes since it was created (1 at creation)."""
 
     key: bytes
     value: bytes
@@ -262,7 +262,7 @@ class PutResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=1):
 class DeleteResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=2):
     """`deleted` is False if there was nothing to delete (not an error).
 
-    `revision` is the machine's latest.
+    `revision` is the store's latest revision.
     """
 
     revision: int
@@ -284,7 +284,7 @@ class ConflictResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag
 
 
 class GetResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=5):
-    """`item` is None if the key does not exist. `revision` is the machine's latest."""
+    """`item` is None if the key does not exist. `revision` is the store's latest revision."""
 
     item: KeyValue | None
     revision: int
@@ -328,7 +328,7 @@ class BadCommand(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=8):
 
 
 class Deleted(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=9):
-    """How many keys were deleted. `more` says that a limit left some keys. `revision` is the machine's latest."""
+    """How many keys were deleted. `more` says that a limit left some keys. `revision` is the store's latest."""
 
     revision: int
     count: int
@@ -336,9 +336,9 @@ class Deleted(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=9):
 
 
 class Transacted(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=10):
-    """A transaction was done: `then` if the conditions `held`, else `otherwise`. Each operation has its result.
+    """The results of the operations of a transaction: of `then` if the conditions `held`, else of `otherwise`.
 
-    `revision` is the machine's latest. In an `if`, it is true if the conditions held.
+    `revision` is the store's latest revision. In an `if`, it is true if the conditions held.
     """
 
     revision: int

@@ -68,7 +68,7 @@ def decode_message(body: bytes) -> PeerMessage:
             _check_position(message, message.last_included_index, message.last_included_term, message.term)
             _check_end(message, message.offset, len(message.data))
             if message.last_included_index > SNAPSHOT_INDEX_MAX:
-                raise FrameError(f"a snapshot of entry {message.last_included_index} leaves no room for later ones")
+                raise FrameError(f"a snapshot of entry {message.last_included_index} leaves no indexes for later ones")
             if message.configuration is not None:
                 _check_configuration(message.configuration)
     return message

@@ -36,7 +36,7 @@ def certificates(text: str) -> list[str]:
     """Return the certificates in a file, each with a line end. Raises ValueError for one that was cut off."""
     found = [_tidy(block[0]) for block in _CERTIFICATE.finditer(text)]
     if len(found) < len(_BEGIN.findall(text)):
-        raise ValueError("it has a certificate that is not complete")
+        raise ValueError("it has an incomplete certificate")
     return found
 
 

@@ -99,7 +99,7 @@ class TlsError(Exception):
 
 
 class CredentialsError(Exception):
-    """A directory of credentials cannot be used; the text names the file and what is wrong with it."""
+    """A directory of credentials cannot be used; the message names the file and what is wrong with it."""
 
 
 class Certificate(NamedTuple):
@@ -147,7 +147,7 @@ class Certificate(NamedTuple):
         `clock` names the clock in the error's text, which may be read on another machine.
         """
         if now > self.ends + grace:
-            whose = "" if self.not_after < self.authority_ends else f"{self.issuer}, the authority of "
+            whose = "" if self.not_after < self.authority_ends else f"{self.issuer}, the CA of "
             raise TlsError(
                 REJECT_TLS_EXPIRED,
                 f"{whose}certificate {self.serial} was valid until {_date(self.ends)}; {clock} says {_date(now)}",
@@ -265,7 +265,7 @@ class TlsStream:
             self._wrap()
         data = self._rest + data
         if not self._server_side and not self.is_open and data[:1] == b"\0":
-            raise TlsError(REJECT_TLS_PLAIN, "the node there speaks no TLS")
+            raise TlsError(REJECT_TLS_PLAIN, "the node there does not use TLS")
         plain: list[bytes] = []
         start = 0
         while start < len(data) and not self.has_ended:
@@ -301,7 +301,7 @@ class TlsStream:
             return b""
         if marks and not any(mark.encode() in greeting[:size] for mark in marks):
             self._outgoing.write(_UNRECOGNIZED_NAME)
-            raise TlsError(REJECT_TLS_CA, "it does not know this cluster's authority")
+            raise TlsError(REJECT_TLS_CA, "it does not know this cluster's CA")
         self._greeting, self._wants_ticket = None, TICKET_LABEL.encode() in greeting[:size]
         return greeting
 
@@ -396,7 +396,7 @@ class TlsStream:
         if reason == "TLSV1_ALERT_DECRYPT_ERROR":
             return TlsError(REJECT_TLS_CA, "it refuses this side's certificate", by_other=True)
         if reason == "WRONG_VERSION_NUMBER" and not self._server_side:
-            return TlsError("", "its answer is not TLS: is it a node, and does it speak TLS?")
+            return TlsError("", "its response is not TLS: is it a node, and does it use TLS?")
         return TlsError("", f"TLS failed: {reason.lower().replace('_', ' ')}")
 
 
@@ -483,7 +483,7 @@ class Credentials:
         known = {_name(found["subject"]) for found in (*own, *self.dialing.get_ca_certs())}
         if not self.issuer or self.issuer in known:
             return ""
-        return f"; if {self.issuer} is an intermediate authority, add its certificate to {self._certificate}"
+        return f"; if {self.issuer} is an intermediate CA, add its certificate to {self._certificate}"
 
     def _shown_to(self, accepting: Context, *, verifies: bool) -> Certificate:
         """Return the certificate that this side shows when it dials. Raises TlsError."""

@@ -95,8 +95,11 @@ def test_a_wrong_type_is_an_error_at_once(client: Client, call: Callable[[Any], 
     [
         (lambda c: Client("n1"), "endpoint 'n1' must be \"host:port\""),
         (lambda c: Client("n1:7001,n2:0"), "endpoint 'n2:0' must be"),
-        (lambda c: Client("n1:7001", timeout=-1), "timeout must be a number of seconds from 0 on, not -1"),
-        (lambda c: Client("n1:7001", timeout=float("nan")), "timeout must be a number of seconds from 0 on, not nan"),
+        (lambda c: Client("n1:7001", timeout=-1), "timeout must be a non-negative number of seconds, not -1"),
+        (
+            lambda c: Client("n1:7001", timeout=float("nan")),
+            "timeout must be a non-negative number of seconds, not nan",
+        ),
         (lambda c: c.get("k", consistency="linear"), "consistency must be 'linearizable' or 'local', not 'linear'"),
         (lambda c: c.incr("n", 1 << 70), "by must be from -9223372036854775808 to 9223372036854775807"),
         (lambda c: c.get("k", consistency=["local"]), "consistency must be 'linearizable' or 'local', not ['local']"),
@@ -104,8 +107,8 @@ def test_a_wrong_type_is_an_error_at_once(client: Client, call: Callable[[Any], 
         (lambda c: c.keep("k", "v", ttl=0), "ttl must be a number of seconds above 0"),
         (lambda c: c.lock("k", slots=0), "slots must be from 1 to 1000, not 0"),
         (lambda c: c.lock("k").acquire(False, 5), "a call with blocking=False takes no timeout"),
-        (lambda c: c.lock("k", wait=timedelta(seconds=-1)), "wait must be a number of seconds from 0 on, not -1.0"),
-        (lambda c: c.mirror(silence=-1), "silence must be a number of seconds from 0 on, not -1"),
+        (lambda c: c.lock("k", wait=timedelta(seconds=-1)), "wait must be a non-negative number of seconds, not -1.0"),
+        (lambda c: c.mirror(silence=-1), "silence must be a non-negative number of seconds, not -1"),
         (lambda c: c.list(limit=1 << 70), "limit must be from -9223372036854775808 to 9223372036854775807"),
         (lambda c: c.put("k", "v", expected_revision=-1), "expected_revision must be from 0 to"),
         (lambda c: c.put("k", "a\ud800"), "value 'a\\ud800' cannot be written as UTF-8"),
@@ -187,8 +190,8 @@ def test_the_log_tells_of_connections_leaders_and_retries(caplog: pytest.LogCapt
         connections = [message for message in messages if message.startswith("connected to ")]
         assert connections[0] == f"connected to node 1 at {first}"
         assert [message for message in messages if message not in connections] == [
-            f"trying again (1 times so far): {first}: the node closed the connection",
-            f"{second} leads now, after {first}",
+            f"retrying (1 so far): {first}: the node closed the connection",
+            f"the leader is now {second}, after {first}",
         ]
         counters = client.counters
         assert counters.pop("connections") >= len(connections) >= 2

@@ -146,7 +146,7 @@ def test_an_answer_that_only_a_later_version_can_read_names_both() -> None:
     assert isinstance(answer, wire.Failed)
     error = failed_error(answer)
     assert isinstance(error, VersionMismatch)
-    assert str(error).startswith("n1 runs raftnode 9.0.0, and its answer cannot be read")
+    assert str(error).startswith("n1 runs raftnode 9.0.0, and its response cannot be read")
     assert str(error).endswith(f"this client is {__version__}")
 
 

@@ -119,7 +119,7 @@ def test_a_limit_that_nothing_reaches_is_accepted(tmp_path: Path, key: str) -> N
         ("[snapshot]\nbytes = '3 MB'", "snapshot.bytes", "64MiB"),
         ("[storage]\nsegment_bytes = 10", "storage.segment_bytes", "from 64KiB"),
         ("[log]\nlevel = 'loud'", "log.level", "one of debug, info, warn, error"),
-        ("[limits]\nconnections = 1.5", "limits.connections", "whole number"),
+        ("[limits]\nconnections = 1.5", "limits.connections", "an integer"),
         ("[limits]\nconnections = 0", "limits.connections", "from 1 to 9223372036854775807"),
     ],
 )

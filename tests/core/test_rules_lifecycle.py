@@ -93,7 +93,7 @@ def calls() -> Iterator[tuple[str, tuple[Any, ...]]]:
 def test_nothing_is_answered_before_restore(name: str, arguments: tuple[Any, ...]) -> None:
     """A node that knew nothing of its disk granted a vote of a term in which it had voted for another."""
     bench = Bench([1, 1], term=5, voted_for=2, restore=False)
-    with pytest.raises(InvalidState, match="restore\\(\\) comes before"):
+    with pytest.raises(InvalidState, match="restore\\(\\) must be called before"):
         getattr(bench.node, name)(*arguments)
     bench.node.restore()
     assert (bench.node.current_term, bench.node.voted_for, bench.node.last_log_index) == (5, 2, 2)
@@ -105,7 +105,7 @@ def test_a_second_restore_is_refused_and_changes_nothing() -> None:
     bench.lead()
     before = bench.node.status()
     for snapshot in (None, SnapshotMeta()):
-        with pytest.raises(InvalidState, match="restored already"):
+        with pytest.raises(InvalidState, match="already restored"):
             bench.node.restore(snapshot)
     assert bench.node.status() == before
     assert bench.node.take_ready().committed_entries == []

@@ -125,4 +125,4 @@ def test_a_long_frame_on_a_slow_link_may_take_long_but_not_stand_still() -> None
     assert not client.closed
     clock.advance(FRAME_TIMEOUT)
     buffer_budget.check()
-    assert "nothing of a frame arrived for 30 s" in client.closed
+    assert "a partial frame made no progress for 30 s" in client.closed

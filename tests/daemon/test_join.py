@@ -132,4 +132,4 @@ def test_a_node_that_joins_without_the_others_access_toml_is_warned(
         if content is not None:
             file.write_bytes(content)
         commands.join(cluster.endpoints, "n4", "127.0.0.1:1", tmp_path / "data")
-        assert ("revoked clients may get in here" in capsys.readouterr().err) == warned
+        assert ("revoked clients may be able to connect to it" in capsys.readouterr().err) == warned

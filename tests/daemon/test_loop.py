@@ -183,7 +183,7 @@ def test_a_request_that_waits_for_the_turn_is_answered_before_its_connection_is_
             (connection,) = node.runtime._inbound
             connection.data_received(encode_frame(GetStatus(1)))
             assert connection.idle_since is None
-            connection.retire(Rejected("tls_required", "this node speaks TLS only"))
+            connection.retire(Rejected("tls_required", "this node requires TLS"))
             assert decode_answer(await wire.body()).id == 1
             assert await wire.body() is None
             await wire.close()

@@ -77,7 +77,7 @@ def test_of_two_values_of_an_option_the_last_one_counts_and_the_other_is_named(
     """The node would run on the second directory, and the first one be forgotten."""
     for words in (["run", "--data-dir", "a", f"--data-dir={tmp_path}"], ["format", "--name", "a", "--name", "b"]):
         assert raftnode(*words) != 0
-        assert f"'{words[1]} a' does not count" in raftnode.err
+        assert f"'{words[1]} a' is ignored" in raftnode.err
 
 
 def test_format_writes_the_identity_and_a_commented_node_toml(
@@ -134,7 +134,7 @@ def test_format_names_what_is_missing(raftnode: Command, cluster_file: Path, tmp
     assert raftnode("format", "--cluster-file", cluster_file, "--name", "n9") == 3
     assert_problem(raftnode, "E_NO_NODE", "n1, n2, n3")
     assert raftnode("format", "--cluster-file", tmp_path / "none.toml", "--name", "n1") == 2
-    assert_problem(raftnode, "E_SETTINGS", "none.toml", "there is no such file")
+    assert_problem(raftnode, "E_SETTINGS", "none.toml", "the file does not exist")
     cluster_file.write_text(cluster_file.read_text().replace("id = 2", "id = 1"))
     assert raftnode("format", "--cluster-file", cluster_file, "--name", "n1") == 2
     assert_problem(raftnode, "E_SETTINGS", "node[2].id", "node[1] has the same")
@@ -253,7 +253,7 @@ def test_a_node_that_lost_its_data_while_it_ran_is_never_told_to_format(raftnode
         identity = read_identity(data)
         error = lost_while_running(DataDirLost(str(data), "the log is gone"), identity)
         assert (error.exit_code, error.code) == (EXIT_INTERNAL, "E_DATA_DIR")
-        assert "put back what was there" in error.next_step
+        assert "put the original files back" in error.next_step
         shutil.rmtree(data)
         error = lost_while_running(DataDirLost(str(data), "it has no identity.json"), identity)
         assert (error.exit_code, error.code) == (EXIT_FALSE, "E_DATA_DIR")
@@ -330,7 +330,7 @@ def test_run_refuses_a_settings_file_that_is_missing(raftnode: Command, cluster_
     """With the defaults, the node could be somebody else's: open, or on another port. Only node.toml may be missing."""
     raftnode("format", "--cluster-file", cluster_file, "--name", "n1", "--data-dir", tmp_path / "d")
     assert raftnode("run", "--data-dir", tmp_path / "d", "--config", tmp_path / "typo.toml") == 2
-    assert_problem(raftnode, "E_SETTINGS", "typo.toml", "there is no such file", "check the path")
+    assert_problem(raftnode, "E_SETTINGS", "typo.toml", "the file does not exist", "check the path")
     (tmp_path / "d" / "node.toml").unlink()
     (tmp_path / "d" / "identity.json").unlink()
     for config in ((), ("--config", tmp_path / "d" / "node.toml")):
@@ -355,7 +355,7 @@ def test_run_names_a_port_that_is_in_use(raftnode: Command, cluster_file: Path, 
         address = f"127.0.0.1:{other.getsockname()[1]}"
         (tmp_path / "d" / "node.toml").write_text(f'[node]\nlisten = "{address}"\n')
         assert raftnode("run", "--data-dir", tmp_path / "d") == 8
-    assert f"error: cannot listen at {address}  [E_ADDRESS_IN_USE, exit 8]" in raftnode.err
+    assert f"error: cannot listen on {address}  [E_ADDRESS_IN_USE, exit 8]" in raftnode.err
     assert "as after a recovery, leave it running" in raftnode.err
     assert read_boots(tmp_path / "d") == 0, "the next start is still the first"
 
@@ -366,7 +366,7 @@ def test_one_port_for_members_and_for_http_is_refused(raftnode: Command, cluster
     (tmp_path / "d" / "node.toml").write_text('[http]\nlisten = "0.0.0.0:7001"\n')
     for command in (("run",), ("config", "check")):
         assert raftnode(*command, "--data-dir", tmp_path / "d") == 8
-        assert_problem(raftnode, "E_ADDRESS_IN_USE", "at 0.0.0.0:7001 for HTTP", "set http.listen in node.toml")
+        assert_problem(raftnode, "E_ADDRESS_IN_USE", "on 0.0.0.0:7001 for HTTP", "set http.listen in node.toml")
 
 
 def test_config_check_says_that_a_directory_has_no_node(raftnode: Command, tmp_path: Path) -> None:
@@ -381,7 +381,7 @@ def test_config_check_says_what_run_would_say_about_tls(raftnode: Command, clust
     raftnode("format", "--cluster-file", cluster_file, "--name", "n1", "--data-dir", tmp_path / "d")
     for command in (("run",), ("config", "check")):
         assert raftnode(*command, "--data-dir", tmp_path / "d") == 2
-        assert_problem(raftnode, "E_TLS_MISSING", "refusing to listen at 192.0.2.1 without TLS", 'mode = "off"')
+        assert_problem(raftnode, "E_TLS_MISSING", "refusing to listen on 192.0.2.1 without TLS", 'mode = "off"')
     (tmp_path / "d" / "node.toml").write_text('[tls]\nmode = "off"\n')
     assert raftnode("config", "check", "--data-dir", tmp_path / "d") == 0
     (tmp_path / "d" / "node.toml").write_text('[tls]\nmode = "optional"\n')
@@ -406,7 +406,7 @@ def test_run_names_an_address_of_another_machine(raftnode: Command, cluster_file
     raftnode("format", "--cluster-file", cluster_file, "--name", "n1", "--data-dir", tmp_path / "d")
     (tmp_path / "d" / "node.toml").write_text('[node]\nlisten = "192.0.2.1:7001"\n[tls]\nmode = "off"\n')
     assert raftnode("run", "--data-dir", tmp_path / "d") == 8
-    assert "cannot listen at 192.0.2.1:7001  [E_LISTEN, exit 8]" in raftnode.err
+    assert "cannot listen on 192.0.2.1:7001  [E_LISTEN, exit 8]" in raftnode.err
     assert raftnode.err.count("192.0.2.1") == 1
 
 
@@ -657,7 +657,7 @@ def test_an_interrupted_join_says_what_it_may_have_left(
     """A member without a data directory; the same command goes on."""
     fake_cluster.on_change = lambda: signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGTERM)
     assert join() == 130
-    assert_problem(raftnode, "E_INTERRUPTED", "n4 may be a member already", "repeat the command")
+    assert_problem(raftnode, "E_INTERRUPTED", "n4 may already be a member", "repeat the command")
 
 
 def test_join_waits_for_a_busy_leader_and_gives_up_on_a_refusal(

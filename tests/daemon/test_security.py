@@ -113,7 +113,7 @@ def test_who_shows_nothing_is_told_what_is_wanted(security: Security) -> None:
     """Neither certificate nor token: the handshake lets that through, so that the refusal is in words."""
     assert refusal(security, None) == (
         hello.REJECT_TLS_REQUIRED,
-        "this node wants a certificate or a token, and was shown neither",
+        "this node requires a certificate or a token, and got neither",
     )
 
 
@@ -122,7 +122,7 @@ def test_a_certificate_of_another_cluster_is_refused(security: Security) -> None
     code, reason = refusal(security, certificate("raft://prod/node/n1"))
     assert (code, reason) == (
         hello.REJECT_TLS_NAME,
-        "the certificate is of cluster prod; this node belongs to demo",
+        "the certificate is for cluster prod; this node belongs to demo",
     )
 
 

@@ -72,7 +72,7 @@ def test_a_running_node_reads_its_settings_again_and_ignores_other_signals(tmp_p
             config.write_text("[log]\nlevel = 3\n")
             os.kill(os.getpid(), signal.SIGHUP)
             await said(node, "event=settings.refused", "log.level = 3")
-            assert controls.failures[0].endswith(f"have it read again: raftnode config reload --data-dir {tmp_path}")
+            assert controls.failures[0].endswith(f"then reload: raftnode config reload --data-dir {tmp_path}")
             config.unlink()
             os.mkfifo(config)
             os.kill(os.getpid(), signal.SIGHUP)
@@ -108,7 +108,7 @@ def test_a_settings_file_that_was_named_must_exist(tmp_path: Path) -> None:
                 missing_ok=False,
             )
             controls.reload()
-            assert "typo.toml: there is no such file" in controls.failures[0]
+            assert "typo.toml: the file does not exist" in controls.failures[0]
             assert controls.settings.connections_max == 7
 
     asyncio.run(main())

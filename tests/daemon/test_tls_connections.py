@@ -300,7 +300,7 @@ def test_nodes_talk_in_every_mix_of_modes_on_the_way_to_tls(
     [
         (b"", "the connection was closed before the node answered"),
         (b"\x15\x03\x03\x00\x02\x02\x28", "tls: TLS failed: sslv3 alert handshake failure"),
-        (b"HTTP/1.1 400 Bad Request\r\n\r\n", "tls: its answer is not TLS: is it a node, and does it speak TLS?"),
+        (b"HTTP/1.1 400 Bad Request\r\n\r\n", "tls: its response is not TLS: is it a node, and does it use TLS?"),
     ],
     ids=["nothing", "an alert", "HTTP"],
 )
@@ -364,9 +364,9 @@ def test_a_member_of_another_authority_is_not_dialed_without_tls(run: Run, files
 @pytest.mark.parametrize(
     ("changes", "reason"),
     [
-        (lambda files: files.node(3), "tls_name: the certificate there is of node n3, not of node n2"),
-        (lambda files: files.of("raft://demo/client/n2"), "tls_name: the certificate there is of n2, not of node n2"),
-        (lambda files: None, "tls_plain: the node there speaks no TLS"),
+        (lambda files: files.node(3), "tls_name: the certificate there is for node n3, not for node n2"),
+        (lambda files: files.of("raft://demo/client/n2"), "tls_name: the certificate there is for n2, not for node n2"),
+        (lambda files: None, "tls_plain: the node there does not use TLS"),
     ],
     ids=["another node", "a client", "no TLS"],
 )
@@ -513,7 +513,7 @@ def test_tls_can_be_taken_back(run: Run, files: Files) -> None:
             one.runtime.security_changed()
             assert await wire.body() is None
             await until(lambda: links_with_tls(one) == links_with_tls(two) == [False])
-            assert "this node speaks no TLS" in lines(one)[0]
+            assert "this node does not use TLS" in lines(one)[0]
             await wire.close()
 
     run(main())

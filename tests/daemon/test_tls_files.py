@@ -150,4 +150,4 @@ def test_a_part_of_a_set_is_no_reason_to_go_without(files: TlsFiles, there: list
 def test_a_certificate_of_another_node_is_refused(files: TlsFiles) -> None:
     """All other nodes would refuse it, one after the other."""
     authority().issue(files.directory, "raft://demo/node/n2")
-    assert "is of node n2 of cluster demo; this is node n1 of cluster demo" in refusal(files).why
+    assert "belongs to node n2 of cluster demo; this is node n1 of cluster demo" in refusal(files).why

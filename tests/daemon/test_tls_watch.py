@@ -47,7 +47,8 @@ def test_a_bad_set_leaves_the_old_one_in_force(node: Running, tmp_path: Path) ->
     assert node.look() == []
     assert node.serial == before
     assert node.watch.failures == [
-        f"{data['reason']}; copy its files there again; where the authority is, this says how: raftctl tls node n1"
+        f"{data['reason']}; copy its files there again; "
+        "to see how, run on the machine that has the CA: raftctl tls node n1"
     ]
     shutil.copy(other / "node.key", node.files.directory)
     assert [type for type, _ in node.look()] == ["tls.reloaded"]
@@ -120,7 +121,7 @@ def test_revocations_are_taken_up_whatever_the_certificates_are(node: Running) -
     access.unlink()
     ((type, data),) = node.look()
     assert type == "tls.reload_failed"
-    assert "access.toml is gone" in str(data["reason"])
+    assert "access.toml is missing" in str(data["reason"])
     assert node.security.access.revoked_names == {"billing"}
 
 
@@ -159,7 +160,7 @@ def test_without_tls_a_reload_does_not_open_a_node_to_strangers(tmp_path: Path) 
     node = Running(tmp_path, "off")
     ((type, data),) = node.reload()
     assert type == "tls.reload_failed"
-    assert "refusing to listen at 10.0.0.1 without TLS" in str(data["reason"])
+    assert "refusing to listen on 10.0.0.1 without TLS" in str(data["reason"])
 
 
 def test_the_end_of_a_certificate_is_told_at_each_of_its_last_stages(tmp_path: Path) -> None:

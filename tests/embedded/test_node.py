@@ -476,7 +476,7 @@ def test_the_second_program_names_the_process_that_has_the_directory(alone: Alon
 
 def test_a_node_that_cannot_start_closes_its_port_and_its_files(alone: Alone, tmp_path: Path) -> None:
     taken = address()
-    with socket.create_server(parse_address(taken)), pytest.raises(NodeFailed, match=f"cannot listen at {taken}"):
+    with socket.create_server(parse_address(taken)), pytest.raises(NodeFailed, match=f"cannot listen on {taken}"):
         run_once(alone(settings={"http": {"listen": taken}}))
     assert open_files(tmp_path) == []
     run_once(alone())
@@ -489,7 +489,7 @@ def test_a_node_that_cannot_start_closes_its_port_and_its_files(alone: Alone, tm
         ({"settings": {"node": {"listen": "0.0.0.0:7001"}}}, "without TLS.*credentials="),
         ({"settings": {"raft": {"heartbeat_interval": "5s"}}}, "at most half"),
         ({"credentials": "missing"}, "cannot use the credentials"),
-        ({"credentials": "missing", "cluster": "app"}, "cannot speak TLS"),
+        ({"credentials": "missing", "cluster": "app"}, "cannot use TLS"),
     ],
 )
 def test_a_node_says_why_it_cannot_start(alone: Alone, options: dict[str, Any], message: str) -> None:

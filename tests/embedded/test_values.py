@@ -404,7 +404,7 @@ def test_a_reload_goes_on_after_an_item_that_no_snapshot_of_the_release_before_c
     adapter.machine.values += [Item("a", NEW_YEAR.astimezone(BERLIN)), Item("b", REPEATED), Gift("c")]
     adapter.reload()
     assert repr(adapter.machine.values) == repr([Item("a", NEW_YEAR), Item("b", REPEATED.astimezone(UTC)), Gift("c")])
-    assert "the field values is converted for good" in caplog.text
+    assert "the field values is converted permanently" in caplog.text
 
 
 def test_a_snapshot_has_its_level() -> None:

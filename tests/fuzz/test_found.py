@@ -57,7 +57,7 @@ def open_log(head: SegmentHead, *batches: Batch) -> Wal:
 )
 def test_a_segment_head_with_impossible_numbers_is_damage(head: SegmentHead) -> None:
     """Such as a last index below 0, which the index of the log cannot hold, or a compaction beyond the log's end."""
-    with pytest.raises(WalDamaged, match="the segment's head is invalid"):
+    with pytest.raises(WalDamaged, match="the segment's header is invalid"):
         open_log(head, Batch(None, 0, None, [LogEntry(1, head.last_index + 1, b"")]))
 
 

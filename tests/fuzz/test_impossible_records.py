@@ -52,8 +52,8 @@ def test_the_place_takes_what_a_node_could_have_written() -> None:
 @pytest.mark.parametrize(
     ("batch", "reason"),
     [
-        (entry(LAST + 1), f"entry {LAST + 1} was found where {LAST} belongs"),
-        (entry(BEFORE), f"entry {BEFORE} was found where {LAST} belongs"),
+        (entry(LAST + 1), f"entry {LAST + 1} was found where {LAST} was expected"),
+        (entry(BEFORE), f"entry {BEFORE} was found where {LAST} was expected"),
         (Batch(None, LAST + 1, None, []), f"a truncation at {LAST + 1} is outside"),
         (Batch(None, COMPACTED_TO, None, []), f"a truncation at {COMPACTED_TO} is outside"),
         (Batch(None, 0, SnapshotPoint(COMPACTED_TO - 1, 1), []), f"a compaction to {COMPACTED_TO - 1} is below"),

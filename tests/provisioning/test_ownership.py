@@ -96,7 +96,7 @@ def test_a_denial_says_whose_the_file_is_and_how_to_change_that(
 
     mixed = fail(PermissionError(13, "denied", str(boots)))
     assert [line.startswith(f"{boots} belongs to root, and {path} to ") for line in mixed.details] == [True]
-    assert mixed.next_step == f"give all of it to its owner: {chown_command(str(path))}"
+    assert mixed.next_step == f"give the whole directory one owner: {chown_command(str(path))}"
     assert os.system(chown_command(str(path)).removeprefix("sudo ")) == 0
     assert owners(path) == {(OWNER, OWNER)}
     assert fail(PermissionError(13, "denied", str(boots))).next_step == "look"

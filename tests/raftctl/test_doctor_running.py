@@ -271,7 +271,7 @@ def test_a_running_node_that_could_not_start_again_is_not_well(cli: Cli, here: H
     authority().issue(here.directory / "tls", "raft://demo/node/n2")
     found = next(f for f in cli("doctor -o json --data-dir", str(here.directory)).json["findings"])
     assert (found["severity"], found["code"], found["next"]) == ("warning", "start.refused", "raftctl tls node n1")
-    assert "is of node n2" in found["text"]
+    assert "belongs to node n2" in found["text"]
 
 
 def test_a_node_whose_directory_is_not_here_is_in_a_container(here: Here, tmp_path: Path) -> None:

@@ -133,7 +133,7 @@ def wiped(cluster: Cluster, leader: int) -> None:
         (
             wiped,
             "node.refused",
-            "n1 and n3 refused n2: node 2 has another data directory than before: it was wiped or replaced, and "
+            "n1 and n3 refused n2: node 2 has a different data directory than before: it was wiped or replaced, and "
             "can only come back as a new member: see RECOVER FROM A DEAD DISK in raft-operations(7)",
         ),
         (

@@ -143,7 +143,7 @@ def test_without_a_node_the_command_is_dead_in_time(cluster: FakeCluster) -> Non
     script = "trap '' TERM; while :; do cut -d ' ' -f 1 /proc/uptime; sleep 0.02; done"
     result = lock("--ttl", "1s", "--grace", "200ms", "--", "sh", "-c", script)
     assert result.code == 123
-    assert "no node has renewed it: " in result.err
+    assert "no node renewed it: " in result.err
     assert renewed[-1] < float(result.out.split()[-1]) < renewed[-1] + 1
 
 
@@ -197,7 +197,7 @@ def test_the_command_of_a_stopped_raftctl_is_killed_in_time(cluster: FakeCluster
         terminal.wait_for("Stopped")
         terminal.wait_for(lambda _: not os.path.exists(f"/proc/{daemon}"))
         terminal.type("fg; echo code $?\n")
-        assert "this process stood still" in terminal.wait_for("code 123")
+        assert "this process was paused" in terminal.wait_for("code 123")
 
 
 def test_a_command_can_read_the_terminal_after_a_short_stop(cluster: FakeCluster) -> None:

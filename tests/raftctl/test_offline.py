@@ -224,13 +224,13 @@ def test_each_other_damage_is_told(tmp_path: Path, cli: Cli) -> None:
     assert "a block does not match its checksum" in told("snapshot")
     (snapshot,) = (make_data_dir(tmp_path / "cover", compact=5) / "snapshots").iterdir()
     snapshot.unlink()
-    assert "the log begins after entry 5, and the newest whole snapshot covers only entry 0" in told("cover")
+    assert "the log begins after entry 5, and the newest intact snapshot covers only entry 0" in told("cover")
     (make_data_dir(tmp_path / "log") / SEGMENT).unlink()
     assert "the log is missing" in told("log")
     (make_data_dir(tmp_path / "boots") / "boots.json").write_text("{}")
     assert "boots.json is damaged" in told("boots")
     (make_data_dir(tmp_path / "head") / SEGMENT).write_bytes(b"x" * 700)
-    assert "the segment's head does not match its checksum" in told("head")
+    assert "the segment's header does not match its checksum" in told("head")
 
 
 def test_every_flipped_bit_of_a_directory_is_told(tmp_path: Path, cli: Cli) -> None:

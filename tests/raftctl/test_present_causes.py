@@ -30,12 +30,12 @@ def test_an_old_answer_is_marked(cluster: FakeCluster, cli: Cli) -> None:
         if not isinstance(request, wire.Read):
             return None
         cluster.leader = 0
-        return wire.Failed(0, wire.ErrorCode.NOT_LEADER, "n1 does not lead; n2 does")
+        return wire.Failed(0, wire.ErrorCode.NOT_LEADER, "n1 is not the leader; n2 is")
 
     cluster.interfere = step_down
     got = cli("kv get k --timeout 0.3s")
     assert (got.code, got.error) == (5, "E_NO_LEADER")
-    assert "the last answer was: n1 does not lead; n2 does" in got.err
+    assert "the last answer was: n1 is not the leader; n2 is" in got.err
 
 
 def test_the_library_forgets_the_status_of_stopped_nodes(cluster: FakeCluster) -> None:

@@ -63,7 +63,7 @@ ROWS = [
         (N1,),
         {"begins_s": -30 * DAY, "ends_s": -15 * DAY},
     ),
-    Row("another cluster's", "tls_name", "E_TLS_NAME", "of cluster test, not prod", ("raft://prod/client/alice",)),
+    Row("another cluster's", "tls_name", "E_TLS_NAME", "for cluster test, not prod", ("raft://prod/client/alice",)),
     Row("revoked", "denied", "E_DENIED", "a certificate for another name", ("raft://test/client/mallory?role=admin",)),
     Row(
         "a name that lies",
@@ -217,7 +217,7 @@ def test_who_shows_no_certificate_is_told_what_is_wanted(matrix: Matrix, cli: Cl
     (tmp_path / "token").touch(0o600)
     (tmp_path / "token").write_text("a-guess")
     got = cli("kv get k --credentials", str(tmp_path), "-e", matrix.address)
-    assert (got.code, "[E_DENIED, exit 9]" in got.err, "knows no such token" in got.err) == (9, True, True)
+    assert (got.code, "[E_DENIED, exit 9]" in got.err, "does not know the token" in got.err) == (9, True, True)
     assert "a-guess" not in got.err + matrix.cluster.log_text("n1")
     assert matrix.good.status().role == "leader"
 

@@ -155,7 +155,7 @@ def test_prefixes_limit_every_request_about_keys() -> None:
     last = cluster.replica(1).node.last_log_index
     for make in commands:
         command = kv.encode(make(b"other"))
-        assert 'only keys that begin with "app/", and this request concerns "other"' in denied(
+        assert 'only keys that begin with "app/", and this request uses "other"' in denied(
             client.ask(1, wire.Write(client.next_id(), 0, 1, 0, command))
         )
         denied(client.ask(1, wire.EvaluateWrite(client.next_id(), command)))
@@ -181,7 +181,7 @@ def test_a_machine_that_cannot_name_its_keys_refuses_callers_with_prefixes() -> 
     cluster.leader()
     cluster.replica(1).requests._access._keyed = None
     client = join(cluster, "app", "writer", prefixes=(b"app/",))
-    assert "the state machine cannot say which keys" in denied(client.ask(1, put(client, b"app/1")))
+    assert "the state machine cannot tell which keys" in denied(client.ask(1, put(client, b"app/1")))
     free = join(cluster, "free", "writer")
     assert isinstance(free.ask(1, put(free, b"app/1")), wire.Written)
 
@@ -428,7 +428,7 @@ def test_a_refusal_names_the_command_that_grants_what_is_missing() -> None:
     ci = join(cluster, "ci", "reader", "backup", prefixes=(b"ci/",))
     ci.caller = caller("ci", "reader", "backup", prefixes=(b"ci/",), by="token")
     assert denied(ci.ask(1, wire.GetLog(ci.next_id(), 1, 1))) == (
-        'ci may use only keys that begin with "ci/", and this request concerns all keys; '
+        'ci may use only keys that begin with "ci/", and this request uses all keys; '
         "use another client for that, with the role backup, which may copy all data, and change nothing: "
         "raftctl tls token ci-backup --role backup"
     )

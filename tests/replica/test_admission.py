@@ -260,7 +260,7 @@ def test_two_wiped_nodes_do_not_form_an_empty_cluster_beside_the_last_copy() -> 
     assert [cluster.replica(node).node.last_log_index for node in (2, 3)] == [0, 0]
     assert "node.wiped" in cluster.nodes[2].event_types()
     reason = cluster.replica(2).status().no_leader_reason
-    assert reason == "n2 has lost its data: the other members know another data directory of it"
+    assert reason == "n2 has lost its data: the others know it with another data directory"
 
 
 def test_a_node_that_was_wiped_is_shut_out_of_a_running_cluster() -> None:
@@ -301,10 +301,10 @@ NEW = msgspec.structs.replace(PEER, node_id=4, instance_id="instance-4")
     (PEER, NODE_2, ""),
     (PEER, NODE_3, "node 2 is n2"),
     (PEER, NODE_9, "node 2 is n2"),
-    (PEER, ALICE, "takes a node's certificate"),
+    (PEER, ALICE, "requires a node certificate"),
     (NEW, NODE_9, ""),
-    (NEW, NODE_3, "a member with another id than 4"),
-    (NEW, ALICE, "takes a node's certificate"),
+    (NEW, NODE_3, "a member whose id is not 4"),
+    (NEW, ALICE, "requires a node certificate"),
     (Hello(PROTOCOL_VERSION), NODE_2, ""),
     (Hello(PROTOCOL_VERSION), ALICE, ""),
 ])  # fmt: skip

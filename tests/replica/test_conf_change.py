@@ -103,7 +103,7 @@ def test_an_observer_stays_one_and_so_does_a_voter() -> None:
     """Repeating `join` does no harm to a member that is further already; an observer never has a vote."""
     base = make_configuration([1, 2, 3], (), (4,), dict(first_configuration([1, 2, 3], [4]).contexts))
     now = status(base, {2, 3, 4})
-    with pytest.raises(ChangeRefused, match="is a member already, as observer"):
+    with pytest.raises(ChangeRefused, match="is already a member, as observer"):
         planned([add_learner(4)], now, force=False)
     assert planned([add_learner(2)], now, force=False).changes == []
     with pytest.raises(ProposalRejected, match="not a learner"):

@@ -234,7 +234,7 @@ def test_a_failed_node_refuses_every_further_call() -> None:
     with pytest.raises(StorageError):
         replica.turn()
     at = len(node.journal)
-    with pytest.raises(Exception, match=r"stopped|no more calls"):
+    with pytest.raises(Exception, match=r"stopped|can no longer be used"):
         replica.turn()
     assert journal_after(node, at) == []
 

@@ -519,7 +519,7 @@ def test_a_transfer_that_is_not_taken_up_is_told_and_leadership_stays() -> None:
     cluster.run_until(lambda: client.answer(at), 3.0)
     answer = failed(client.answer(at))
     assert (answer.code, answer.outcome) == (ErrorCode.REFUSED, NOT_DONE)
-    assert answer.message == f"n{leader} still leads: node {target} did not take over in 2.0 s"
+    assert answer.message == f"n{leader} is still the leader: node {target} did not take over in 2.0 s"
     if cluster.leading() == leader:
         assert isinstance(client.ask(leader, put(client, b"k")), wire.Written)
     assert other

@@ -75,7 +75,7 @@ def test_a_chunk_whose_beginning_is_lost_is_refused() -> None:
     first, second, *_ = chunks_of(store, stored)
     receiving.store(first)
     receiving.abort()
-    with pytest.raises(SnapshotRejected, match="not here"):
+    with pytest.raises(SnapshotRejected, match="earlier bytes are missing"):
         receiving.store(second)
 
 

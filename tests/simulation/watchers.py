@@ -144,7 +144,7 @@ class Watcher(Onlooker):
         )
 
 
-DAMAGED = re.compile("cannot read what it has stored|is damaged, and this node takes another one")
+DAMAGED = re.compile("cannot read its stored data|is damaged, and this node is taking a new one")
 
 
 class Auditor(Onlooker):

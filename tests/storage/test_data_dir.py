@@ -46,7 +46,7 @@ def test_format_refuses_a_directory_that_holds_anything(tmp_path: Path) -> None:
         make(str(tmp_path / "n1"))
     (tmp_path / "foreign").mkdir()
     (tmp_path / "foreign" / "notes.txt").write_text("mine")
-    with pytest.raises(DataDirError, match=r"foreign file notes\.txt"):
+    with pytest.raises(DataDirError, match=r"unexpected file notes\.txt"):
         make(str(tmp_path / "foreign"))
     assert os.listdir(tmp_path / "foreign") == ["notes.txt"]
     (tmp_path / "file").write_text("")

@@ -106,7 +106,7 @@ def test_abort_leaves_nothing_and_is_harmless_after_finish() -> None:
     writer.write(b"x")
     writer.abort()
     assert fs.files() == []
-    with pytest.raises(StorageError, match="given up"):
+    with pytest.raises(StorageError, match="already finished or aborted"):
         writer.write(b"y")
     writer = store.writer(10, 3, CONFIGURATION)
     writer.finish()
@@ -156,7 +156,7 @@ def test_a_shortened_lengthened_or_renamed_snapshot_is_damaged() -> None:
         with pytest.raises(SnapshotDamaged):
             store.verify(stored)
     fs.put(stored.path, data + b"\0")
-    with pytest.raises(SnapshotDamaged, match="follows the end"):
+    with pytest.raises(SnapshotDamaged, match="data after its end"):
         store.verify(stored)
     fs.put(stored.path, data)
     fs.rename(stored.path, stored.path.replace("10-", "11-"))
@@ -171,7 +171,7 @@ def test_another_snapshot_in_the_place_of_one_is_damage() -> None:
     stored = write(store, 10)
     other = write(open_store(fs, "/disk/other"), 10, chunks=[b"another state"])
     fs.put(stored.path, fs.contents(other.path))
-    with pytest.raises(SnapshotDamaged, match="another snapshot than before"):
+    with pytest.raises(SnapshotDamaged, match="replaced by a different snapshot"):
         store.verify(stored)
 
 
@@ -326,7 +326,7 @@ def test_repeated_and_overlapping_pieces_are_skipped_and_a_gap_is_refused() -> N
     receiver.write(0, data[:50])
     receiver.write(20, data[20:80])
     assert receiver.next_offset == 80
-    with pytest.raises(SnapshotRejected, match="next expected are from 80"):
+    with pytest.raises(SnapshotRejected, match="expected offset is 80"):
         receiver.write(81, data[81:])
     assert receiver.next_offset == 80
     receiver.write(80, data[80:])
@@ -442,7 +442,7 @@ def test_a_head_with_an_unreadable_configuration_is_rejected_at_once() -> None:
     head = b"\x94\x01\x05\x01\xc4\x03\xff\xff\xff"
     data = MAGIC + BLOCK.pack(len(head), block_crc(head, zlib.crc32(MAGIC))) + head
     receiver = open_store(SimulatedFilesystem()).receiver(5, 1)
-    with pytest.raises(SnapshotRejected, match="its head is invalid"):
+    with pytest.raises(SnapshotRejected, match="its header is invalid"):
         receiver.write(0, data)
 
 

@@ -171,7 +171,7 @@ def test_a_read_only_log_changes_nothing_and_sees_the_same() -> None:
     assert [e.index for e in look.load_entries_after(0)] == [1, 2, 3]
     assert look.recovery.cut is not None
     look.append(entries(4, 4, 1))
-    with pytest.raises(StorageError, match="reading only"):
+    with pytest.raises(StorageError, match="read-only"):
         look.sync()
     assert fs.changes == before
 
@@ -199,7 +199,7 @@ def test_after_a_failed_write_or_fsync_every_call_fails_and_nothing_is_retried(c
         lambda: wal.load_entries(1, 1),
         lambda: wal.load_entries_after(0),
     ):
-        with pytest.raises(StorageError, match="takes no more calls"):
+        with pytest.raises(StorageError, match="can no longer be used"):
             attempt()
     assert calls == []
     again = open_wal(fs.crash(lambda piece: True))

@@ -118,7 +118,7 @@ def test_what_goes_wrong_on_a_stage_is_an_assertion() -> None:
     stage = Stage(3)
     with pytest.raises(AssertionError, match="nobody leads"):
         stage.leader()
-    with pytest.raises(AssertionError, match="never held"):
+    with pytest.raises(AssertionError, match="never became true"):
         stage.until(lambda: False, seconds=0.2)
     stage.crash(1)
     with pytest.raises(AssertionError, match="node 1 is down"):

@@ -80,7 +80,7 @@ def test_a_certificate_that_was_cut_off_is_never_left_out(node: Path) -> None:
         whole = (node / name).read_bytes()
         for end in (-40, whole.rindex(b"-----BEGIN") + 9):
             (node / name).write_bytes(whole[:end])
-            with pytest.raises(CredentialsError, match=rf"{name} cannot be used: it has a certificate that is not"):
+            with pytest.raises(CredentialsError, match=rf"{name} cannot be used: it has an incomplete certificate"):
                 Credentials(node)
         (node / name).write_bytes(whole)
 

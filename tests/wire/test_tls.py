@@ -123,7 +123,7 @@ def test_only_who_knows_the_authority_is_shown_the_nodes_certificate(node: Crede
             accepting = TlsStream(node.accepting)
             *pieces, last = (said[at : at + size] for at in range(0, len(said), size))
             assert [accepting.receive(piece) + accepting.data_to_send() for piece in pieces] == [b""] * len(pieces)
-            with pytest.raises(TlsError, match="does not know this cluster's authority"):
+            with pytest.raises(TlsError, match="does not know this cluster's CA"):
                 accepting.receive(last)
             assert len(accepting.data_to_send()) == 7
 
@@ -233,9 +233,7 @@ def test_a_certificate_ends_with_its_authority(tmp_path: Path, is_direct: bool) 
     signer = ended if is_direct else Authority.create("site CA", parent=ended)
     certificate = Credentials(signer.issue(tmp_path / "a", ALICE, trusted=[ended])).certificate
     assert certificate.not_after > certificate.ends
-    with pytest.raises(
-        TlsError, match=f"{certificate.issuer}, the authority of certificate .* was valid until"
-    ) as caught:
+    with pytest.raises(TlsError, match=f"{certificate.issuer}, the CA of certificate .* was valid until") as caught:
         certificate.check_dates(time.time())
     assert caught.value.code == "tls_expired"
     certificate.check_dates(time.time(), grace=2 * DAY)

@@ -243,7 +243,7 @@ class Connection:
             poll.register(pipe, 0)
         ready = poll.poll(min(wait_s * 1000, POLL_MS_MAX))
         if any(found == pipe for found, _ in ready):
-            raise BrokenPipeError(errno.EPIPE, "the reader of the output has closed it")
+            raise BrokenPipeError(errno.EPIPE, "the output pipe was closed")
         if not ready and deadline.passed and not detector.extend(number, deadline):
             raise self.silence(deadline)
         return self.advance()

@@ -93,7 +93,9 @@ class FailureDetector:
     def failure(self, deadline: Deadline) -> ConnectionFailed:
         """Return the error for a request whose deadline has passed."""
         if self.is_transferring and time.monotonic() - self._moved_at < deadline.elapsed / 2:
-            reason = f"data was still moving after {deadline.elapsed:.1f} s; this link needs a longer timeout"
+            reason = (
+                f"data was still being transferred after {deadline.elapsed:.1f} s; this link needs a longer timeout"
+            )
             return SlowTransfer(self._protocol.address, reason, sent=True)
         return self._protocol.failure(deadline.silence())
 
@@ -129,7 +131,7 @@ class FailureDetector:
         if self.probe_in_s > 0.0:
             return
         if self._probes == PROBES:
-            reason = "no sign of life" if self._probe_id else "it has known no leader"
+            reason = "no sign of life" if self._probe_id else "it has had no leader"
             raise self._protocol.failure(f"{reason} for {self._poll_silence_s:g} s")
         self._probes += 1
         self._probed_at = time.monotonic()

@@ -140,7 +140,7 @@ def load_tls_config(credentials: str | os.PathLike[str] | None, token: str = "")
     """
     if credentials is None:
         if token:
-            raise ValueError("a token needs credentials: a directory with the ca.crt that proves the nodes")
+            raise ValueError("a token needs credentials: a directory with the ca.crt that verifies the nodes")
         return None
     if not isinstance(credentials, str | os.PathLike):
         raise TypeError(f"credentials must be the path of a directory, not {type(credentials).__name__}")

@@ -101,7 +101,7 @@ class ClientProtocol:
             number = self._last_id + 1
             request = msgspec.structs.replace(request, id=number)
         if number in self._in_flight or number in self._forgotten:
-            raise ValueError(f"request {number} is in flight already")
+            raise ValueError(f"request {number} is already in flight")
         try:
             frame = encode_frame(request)
         except FrameError as error:
@@ -227,7 +227,7 @@ class ClientProtocol:
                 f"does not speak this protocol: it answers a {request.__name__} with a {type(answer).__name__}"
             )
         if answer.id not in self._forgotten:
-            raise self.failure(f"does not speak this protocol: it answers request {answer.id}, which is not open")
+            raise self.failure(f"does not speak this protocol: it answers request {answer.id}, which is not pending")
         self._forgotten.remove(answer.id)
 
     def failure(self, reason: str, *, refused: bool = False, unreached: bool = False) -> ConnectionFailed:
@@ -263,7 +263,7 @@ def failure_of_later(answer: Answer) -> Failed | None:
 def unreadable_answer(request: type[Request[Any]], number: int, node: str, version: str, error: Exception) -> Failed:
     """Return a failure in place of an answer that this version cannot read."""
     outcome = NOT_DONE if not request.changes else UNKNOWN
-    message = f"{node} runs raftnode {version}, and its answer cannot be read ({error})"
+    message = f"{node} runs raftnode {version}, and its response cannot be read ({error})"
     return Failed(number, ErrorCode.BAD_REQUEST, message, outcome, version=version, reason_code=UNREADABLE_ANSWER)
 
 

@@ -92,11 +92,11 @@ class TlsConfig:
         expected = self._members.get(address, owner.name)
         reason, is_foreign = "", False
         if self._cluster and owner.cluster != self._cluster:
-            reason, is_foreign = f"its certificate is of cluster {owner.cluster}, not {self._cluster}", True
+            reason, is_foreign = f"its certificate is for cluster {owner.cluster}, not {self._cluster}", True
         elif owner.kind != NODE:
             reason = f"its certificate is client {owner.name}'s, not a node's"
         elif owner.name != expected:
-            reason = f"its certificate is of {owner.name}, but member {expected} has the address"
+            reason = f"its certificate is for {owner.name}, but member {expected} has the address"
         if reason:
             raise ConnectionDenied(address, reason, REJECT_TLS_NAME, owner=owner.name, foreign=is_foreign)
         now = time.time()

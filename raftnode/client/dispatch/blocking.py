@@ -178,4 +178,4 @@ def pause(seconds: float, pipe: int | None) -> None:
     poll = select.poll()
     poll.register(pipe, 0)
     if poll.poll(min(seconds * 1000, POLL_MS_MAX)):
-        raise BrokenPipeError(errno.EPIPE, "the reader of the output has closed it")
+        raise BrokenPipeError(errno.EPIPE, "the output pipe was closed")

@@ -218,7 +218,7 @@ class Round(Generic[T]):
         self.active.clear()
         if self.deadline.passed:
             for address in self._waiting:
-                self.answers.failures[address] = ConnectionFailed(address, "the time was over")
+                self.answers.failures[address] = ConnectionFailed(address, "timed out")
         return self.answers
 
 
@@ -287,7 +287,7 @@ class _Driver(Generic[T]):
             ready = self._poll.poll(round_.wait_s * 1000)
             for descriptor, _ in ready:
                 if descriptor == self._pipe:
-                    raise BrokenPipeError(errno.EPIPE, "the reader of the output has closed it")
+                    raise BrokenPipeError(errno.EPIPE, "the output pipe was closed")
                 connection = self._watched.get(descriptor)
                 if connection is not None:
                     self._advance(connection)

@@ -14,7 +14,7 @@ class History(NamedTuple):
     """The changes of one key after revision `lost_before` and up to `revision`, oldest first. None is missing there.
 
     A node keeps the newest 32,768 changes of all keys, or 32 MiB; after a restart, those since its last snapshot. The
-    write that made the present value is always known. If `lost_before` is 0, the key had no other changes, ever.
+    write that set the current value is always known. If `lost_before` is 0, the key has never had other changes.
     """
 
     changes: list[Change]
@@ -37,7 +37,7 @@ class History(NamedTuple):
         is_absent = not self.changes or (self.current and self.current.create_revision == self.changes[0].revision)
         if is_absent and revision >= self.lost_before:
             return None
-        raise LookupError(f"the value at revision {revision} is lost with the changes up to {self.lost_before}")
+        raise LookupError(f"the value at revision {revision} was compacted with the changes up to {self.lost_before}")
 
 
 async def read_history(

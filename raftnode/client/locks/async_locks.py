@@ -22,7 +22,7 @@ class AsyncLock(HeldLock):
             await scheduler.run()
 
     If no node renews the lock, the block is cancelled, and raises LockLost. It has up to 5 seconds to clean up before
-    another client can have the lock; less if `ttl` is short. If somebody deletes the key, the block is cancelled too,
+    another client can acquire the lock; less if `ttl` is short. If the key is deleted, the block is cancelled too,
     but the next holder does not wait for it. Code that blocks the event loop stops the renewals as well.
     """
 
@@ -32,7 +32,7 @@ class AsyncLock(HeldLock):
     async def acquire(self, blocking: bool = True, timeout: Duration | None = None) -> bool:
         """Acquire the lock, and return False if it is still taken after `timeout`, by default the lock's `wait`.
 
-        If `blocking` is False, do not wait. Raises as `async with` does if the cluster does not answer.
+        If `blocking` is False, do not wait. If the cluster does not answer, it raises the same errors as `async with`.
 
         Without a block, a loss cancels no task. Use `on_lost`, `check()` or `locked=` to notice it, and call
         `release()` in any case.

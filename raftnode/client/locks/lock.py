@@ -90,7 +90,7 @@ class HeldLock:
 
     @property
     def token(self) -> int:
-        """A number that is higher for each new holder. Raises LockLost if this client does not hold the lock.
+        """The fencing token, higher for each new holder. Raises LockLost if this client does not hold the lock.
 
         Pass it to other systems that the holder writes to, so that they can refuse writes with a lower one. With
         `slots`, compare only the tokens of one `key`.
@@ -98,7 +98,7 @@ class HeldLock:
         return self._holding().token
 
     def check(self) -> None:
-        """Raise LockLost if the lock is lost. This only looks at the clock, so any thread can call it often."""
+        """Raise LockLost if the lock is lost. This only reads the clock, so any thread can call it often."""
         self._checked()
 
     def _checked(self) -> HeldKey:
@@ -205,8 +205,8 @@ class Lock(HeldLock):
     def acquire(self, blocking: bool = True, timeout: Duration | None = None) -> bool:
         """Acquire the lock, and return False if it is still taken after `timeout`, by default the lock's `wait`.
 
-        If `blocking` is False, do not wait. Raises as `with` does if the cluster does not answer. Call `release()` even
-        if the lock is lost.
+        If `blocking` is False, do not wait. If the cluster does not answer, it raises the same errors as `with`. Call
+        `release()` even if the lock is lost.
         """
         return run(self._try_acquire(BackgroundRenewer.of(self._store), blocking, timeout))
 

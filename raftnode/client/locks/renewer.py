@@ -114,8 +114,8 @@ class LeaseRenewer:
         if held.lease.is_shortened:
             reasons.append(f"its key was overwritten with a shorter TTL of {held.lease.ttl:g}s")
         if (failure := held.failure or self.failure) is not None:
-            reasons.append(f"no node has renewed it: {failure}")
-        return ", and ".join(reasons) or "it was not renewed in time, because this process stood still"
+            reasons.append(f"no node renewed it: {failure}")
+        return ", and ".join(reasons) or "it was not renewed in time, because this process was paused"
 
     def _enqueue(self, held: HeldKey) -> None:
         heappush(self._queue, (held.lease.renew_at, next(self._numbers), held))
@@ -135,7 +135,7 @@ class LeaseRenewer:
             while (step := self._next_step()) is not None:
                 await step()
         except BaseException as error:
-            self.failure = ClientError(f"the renewals ended with {error!r}")
+            self.failure = ClientError(f"the renewals failed with {error!r}")
             self._wake, self._is_running = _nothing, False
             raise
 

@@ -65,12 +65,12 @@ class AsyncWatcher(AsyncSteps[Change | Gap]):
 
     @property
     def revision(self) -> int | None:
-        """All changes up to this revision were returned: `watch(after=...)` continues there. None: not begun yet."""
+        """All changes up to this revision were returned: resume with `watch(after=...)`. None before the start."""
         return self._events.revision
 
     @property
     def failure(self) -> NotDone | None:
-        """Why the watch may lack changes, as of its last step; None: it follows the store."""
+        """Why the watch may be behind, as of its last step; None if it is following the store."""
         return self._events.failure
 
     async def __aenter__(self) -> Self:

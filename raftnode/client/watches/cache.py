@@ -147,7 +147,7 @@ class WatchCache:
                 self._failure = error
                 await self._store.dispatcher.network.sleep(backoff.next_delay())
             except BaseException:
-                self._failure = self._failure or ClientError("an internal error ended the copy")
+                self._failure = self._failure or ClientError("an internal error stopped the mirror")
                 raise
             finally:
                 while self._waiting:

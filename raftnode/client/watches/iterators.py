@@ -62,7 +62,7 @@ class AsyncSteps(AsyncGenerator[T, None]):
 
 
 class Listing(Steps[KeyValue]):
-    """Keys in byte order, read in pages of a thousand, each at a later revision.
+    """Keys in byte order, read in pages of 1,000, each at a later revision.
 
     Threads that share a listing each get a part of the keys.
 
@@ -214,12 +214,12 @@ class Watcher(Steps[Change | Gap]):
 
     @property
     def revision(self) -> int | None:
-        """All changes up to this revision were returned: `watch(after=...)` continues there. None: not begun yet."""
+        """All changes up to this revision were returned: resume with `watch(after=...)`. None before the start."""
         return self._events.revision
 
     @property
     def failure(self) -> NotDone | None:
-        """Why the watch may lack changes, as of its last step; None: it follows the store."""
+        """Why the watch may be behind, as of its last step; None if it is following the store."""
         return self._events.failure
 
     def __enter__(self) -> Self:

@@ -37,7 +37,7 @@ class CacheMapping(Mapping[Text, bytes]):
 
     @property
     def failure(self) -> ClientError | None:
-        """Why the copy cannot follow the store now, and may be behind; None: it follows."""
+        """Why the copy cannot follow the store now, and may be stale; None if it is following."""
         return self._cache().failure
 
     def snapshot(self) -> tuple[int, dict[bytes, bytes]]:

@@ -44,7 +44,7 @@ class Probes:
             return _answer(400, str(error))
         match url.path:
             case "/livez":
-                return _answer(200, "the node runs")
+                return _answer(200, "the node is running")
             case "/readyz":
                 return self._ready(url.query)
             case "/leader":
@@ -54,7 +54,7 @@ class Probes:
 
                 figures = NodeFigures(self._replica.status(), self._details(0))
                 return Response(200, *metrics_text([figures], accept))
-        return _answer(404, f"there is: {PATHS}")
+        return _answer(404, f"the paths are: {PATHS}")
 
     def _ready(self, query: str) -> Response:
         """Answer whether this node can serve clients, with a state that is not too old."""
@@ -62,7 +62,7 @@ class Probes:
         for name, value in parse_qsl(query, keep_blank_values=True):
             try:
                 if name != "lag":
-                    raise ValueError(f"unknown parameter {name!r}; there is: lag")
+                    raise ValueError(f"unknown parameter {name!r}; the only parameter is lag")
                 lag_max = parse_whole(value)
             except ValueError as error:
                 return _answer(400, f"lag: {error}" if name == "lag" else str(error))

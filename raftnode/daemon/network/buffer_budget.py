@@ -106,10 +106,11 @@ class BufferBudget:
             if now - frame.since >= allowed:
                 self._close(holder, f"a frame was not complete after {allowed:g} s")
             elif now - frame.moved >= FRAME_TIMEOUT:
-                self._close(holder, f"nothing of a frame arrived for {FRAME_TIMEOUT:g} s")
+                self._close(holder, f"a partial frame made no progress for {FRAME_TIMEOUT:g} s")
             elif self._waiting and now - frame.moved >= CONTENDED_FRAME_TIMEOUT:
                 self._close(
-                    holder, f"nothing of a frame arrived for {CONTENDED_FRAME_TIMEOUT:g} s, and other clients wait"
+                    holder,
+                    f"a partial frame made no progress for {CONTENDED_FRAME_TIMEOUT:g} s, and other clients wait",
                 )
         self._enforce_budget()
 
@@ -134,7 +135,7 @@ class BufferBudget:
         while self.total > 2 * self._bytes_max:
             oldest = [next(iter(usages.items())) for usages in (self._frames, self._answers) if usages]
             holder, _ = min(oldest, key=lambda item: item[1].since)
-            self._close(holder, f"all clients together make this node hold {self.total} bytes, this one for longest")
+            self._close(holder, f"client buffers hold {self.total} bytes in total, and this client's is the oldest")
         free_bytes = self._bytes_max - self.total
         while self._waiting and (free_bytes > 0 or len(self._going) < GOING_MIN):
             free_bytes -= READ_BYTES

@@ -85,7 +85,7 @@ class ConnectionLimiter:
             idle = (other for other in others if other.idle_since is not None)
             oldest = next(idle, next(iter(self._reserved)))
             del self._reserved[oldest]
-            oldest.fail("connections_refused", f"too many connections are open: a newer one of {limit} took its place")
+            oldest.fail("connections_refused", f"too many connections are open: a newer one of {limit} replaced it")
 
     def closed(self, connection: LimitedConnection) -> None:
         """Forget a connection."""
@@ -122,7 +122,7 @@ class ConnectionLimiter:
             connection = next(iter(self._clients))
             del self._clients[connection]
             if connection.idle_since is not None and connection.idle_since <= since:
-                connection.fail("clients_idle", f"all {self.clients_max} clients' places are taken, and it was idle")
+                connection.fail("clients_idle", f"all {self.clients_max} client slots are in use, and it was idle")
                 return
             self._clients[connection] = None
 

@@ -114,7 +114,7 @@ class FramedConnection(asyncio.Protocol):
         except FrameError as error:
             self.fail("frames_bad", f"{error}{self._versions}")
         except MemoryError:
-            self.fail("memory_short", "no memory is left for what arrives")
+            self.fail("memory_short", "out of memory for incoming data")
         except Exception as error:
             self.handler.on_fatal(error)
 
@@ -186,7 +186,7 @@ class FramedConnection(asyncio.Protocol):
     def _on_end(self) -> None:
         """Close, because the other side has ended TLS."""
         if self._decoder.pending_bytes:
-            self.fail("frames_bad", "the other side ended the connection inside a frame")
+            self.fail("frames_bad", "the other side closed the connection in the middle of a frame")
         else:
             self.close()
 
@@ -231,7 +231,7 @@ class FramedConnection(asyncio.Protocol):
             for data in frames if size > PAUSE_BYTES else (b"".join(frames),):
                 self.write(data if self.tls is None else self._protect(data))
         except MemoryError:
-            self.fail("memory_short", "no memory is left for what is sent")
+            self.fail("memory_short", "out of memory for outgoing data")
 
     @property
     def unsent_bytes(self) -> int:

@@ -81,7 +81,7 @@ LONG_HANDSHAKES_MAX: Final = 256
 Such a connection has sent its first requests with the handshake, which may take 256 KiB of memory.
 """
 
-_NO_TLS: Final = Rejected(REJECT_TLS_PLAIN, "this node speaks no TLS: connect without credentials")
+_NO_TLS: Final = Rejected(REJECT_TLS_PLAIN, "this node does not use TLS: connect without credentials")
 
 _NO_HELLO: Final = Hello(0)
 
@@ -240,7 +240,7 @@ class InboundConnection(FramedConnection):
                 return
             self.handler.accepted_handshake(self)
         if len(data) > GREETING_BYTES_MAX and len(self.handler.handshakes) >= LONG_HANDSHAKES_MAX:
-            self.fail("connections_refused", "many handshakes wait for their turn, and this one holds much memory")
+            self.fail("connections_refused", "too many handshakes are queued, and this one uses too much memory")
             return
         self._handshake_data += data
         self._flow.set_paused(Pause.HANDSHAKE, True)
@@ -265,7 +265,7 @@ class InboundConnection(FramedConnection):
         """Identify the caller. Return why the connection is refused; None: it is not."""
         security = self.handler.security
         if self.tls is None:
-            reason = "this node speaks TLS only: connect with credentials of its cluster"
+            reason = "this node requires TLS: connect with credentials of its cluster"
             return Rejected(REJECT_TLS_REQUIRED, reason) if security.mode == REQUIRED else None
         try:
             self.caller = security.identify(self.tls.certificate, token, self._trust)
@@ -375,11 +375,11 @@ class InboundConnection(FramedConnection):
         try:
             self.send(answer)
         except FrameError as error:
-            reason = f"the answer is too large: {error}; ask for less"
+            reason = f"the response is too large: {error}; ask for less"
             self.send(Failed(answer.id, ErrorCode.TOO_LARGE, reason))
         except MemoryError:
             outcome = NOT_DONE if isinstance(answer, READ_ANSWERS) else UNKNOWN
-            self.send(Failed(answer.id, ErrorCode.BUSY, "this node has no memory left for the answer", outcome))
+            self.send(Failed(answer.id, ErrorCode.BUSY, "this node has no memory left for the response", outcome))
 
     def _without_large_result(self, answer: Written) -> Written | Failed:
         """Drop the large result of a write if too many bytes already wait for the client."""
@@ -387,7 +387,7 @@ class InboundConnection(FramedConnection):
             return answer
         reason = (
             f"entry {answer.index} is applied, but its result of {len(answer.result)} bytes was dropped: "
-            f"{self.unsent_bytes} bytes of answers wait for this client to read them"
+            f"{self.unsent_bytes} bytes of responses are waiting for this client to read them"
         )
         return Failed(answer.id, ErrorCode.BUSY, reason, UNKNOWN)
 
@@ -430,7 +430,7 @@ class InboundConnection(FramedConnection):
         except FrameError as error:
             self.fail("frames_bad", str(error))
         except MemoryError:
-            self.fail("memory_short", "no memory is left for what has arrived")
+            self.fail("memory_short", "out of memory for received data")
         if self._phase is Phase.DRAINING and not self._inflight_limiter:
             self._phase = Phase.CLOSING
             self.close()
@@ -446,7 +446,7 @@ class InboundConnection(FramedConnection):
             return
         waiting = self._transport.get_write_buffer_size()
         if waiting and self._bytes_given - waiting <= bytes_read_before:
-            self.fail("clients_slow", f"{waiting} bytes wait, and none was read for {WRITE_TIMEOUT:g} s")
+            self.fail("clients_slow", f"{waiting} bytes are queued, and none was read for {WRITE_TIMEOUT:g} s")
         else:
             self._check_progress_later()
 

@@ -140,14 +140,14 @@ def listen_problem(listen: str, error: OSError, section: str = "node") -> Comman
     """Return the error if the node cannot listen at `listen`, a setting in this section of node.toml."""
     if error.errno == errno.EADDRINUSE:
         return ConflictError(
-            f"cannot listen at {listen}",
-            "another process listens there already",
+            f"cannot listen on {listen}",
+            "the address is already in use by another process",
             "if that is a node that has replaced this one, as after a recovery, leave it running, and never start this "
             f"one again; otherwise stop it, or set {section}.listen in {data_files.SETTINGS}; find it with: ss -ltnp",
             code="E_ADDRESS_IN_USE",
         )
     return ConflictError(
-        f"cannot listen at {listen}",
+        f"cannot listen on {listen}",
         # The text of asyncio repeats the address. The numbers of failed lookups are negative.
         os.strerror(error.errno).lower() if error.errno and error.errno > 0 else os_reason(error)[0],
         f"set {section}.listen in {data_files.SETTINGS} to an address of this machine",
@@ -177,7 +177,7 @@ def check_ports(listen: str, http_listen: str | None) -> None:
     (host, port), (http_host, http_port) = _split(listen), _split(http_listen)
     if port and port == http_port and (host == http_host or {host, http_host} & {"0.0.0.0", "::"}):
         raise ConflictError(
-            f"cannot listen at {http_listen} for HTTP",
+            f"cannot listen on {http_listen} for HTTP",
             f"members and clients connect to this node at {listen}",
             f"set http.listen in {data_files.SETTINGS} to another port",
             code="E_ADDRESS_IN_USE",
@@ -195,7 +195,7 @@ IPAddress: TypeAlias = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 CONNECT_TIMEOUT: Final = 3.0
 
-ADVICE: Final = "no client reaches a leader to which nobody can connect: check the name, the firewall and node.listen"
+ADVICE: Final = "clients cannot reach this node when it is the leader: check the name, the firewall and node.listen"
 
 
 async def check_own_address(address: str, others: Iterable[str], log: LogWriter) -> None:

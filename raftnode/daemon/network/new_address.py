@@ -57,7 +57,7 @@ class NewAddress:
         try:
             mode = self._tls_files.choose_mode(settings.tls_mode, await listen_addresses(address))
             if mode != self._runtime.security.mode:
-                raise OSError(f"there tls.mode would be {mode}, which takes a new start")
+                raise OSError(f"there tls.mode would be {mode}, which requires a restart")
             await self._runtime.listen_also(address)
         except (OSError, CommandError) as error:
             self._failed = address

@@ -107,7 +107,7 @@ class OutboundConnection(FramedConnection):
     def _no_welcome(self) -> None:
         if not self.ready:
             self.is_silent = True
-            self.fail("welcomes_missing", f"no answer to this node's Hello within {HELLO_TIMEOUT:g} s")
+            self.fail("welcomes_missing", f"no response to this node's Hello within {HELLO_TIMEOUT:g} s")
 
     def connection_lost(self, exc: Exception | None) -> None:
         self.is_open = False

@@ -79,7 +79,7 @@ class TlsFiles:
             raise self._unusable(reason)
         if (identity.kind, identity.cluster, identity.name) != (NODE, self.cluster, self.node):
             raise self._unusable(
-                f"{self.directory / CERTIFICATE} is of {identity} of cluster {identity.cluster}; "
+                f"{self.directory / CERTIFICATE} belongs to {identity} of cluster {identity.cluster}; "
                 f"this is node {self.node} of cluster {self.cluster}"
             )
         return found
@@ -118,10 +118,10 @@ class TlsFiles:
             return REQUIRED
         if (reachable := reachable_of(addresses)) and not self.legacy_plaintext.lasts:
             raise UsageError(
-                f"refusing to listen at {', '.join(reachable)} without TLS",
+                f"refusing to listen on {', '.join(reachable)} without TLS",
                 f"anyone who can connect could read and change all data; {self.directory} has no certificate",
-                advise("get its certificate where the cluster's authority is", "tls node", self.node)
-                + "; if the cluster has no authority yet, see PROTECT A CLUSTER WITH TLS in raft-operations(7); "
+                advise("get its certificate on the machine that has the CA", "tls node", self.node)
+                + "; if the cluster has no CA yet, see PROTECT A CLUSTER WITH TLS in raft-operations(7); "
                 f'or, on a network that you trust, write mode = "off" under [tls] in {quote(str(self._settings_file))}',
                 code="E_TLS_MISSING",
             )
@@ -129,10 +129,12 @@ class TlsFiles:
 
     def _unusable(self, reason: str, next_step: str = "") -> UnusableFiles:
         return UnusableFiles(
-            f"{self.node} cannot speak TLS with the files in {self.directory}",
+            f"{self.node} cannot use TLS with the files in {self.directory}",
             reason,
             next_step
-            or advise("copy its files there again; where the authority is, this says how", "tls node", self.node),
+            or advise(
+                "copy its files there again; to see how, run on the machine that has the CA", "tls node", self.node
+            ),
         )
 
 

@@ -98,11 +98,11 @@ class Security:
         elif token:
             found = self.access.find(token, self._cluster)
             if found is None:
-                reason = "this node knows no such token; its access.toml has the valid ones"
+                reason = "this node does not know the token; its access.toml has the valid ones"
                 raise TlsError(REJECT_DENIED, reason, cause=DENIED_TOKEN_UNKNOWN)
             caller = found
         else:
-            raise TlsError(REJECT_TLS_REQUIRED, "this node wants a certificate or a token, and was shown neither")
+            raise TlsError(REJECT_TLS_REQUIRED, "this node requires a certificate or a token, and got neither")
         self._note_end(caller, certificate)
         self.check(caller)
         if certificate is not None:
@@ -113,13 +113,13 @@ class Security:
         """Check that the certificate is that of node `name`, which was dialed. Raises TlsError."""
         identity = self.identify(certificate, "").identity
         if identity.kind != NODE or identity.name != name:
-            raise TlsError(REJECT_TLS_NAME, f"the certificate there is of {identity}, not of node {name}")
+            raise TlsError(REJECT_TLS_NAME, f"the certificate there is for {identity}, not for node {name}")
 
     def check(self, caller: Caller) -> None:
         """Check that an identified caller may still be connected. Raises TlsError."""
         identity, now = caller.identity, self._clock()
         if identity.cluster != self._cluster:
-            reason = f"the certificate is of cluster {identity.cluster}; this node belongs to {self._cluster}"
+            reason = f"the certificate is for cluster {identity.cluster}; this node belongs to {self._cluster}"
             raise TlsError(REJECT_TLS_NAME, reason)
         if caller.by == "certificate" and caller.trust != self.trust:
             # Not REJECT_DENIED: a caller with a certificate of a trusted authority is admitted when it connects again.

@@ -104,7 +104,7 @@ class TlsWatch:
                 self._security.inherited = is_inherited(self._mode, settings.tls_mode, addresses)
         except CommandError as error:
             reload = reload_command(self._files.data_dir.absolute())
-            advice = f"{error.next_step}; then have the settings read again: {reload}"
+            advice = f"{error.next_step}; then reload the settings: {reload}"
             self._failed("mode", f"{error.what}: {error.why}", advice)
             return
         if self._mode != OFF:
@@ -181,7 +181,7 @@ class TlsWatch:
             return None
         if self._security.access.digest and not found.digest:
             self._failed(
-                "access", "access.toml is gone", "copy it there again; to revoke nothing any more, an empty one"
+                "access", "access.toml is missing", "copy it there again; to clear all revocations, copy an empty file"
             )
             return None
         self._failures.pop("access", None)

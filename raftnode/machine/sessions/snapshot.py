@@ -127,7 +127,7 @@ class SessionLoader(FrameLoader):
         if self._header is None:
             self._header = self._checked_header(part)
         elif self._end is not None:
-            raise SerializationError("a snapshot goes on after its end")
+            raise SerializationError("a snapshot has data after its end")
         elif isinstance(part, InnerChunk):
             self._check_sessions(self._header)
             self._inner_chunks += 1

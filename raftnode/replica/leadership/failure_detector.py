@@ -226,9 +226,7 @@ class FailureDetector(Component):
             )
         if peer.peer in status.configuration.voter_union():
             if peer.progress == "snapshot":
-                return MemberHealth(
-                    MemberState.CATCHING_UP, f"{name} is catching up: it needs a snapshot of what it missed"
-                )
+                return MemberHealth(MemberState.CATCHING_UP, f"{name} is catching up: it needs a snapshot")
             if peer.match_index < self._overdue():
                 return MemberHealth(MemberState.CATCHING_UP, f"{name} is catching up: {_log_text(peer, status)}")
         return UP
@@ -240,7 +238,7 @@ class FailureDetector(Component):
             closed = "" if is_connected else "is not connected, and "
             return f"{closed}was last heard from {peer.last_contact:.1f} s ago"
         # A node sends nothing before its term is on its disk.
-        causes = " (it may hang or be cut off, or its disk may be full)" if is_connected else ""
+        causes = " (it may hang or be partitioned, or its disk may be full)" if is_connected else ""
         return f"was not heard from in this term{causes}"
 
     def _overdue(self) -> int:

@@ -84,7 +84,7 @@ class Admission:
         if hello.node_id <= committed.highest_id and hello.node_id not in committed.members():
             return Rejected(
                 REJECT_REMOVED,
-                f"node {hello.node_id} was removed from cluster {me.cluster_name}; to come back it joins as a new "
+                f"node {hello.node_id} was removed from cluster {me.cluster_name}; it can rejoin only as a new "
                 "member with an empty data directory: raftnode join --help",
             )
         if hello.level < self.level:
@@ -172,8 +172,8 @@ class Admission:
             return None
         return Rejected(
             REJECT_INSTANCE,
-            f"node {node} has another data directory than before: it was wiped or replaced, and can only come back as "
-            "a new member: see RECOVER FROM A DEAD DISK in raft-operations(7)",
+            f"node {node} has a different data directory than before: it was wiped or replaced, and can only "
+            "come back as a new member: see RECOVER FROM A DEAD DISK in raft-operations(7)",
         )
 
     def _welcome(self) -> Welcome:
@@ -212,7 +212,7 @@ def _check_name(
         return None
     who = caller.identity
     if who.kind != NODE:
-        reason = f"the {caller.by} of the client {who} cannot speak for node {node}: that takes a node's certificate"
+        reason = f"the {caller.by} of the client {who} cannot act as node {node}: that requires a node certificate"
         return Rejected(REJECT_TLS_NAME, reason)
     names = {
         member: member_context(configuration, member).name
@@ -222,8 +222,8 @@ def _check_name(
     if node in names:
         if names[node] == who.name:
             return None
-        return Rejected(REJECT_TLS_NAME, f"the certificate is that of {who}, and node {node} is {names[node]}")
+        return Rejected(REJECT_TLS_NAME, f"the certificate is for {who}, and node {node} is {names[node]}")
     if has_leader and who.name in names.values():
-        reason = f"the certificate is that of {who}, which is a member with another id than {node}"
+        reason = f"the certificate is for {who}, which is a member whose id is not {node}"
         return Rejected(REJECT_TLS_NAME, reason)
     return None

@@ -270,7 +270,7 @@ def _addition_of_member(operation: MemberOperation, configuration: Configuration
     wanted = operation.action.value.removeprefix("add_")
     if kind == wanted or (wanted == "learner" and kind == "voter"):
         return None
-    raise ChangeRefused(Refusal.OTHER_KIND, f"{operation.name} is a member already, as {kind} (node {node})")
+    raise ChangeRefused(Refusal.OTHER_KIND, f"{operation.name} is already a member, as {kind} (node {node})")
 
 
 def _require_caught_up(node: NodeId, configuration: Configuration, status: RaftStatus, up: Set[NodeId]) -> None:

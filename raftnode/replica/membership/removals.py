@@ -14,9 +14,7 @@ from raftnode.core.types import NodeId
 from raftnode.replica.component import Component, ReplicaContext
 from raftnode.wire.hello import REJECT_INSTANCE, REJECT_REMOVED, Rejected, Welcome
 
-ADVICE: Final = (
-    "stop this node; to come back it joins as a new member with an empty data directory: raftnode join --help"
-)
+ADVICE: Final = "stop this node; it can rejoin only as a new member with an empty data directory: raftnode join --help"
 
 ADVICE_WIPED: Final = (
     "stop this node: it comes back as a new member, raftctl member replace --help; if a majority has lost its data, "
@@ -59,9 +57,7 @@ class Removals(Component):
         if refusal.code == REJECT_REMOVED:
             self._leave_timer.set(self._clock())
         elif refusal.code == REJECT_INSTANCE and self._node.last_log_index == 0:
-            reason = (
-                f"{self._address_book.own_name} has lost its data: the other members know another data directory of it"
-            )
+            reason = f"{self._address_book.own_name} has lost its data: the others know it with another data directory"
             self._shut_out("node.wiped", reason, ADVICE_WIPED)
 
     def _leave(self, now: float) -> None:

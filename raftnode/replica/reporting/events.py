@@ -164,9 +164,9 @@ class EventLog:
             and sequence.isdigit()
             and len(cursor) <= 40
         ):
-            raise ValueError(f"{cursor[:60]!r} is not an event cursor: it reads <node id>:<number>")
+            raise ValueError(f"{cursor[:60]!r} is not an event cursor: the format is <node id>:<number>")
         if int(node) != self._node_id:
-            raise ValueError(f"the cursor {cursor} is of node {int(node)}; this is node {self._node_id}")
+            raise ValueError(f"the cursor {cursor} is from node {int(node)}; this is node {self._node_id}")
         return int(sequence)
 
 

@@ -79,10 +79,10 @@ class Digests(PendingRequests[_KeysDigest]):
             message = "this state machine has no digest of its keys"
             self._replies.fail(client, request.id, ErrorCode.BAD_REQUEST, message)
         elif request.index < applied:
-            message = f"entry {applied} is applied already"
+            message = f"entry {applied} is already applied"
             self._replies.fail(client, request.id, ErrorCode.BUSY, message)
         elif self:
-            self._replies.fail(client, request.id, ErrorCode.BUSY, "another digest of the keys is under way")
+            self._replies.fail(client, request.id, ErrorCode.BUSY, "another digest of the keys is in progress")
         else:
             self._current = _KeysDigest(client, request.id, request.index)
             self._wait(self._current, self._clock() + ENTRY_TIMEOUT)
@@ -112,7 +112,7 @@ class Digests(PendingRequests[_KeysDigest]):
 
     def _expired(self, pending: _KeysDigest) -> None:
         if pending.work is None:
-            self._fail(pending, ErrorCode.BUSY, f"entry {pending.index} was not applied in time")
+            self._fail(pending, ErrorCode.BUSY, f"entry {pending.index} was not applied before the timeout")
 
     def _removed(self, pending: _KeysDigest) -> None:
         self._current = None

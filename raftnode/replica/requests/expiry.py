@@ -254,7 +254,7 @@ class Expiry(Component):
             raise LogFullError("the renewal of a long TTL needs a log entry")
         self._renewing_bytes.release(self._node.commit_index)
         if (waiting := self._renewing_bytes.total) >= RENEWING_BYTES_MAX:
-            raise ProposalRejected(f"{waiting} bytes of renewals wait for a quorum already", temporary=True)
+            raise ProposalRejected(f"{waiting} bytes of renewals are already waiting for a quorum", temporary=True)
         index = max(self._propose(Renew(part)) for part in _in_entries(keys))
         self._renewing_bytes.add(index, sum(map(len, keys)) + ENTRY_OVERHEAD_BYTES * len(keys))
         return index
@@ -273,7 +273,7 @@ class Expiry(Component):
     def read_ttl(self, request: GetTtl) -> KeyTtl | Failed:
         """Answer a GetTtl, now that a quorum has confirmed this leader. Raises CommandRefused."""
         if not self._leads():
-            return Failed(request.id, ErrorCode.NOT_LEADER, f"{self._address_book.own_name} no longer leads")
+            return Failed(request.id, ErrorCode.NOT_LEADER, f"{self._address_book.own_name} is no longer the leader")
         machine, key = self._machine, request.key
         item = machine.lookup(key, with_value=request.with_value)
         ttl_ms, deadline = machine.times.find(key)

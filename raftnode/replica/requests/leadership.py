@@ -82,7 +82,7 @@ class LeadershipRequests(Component):
         if outcome is Outcome.UNKNOWN or leader is None:
             self._replies.fail(client, request_id, ErrorCode.TIMED_OUT, reason, UNKNOWN)
         elif leader == node.node_id:
-            message = f"{self._address_book.own_name} still leads: {reason}"
+            message = f"{self._address_book.own_name} is still the leader: {reason}"
             self._replies.refuse(client, request_id, Refusal.STILL_LEADS, message)
         else:
             self._replies.answer(client, LeadershipTransferred(request_id, True, leader, node.current_term))

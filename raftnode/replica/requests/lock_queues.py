@@ -228,7 +228,7 @@ class LockQueues(PendingRequests[LockPoll]):
     def leadership_lost(self) -> None:
         """Send the waiters to the next leader."""
         for poll in self.waiting:
-            self._fail(poll, ErrorCode.NOT_LEADER, f"{self._address_book.own_name} no longer leads")
+            self._fail(poll, ErrorCode.NOT_LEADER, f"{self._address_book.own_name} is no longer the leader")
         for queue in list(self._queues.values()):
             for waiter in list(queue.waiters):
                 self._leave(waiter)

@@ -195,5 +195,5 @@ class MemberRequests(PendingRequests[_Change]):
                 self._fail(change, ErrorCode.TIMED_OUT, message, UNKNOWN)
 
     def _expired(self, pending: _Change) -> None:
-        message = f"the membership change at index {pending.index} was not committed in time; it still may be"
+        message = f"the membership change at index {pending.index} timed out; it may still be committed"
         self._fail(pending, ErrorCode.TIMED_OUT, message, UNKNOWN)

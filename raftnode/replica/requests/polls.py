@@ -184,7 +184,9 @@ class Polls(PendingRequests[Poll]):
     def _entries(self, request: wire.GetLog) -> Answer | None:
         node = self._node
         if not 1 <= request.first <= request.last:
-            message = f"log entries {request.first} to {request.last}: a range begins at 1 and does not go back"
+            message = (
+                f"log entries {request.first} to {request.last}: the range must be ascending and start at 1 or later"
+            )
             return Failed(request.id, ErrorCode.BAD_REQUEST, message)
         if request.first > node.commit_index:
             return None

@@ -64,7 +64,7 @@ class PendingAdminRequests(
     ) -> None:
         """Ask the members for a sign of life, and let `decider` decide, again in each turn while it waits."""
         if len(self) >= ADMIN_REQUESTS_MAX:
-            message = f"{len(self)} requests about members wait already"
+            message = f"{len(self)} membership requests are already waiting"
             self._replies.fail(client, request.id, ErrorCode.BUSY, message)
             return
         now = self._clock()
@@ -140,7 +140,7 @@ class QueuedRequests(PendingRequests[QueuedRequest]):
         """Keep a request until `take_all()`, or answer that too many requests wait for `awaited`."""
         size = _size_of(request)
         if self.size_bytes + size > QUEUED_BYTES_MAX:
-            message = f"{self.size_bytes} bytes of requests wait for {awaited} already"
+            message = f"{self.size_bytes} bytes of requests are already waiting for {awaited}"
             self._replies.fail(client, request.id, ErrorCode.BUSY, message)
             return
         self.size_bytes += size

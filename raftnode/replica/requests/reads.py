@@ -173,11 +173,13 @@ class Reads(Component):
                 self._timer.set(first)
             return
         for index, reads in self._confirmed:
-            self._fail_overdue(reads, now, ErrorCode.TIMED_OUT, f"entry {index} was not applied here in time")
+            self._fail_overdue(
+                reads, now, ErrorCode.TIMED_OUT, f"entry {index} was not applied here before the timeout"
+            )
         self._confirmed = [(index, reads) for index, reads in self._confirmed if reads]
         for barrier, reads in list(self._barriers.items()):
             self._fail_overdue(
-                reads, now, ErrorCode.NO_LEADER, "no quorum confirmed in time that this node still leads"
+                reads, now, ErrorCode.NO_LEADER, "timed out waiting for a quorum to confirm this node's leadership"
             )
             if not reads:
                 del self._barriers[barrier]

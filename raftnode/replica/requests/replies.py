@@ -161,7 +161,7 @@ class Replies(Component):
 
     def fail_no_space(self, client: Hashable, request_id: int) -> None:
         """Answer that this leader's disk is too full for an entry."""
-        message = f"the disk of {self._address_book.own_name}, which leads, is full: free some space"
+        message = f"the disk of the leader, {self._address_book.own_name}, is full: free some space"
         self.fail(client, request_id, ErrorCode.NO_SPACE, message)
 
     @property
@@ -172,7 +172,7 @@ class Replies(Component):
     def redirect(self, client: Hashable, request_id: int, leader: NodeId) -> None:
         """Redirect a client to the leader."""
         address_book = self._address_book
-        message = f"{address_book.own_name} does not lead; {address_book.name_of(leader)} does"
+        message = f"{address_book.own_name} is not the leader; {address_book.name_of(leader)} is"
         address = address_book.address_of(leader)
         self.answer(client, Failed(request_id, ErrorCode.NOT_LEADER, message, NOT_DONE, leader, address))
 
@@ -190,12 +190,12 @@ def refusal(request_id: int, error: CommandRefused) -> Failed:
 
 def unreadable(request_id: int, error: StorageError) -> Failed:
     """Return the answer if the data for a request cannot be read from disk."""
-    return refused(request_id, Refusal.DAMAGED, f"this node cannot read what it has stored: {damage_summary(error)}")
+    return refused(request_id, Refusal.DAMAGED, f"this node cannot read its stored data: {damage_summary(error)}")
 
 
 def memory_short(request_id: int) -> Failed:
     """Return the answer if there is no memory for the requested one."""
-    return Failed(request_id, ErrorCode.BUSY, "this node has no memory left for the answer")
+    return Failed(request_id, ErrorCode.BUSY, "this node has no memory left for the response")
 
 
 def compacted(request_id: int, error: LogCompacted) -> Failed:

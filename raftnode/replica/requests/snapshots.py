@@ -56,7 +56,7 @@ class SnapshotFiles:
             return Failed(
                 request.id,
                 ErrorCode.BAD_REQUEST,
-                f"the snapshot has {stored.size_bytes} bytes: there are none from {request.offset}",
+                f"the snapshot has {stored.size_bytes} bytes: offset {request.offset} is out of range",
             )
         self._renew(stored)
         data = self._store.read_raw(stored, request.offset, min(request.bytes_max, SNAPSHOT_PIECE_BYTES_MAX))
@@ -145,7 +145,7 @@ class SnapshotRequests(PendingRequests[PendingSnapshot]):
         if newest is not None:
             self._answer(pending, wire.SnapshotTaken(request.id, False, snapshot_info(newest)))
         else:
-            message = "there is no state to keep yet: nothing is applied, or this node only just joined"
+            message = "there is no state to snapshot yet: nothing is applied, or this node only just joined"
             self._answer(pending, refused(request.id, Refusal.NOTHING_APPLIED, message))
 
     def list_snapshots(self, client: Hashable, request: wire.ListSnapshots) -> None:
@@ -180,7 +180,7 @@ class SnapshotRequests(PendingRequests[PendingSnapshot]):
             self._snapshots.found_damaged(stored.path, error)
             if not is_newest:
                 return unreadable(request.id, error)
-            message = f"the snapshot of entry {stored.index} is damaged, and this node takes another one"
+            message = f"the snapshot of entry {stored.index} is damaged, and this node is taking a new one"
             return Failed(request.id, ErrorCode.BUSY, message)
         if not is_whole:
             self._replies.answer_next_turn(client, request.id, partial(self._read, client, request))

@@ -245,7 +245,7 @@ class Writes(Component):
             self._uncommitted_bytes.release(self._node.commit_index)
             waiting = self._uncommitted_bytes.total + self._batch_bytes
             if waiting >= UNCOMMITTED_BYTES_MAX:
-                message = f"{waiting} bytes of writes wait for a quorum already"
+                message = f"{waiting} bytes of writes are already waiting for a quorum"
                 self._replies.fail(client, request_id, ErrorCode.BUSY, message)
                 return False
         return True
@@ -256,7 +256,7 @@ class Writes(Component):
             return result_bytes < LARGE_RESULT_BYTES or self._reserve_result(client, request_id, result_bytes)
         self._slow_commands.release(self._node.last_applied)
         if self._slow_commands.total + self._batch_slow_commands >= SLOW_COMMANDS_MAX:
-            message = f"{SLOW_COMMANDS_MAX} commands that change many keys are under way already"
+            message = f"{SLOW_COMMANDS_MAX} commands that change many keys are already in progress"
             self._replies.fail(client, request_id, ErrorCode.BUSY, message)
             return False
         self._batch_slow_commands += 1
@@ -331,7 +331,7 @@ class Writes(Component):
             waiter.client,
             waiter.request_id,
             ErrorCode.TIMED_OUT,
-            f"entry {waiter.index} of term {waiter.term} was replaced here by another leader's; it still may "
+            f"entry {waiter.index} of term {waiter.term} was replaced here by another leader's; it may still "
             "be committed elsewhere",
             UNKNOWN,
         )
@@ -380,7 +380,7 @@ class Writes(Component):
     def expire(self, now: float) -> None:
         """Answer the writes whose deadline has passed."""
         for waiter in self._waiters.pop_overdue(now):
-            message = f"entry {waiter.index} was not committed in time; it still may be"
+            message = f"entry {waiter.index} was not committed before the timeout; it may still be committed"
             self._replies.fail(waiter.client, waiter.request_id, ErrorCode.TIMED_OUT, message, UNKNOWN)
         if (deadline := self._waiters.next_deadline()) is not None:
             self._timer.set(deadline)

@@ -349,7 +349,9 @@ class Snapshots(Component):
             raise
         except NoSpaceError as error:
             self._node.abort_incoming_snapshot()
-            raise InvalidRequest(f"there is no room for the snapshot of entry {request.last_included_index}") from error
+            raise InvalidRequest(
+                f"there is not enough free space for the snapshot of entry {request.last_included_index}"
+            ) from error
 
     def _install(self, stored: StoredSnapshot) -> None:
         self.stop_taking()
@@ -455,7 +457,7 @@ class Snapshots(Component):
             self.found_damaged(newest.path, StorageError(f"{newest.path} was deleted"))
 
     def handle_answer(self, peer: NodeId, response: InstallSnapshotResponse) -> None:
-        """Handle a member's answer to a chunk of a snapshot."""
+        """Handle a member's response to a chunk of a snapshot."""
         self._node.handle_install_snapshot_response(peer, response)
         sending = self._sending.get(peer)
         if sending is None or not sending.answered(response):

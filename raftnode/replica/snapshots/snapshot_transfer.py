@@ -184,7 +184,7 @@ class SnapshotReceiving:
                 request.last_included_index, request.last_included_term, loader=self._loader()
             )
         if self._receiver is None:
-            raise SnapshotRejected(f"snapshot bytes from {request.offset}: what stands before them is not here")
+            raise SnapshotRejected(f"snapshot bytes from {request.offset}: the earlier bytes are missing")
         try:
             self._receiver.write(request.offset, request.data)
             if not request.done:

@@ -121,5 +121,5 @@ def test_a_status_that_arrives_in_pieces_does_not_keep_a_poll_at_a_node_without_
         status = encode_frame(StatusResult(number + probe, make_status(1, [])))
         talk.receive(status[:10], after=0.5)
         talk.receive(status[10:], after=0.5)
-    with pytest.raises(ConnectionFailed, match="known no leader"):
+    with pytest.raises(ConnectionFailed, match="had no leader"):
         talk.detector.probe()

@@ -80,7 +80,7 @@ def test_a_request_may_bring_its_own_id_which_is_not_given_twice() -> None:
     protocol = welcomed()
     assert protocol.send(GetStatus(5)) == 5
     assert protocol.send(GetStatus(0)) == 6
-    with pytest.raises(ValueError, match="request 5 is in flight"):
+    with pytest.raises(ValueError, match="request 5 is already in flight"):
         protocol.send(GetStatus(5))
     assert sent(protocol) == [GetStatus(5), GetStatus(6)]
 
@@ -97,8 +97,8 @@ def test_a_failure_answers_every_request() -> None:
     ("answer", "reason"),
     [
         (Written(1, 9, b""), "it answers a OpenSession with a Written"),
-        (SessionOpened(2, 7), "it answers request 2, which is not open"),
-        (SessionOpened(0, 7), "it answers request 0, which is not open"),
+        (SessionOpened(2, 7), "it answers request 2, which is not pending"),
+        (SessionOpened(0, 7), "it answers request 0, which is not pending"),
     ],
 )
 def test_what_is_no_answer_to_an_open_request_ends_the_connection(answer: Answer, reason: str) -> None:
@@ -115,7 +115,7 @@ def test_a_request_is_answered_once() -> None:
     protocol = welcomed()
     protocol.send(OpenSession(0))
     protocol.receive_data(encode_frame(SessionOpened(1, 7)))
-    with pytest.raises(ConnectionFailed, match="request 1, which is not open"):
+    with pytest.raises(ConnectionFailed, match="request 1, which is not pending"):
         protocol.receive_data(encode_frame(SessionOpened(1, 8)))
 
 
@@ -126,7 +126,7 @@ def test_the_answer_to_a_forgotten_request_is_dropped_once() -> None:
     protocol.forget(1)
     protocol.forget(1)
     assert protocol.in_flight == 0
-    with pytest.raises(ValueError, match="request 1 is in flight"):
+    with pytest.raises(ValueError, match="request 1 is already in flight"):
         protocol.send(OpenSession(1))
     assert protocol.receive_data(encode_frame(SessionOpened(1, 7))) == []
     with pytest.raises(ConnectionFailed, match="request 1,"):

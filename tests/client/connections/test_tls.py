@@ -153,7 +153,7 @@ def test_credentials_that_cannot_be_used_say_so_before_anything_is_dialed(alice:
     [
         ("demo-n1", {"ends_s": -15 * DAY, "begins_s": -20 * DAY}, REJECT_TLS_EXPIRED, "the clock here says"),
         ("demo-n1", {"begins_s": 600.0}, REJECT_TLS_NOT_YET, "is valid from"),
-        ("other-n1", {}, REJECT_TLS_NAME, "of cluster other, not demo"),
+        ("other-n1", {}, REJECT_TLS_NAME, "for cluster other, not demo"),
     ],
 )
 def test_the_client_refuses_a_wrong_node(
@@ -214,7 +214,7 @@ def test_a_certificate_without_its_intermediate_is_refused_with_the_cause(tmp_pa
             assert client.status()
         (bob / "client.crt").write_text(whole[: whole.index("-----BEGIN", 1)])
         error = refusal(node.address, bob)
-    assert f"if site CA is an intermediate authority, add its certificate to {bob}/client.crt" in str(error)
+    assert f"if site CA is an intermediate CA, add its certificate to {bob}/client.crt" in str(error)
 
 
 def test_a_certificate_for_servers_only_is_refused_with_the_cause(tmp_path: Path) -> None:

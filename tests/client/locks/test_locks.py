@@ -370,7 +370,7 @@ def test_a_cancelled_acquisition_leaves_no_key(nodes: FakeCluster) -> None:
 
 def test_the_key_of_a_lost_lock_is_released_too(nodes: FakeCluster, client: Client) -> None:
     """It can outlive an outage, and the next holder would wait for a whole TTL."""
-    with pytest.raises(LockLost, match="stood still"), client.lock(KEY) as lock:
+    with pytest.raises(LockLost, match="was paused"), client.lock(KEY) as lock:
         lock._holding().lease.until = now()
     assert has(nodes, KEY) is None
 
