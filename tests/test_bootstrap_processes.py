@@ -36,7 +36,7 @@ def cluster_file(tmp_path: Path) -> Path:
     """Return a copy of the example's cluster.toml with ports of this machine, and certificates beside it."""
     document = tomllib.loads((THREE_NODE / "cluster.toml").read_text())
     for node, port in zip(document["node"], free_ports(3), strict=True):
-        node["address"] = f"127.0.0.1:{port}"
+        node |= {"address": f"127.0.0.1:{port}", "data_dir": f"data/{node['name']}"}
     path = tmp_path / "cluster.toml"
     path.write_text(tomli_w.dumps(document))
     for words in (["init"], ["node", "n1", "n2", "n3"], ["client", "admin", "--role", "admin"]):
@@ -126,17 +126,16 @@ def test_bootstrap_leaves_the_directory_of_another_node_alone(tmp_path: Path, cl
     assert f"{prefix}/data/n1 belongs to n1, not to n2" in wrong.stderr
 
 
-def test_bootstrap_prints_a_unit_and_does_nothing_else(tmp_path: Path) -> None:
+def test_bootstrap_prints_a_unit_and_does_nothing_else(tmp_path: Path, cluster_file: Path) -> None:
     """--print-unit is a systemd unit on standard output; the prefix is not even made."""
     prefix = tmp_path / "pre fix"
-    done = subprocess.run(
-        [str(BOOTSTRAP), "n2", "--prefix", str(prefix), "--print-unit"], capture_output=True, text=True, timeout=60
-    )
+    words = [str(BOOTSTRAP), "n2", "--prefix", str(prefix), "--cluster-file", str(cluster_file), "--print-unit"]
+    done = subprocess.run(words, capture_output=True, text=True, timeout=60)
     assert done.returncode == 0, done.stderr
     assert f'ExecStart="{prefix}/venv/bin/raftnode" run --data-dir "{prefix}/data/n2"\n' in done.stdout
     assert f'ExecReload="{prefix}/venv/bin/raftnode" config reload --data-dir "{prefix}/data/n2"\n' in done.stdout
     assert re.findall(r"^\[(\w+)\]$", done.stdout, re.MULTILINE) == ["Unit", "Service", "Install"]
-    assert list(tmp_path.iterdir()) == []
+    assert not prefix.exists()
 
 
 @pytest.mark.parametrize("arguments", ["", "n1 n2", "--prefix", "n1 --frob", "n1 --cluster-file /no", "n1 --prefix %h"])

@@ -61,7 +61,7 @@ class Machines:
         self.cluster_file = path / "cluster.toml"
         self.document = tomllib.loads((CLUSTERS / "five-node-two-sites" / "cluster.toml").read_text())
         for node, port in zip(self.document["node"], free_ports(5), strict=True):
-            node["address"] = f"127.0.0.1:{port}"
+            node |= {"address": f"127.0.0.1:{port}", "data_dir": f"data/{node['name']}"}
         self.write()
         self.tls("init")
         self.tls("client", "admin", "--role", "admin")

@@ -26,14 +26,14 @@ def test_a_file_is_installed_where_others_look_for_it(path: Path) -> None:
     assert any(path in ROOT.glob(pattern) for pattern in INSTALLED[target])
 
 
-@pytest.mark.parametrize("script", ["docker/Dockerfile", "three-node/bootstrap.sh"])
+@pytest.mark.parametrize("script", ["examples/clusters/docker/Dockerfile", "examples/clusters/machine.bash", "packaging/build.sh"])
 def test_what_a_build_needs_is_copied_for_it(script: str) -> None:
-    """Both build from a copy of a part of the checkout. If a file is missing there, pip ends with an error."""
-    text = (ROOT / "examples" / "clusters" / script).read_text()
+    """They build from a copy of a part of the checkout. If a file is missing there, pip ends with an error."""
+    text = (ROOT / script).read_text()
     copied = {
         name
-        for line in re.findall(r"^ *(?:COPY|cp -R) (.+)$", text, re.MULTILINE)
-        for name in re.split(r"[\s{},]+", line)
+        for line in re.findall(r"^ *(?:COPY |cp -R |sources=)(.+)$", text, re.MULTILINE)
+        for name in re.split(r"[\s{},()]+", line)
     }
     named = {pattern.split("/")[0] for patterns in INSTALLED.values() for pattern in patterns}
     needed = {"pyproject.toml", "LICENSE", "raftnode", "raftctl", *named}

@@ -1,6 +1,6 @@
 # What the operators' scripts have in common; they source it, so copy it along with them.
 
-script=$(basename "$0")
+script=${RAFT_SCRIPT:-$(basename "$0")}
 
 usage() { awk 'NR > 1 { if (!/^#/) exit; sub(/^# ?/, ""); print }' "$0"; } # the first lines of the script
 say() { printf '%s: %s\n' "$script" "$1" >&2; }
@@ -34,13 +34,55 @@ find_raftctl() {
     "add its directory; cron has a short PATH, so begin the crontab with: PATH=/opt/raft/venv/bin:/usr/bin:/bin"
 }
 
+# Prints a Python that is new enough for the programs: $PYTHON, or one on the PATH.
+system_python() {
+  local name
+  for name in "${PYTHON:-python3}" python3.{14..11}; do
+    if "$name" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then type -P "$name" && return; fi
+  done
+  fail "Python 3.11 or newer is not found" "install it, or name it: PYTHON=/usr/bin/python3.12"
+}
+
+# A machine's prefix is the directory with its copy of the cluster file. With this one, the programs come from the package
+# and the data is in /var/lib/raftnode. Any other prefix, such as /opt/raft, also has the programs and the data.
+system_prefix=/etc/raftnode
+
+# Prints this machine's prefix: /opt/raft if it was installed there, or if no service can be installed.
+find_prefix() {
+  if [ -n "${RAFT_PREFIX:-}" ]; then
+    printf '%s\n' "$RAFT_PREFIX"
+  elif [ -e "$system_prefix/cluster.toml" ]; then
+    echo "$system_prefix"
+  elif [ -e /opt/raft/cluster.toml ] || [ ! -d /run/systemd/system ] || { [ -w /opt/raft ] && [ "$(id -u)" != 0 ]; }; then
+    echo /opt/raft
+  else
+    echo "$system_prefix"
+  fi
+}
+
+# Prints the Python of the Debian package or of the directory of wheels. Fails if neither is installed.
+packaged_python() {
+  local python
+  for python in /usr/{,local/}lib/raftctl/current/bin/python; do
+    if [ -x "$python" ]; then echo "$python" && return; fi
+  done
+  return 1
+}
+
+# Prints the Python that has this machine's programs. Fails if there is none.
+find_python() { # the prefix
+  case $1 in "$system_prefix" | /opt/raft) if packaged_python; then return; fi ;; esac
+  [ -x "$1/venv/bin/raftnode" ] && printf '%s\n' "$1/venv/bin/python"
+}
+
 # Prints what a cluster file says of a node: what its data directory belongs to, its kind and address, the addresses of
-# the voters among the others, those of all nodes, and its data directory. A relative one starts at the prefix, where a copy
-# of the file lies, and without one it is PREFIX/data/NAME. $python is 3.11 or newer.
+# the voters among the others, those of all nodes, and its data directory. Unless the file has an absolute path, that is
+# /var/lib/raftnode. Under another prefix than the system's, a relative path starts there, and the default is data/NAME.
+# $python is 3.11 or newer.
 read_node() { # the file, the node's name, the prefix
   "$python" -P -c '
 import os, sys, tomllib
-path, name, prefix = sys.argv[1:]
+path, name, prefix, system_prefix = sys.argv[1:]
 try:
     # Editors on Windows put a byte order mark before the text.
     with open(path, encoding="utf-8-sig") as file:
@@ -60,8 +102,11 @@ print(own.get("kind", "voter"))
 print(own["address"])
 print(",".join(node["address"] for node in nodes.values() if node is not own and node.get("kind", "voter") == "voter"))
 print(",".join(addresses.values()))
-print(os.path.normpath(os.path.join(prefix, os.path.expanduser(own.get("data_dir", f"data/{name}")))))
-' "$1" "$2" "$3"
+data = os.path.expanduser(own.get("data_dir", f"data/{name}"))
+if prefix == system_prefix and not os.path.isabs(data):
+    data = "/var/lib/raftnode"
+print(os.path.normpath(os.path.join(prefix, data)))
+' "$1" "$2" "$3" "$system_prefix"
 }
 
 # Prints where a node has its data: the directory in the cluster file, unless an earlier release of these scripts has

@@ -1,89 +1,234 @@
 #!/usr/bin/env bash
-# Makes a machine a working member of a cluster with nobody there: from cloud-init, Ansible or an image's first boot.
-# The same line does on every machine, in any order, with that machine's name in the cluster file:
+# Makes this machine a member of a cluster: installs the programs and the certificate, creates the data directory, and
+# starts the service raftnode. deploy.sh runs it over ssh; cloud-init and Ansible can run it too. Run it as root on each
+# machine, in any order, with that machine's name in the cluster file:
 #
-#   scripted-bootstrap.sh n1 --cluster-file five-node-two-sites/cluster.toml
+#   scripted-bootstrap.sh n1 --cluster-file cluster.toml --credentials pki/n1 --package raftctl.deb
 #
-# It prepares the machine as three-node/bootstrap.sh does, starts the node, and returns when the cluster has a leader that
-# finds the node in order. The voters in the file form the cluster; learners and observers wait for it, and join it.
-# Later, a new voter joins with --join: it gets its vote when it has caught up.
+# It returns when the cluster has a leader and the node is up. The voters in the file form the cluster; learners and
+# observers join it. Running it again is safe, also after an interruption. It never formats over data, and never restarts
+# a running node: after an upgrade, rolling-restart.sh does that.
 #
-# As root on a machine with systemd, it makes a user raft for the node, and the service raftnode. Elsewhere the node is a
-# process in the background, which `raftctl cluster down -f PREFIX/cluster.toml` stops. For that, each node in the cluster
-# file must have a data_dir.
-#
-# Running it again is safe, also after an interruption: it goes on with what is missing. A node that runs is not restarted;
-# after an upgrade, rolling-restart.sh does that.
+# The data is in /var/lib/raftnode, unless the cluster file has another absolute path. /etc/raftnode has a copy of that
+# file. A machine that was installed under /opt/raft keeps its data there.
 #
 # usage: scripted-bootstrap.sh NAME [OPTION...]
 #
-#   --background         start a process in the background, also where there is systemd
-#   --replace MEMBER     with --join: the node gets the vote of this member, which is down; see replace-dead-node.sh
+#   --cluster-file FILE  the cluster file (default: the machine's copy, or else three-node/cluster.toml)
+#   --credentials DIR    the node's certificate and key (default: pki/NAME beside the cluster file)
+#   --package PATH       install this result of packaging/build.sh (default: use the installed programs, or build them
+#                        from the checkout, which needs PyPI)
+#   --join               join a running cluster; a voter gets its vote when it has caught up
+#   --replace MEMBER     with --join: take the vote of this member, which is down; see replace-dead-node.sh
+#   --backup FILE        form the cluster from this file of `raftctl snapshot save`; see restore.sh
 #   --timeout SECONDS    how long to wait for the cluster, and then for the node (default: 300)
+#   --no-wait            return when the node runs; a voter that joins then needs `raftctl member add`
+#   --no-start           prepare the machine, and print how to start the node
+#   --check              change nothing; print the package format, the Python version, the architecture, the installed
+#                        version and the id of the cluster whose data is here, with - for none
 #
-# and the options of three-node/bootstrap.sh: --prefix, --cluster-file, --credentials, --join, --backup, --python.
+# Without root or systemd:
+#
+#   --prefix DIR         keep the programs in DIR/venv, and the data under DIR (default: $RAFT_PREFIX, or /opt/raft)
+#   --python PATH        install nothing: this Python has the programs
+#   --background         start a process, which `raftctl cluster down -f PREFIX/cluster.toml` stops
+#   --print-unit         print a systemd unit with these paths, and do nothing else
 set -euo pipefail
+# The service's user must be able to read what root installs.
+umask 022
 
 here=$(cd "$(dirname "$0")" && pwd)
+checkout=$(cd "$here/../.." && pwd)
 . "$here/common.bash"
+. "$here/machine.bash"
 
-case ${1:-} in
-  -h | --help) usage && exit 0 ;;
-  '' | -*) fail "which node is this machine?" "begin with its name in the cluster file, such as: $script n1" ;;
-esac
-name=$1 && shift
-prefix=${RAFT_PREFIX:-/opt/raft}
-python=
-join=no
-replaced=
-timeout=300
-options=()
-background=no
-if [ ! -d /run/systemd/system ] || [ "$(id -u)" != 0 ]; then background=yes; fi
-
+name='' cluster_file='' credentials='' package='' replaced='' backup='' prefix='' python=''
+join=no background=no goal=member timeout=300
 while [ $# -gt 0 ]; do
   case $1 in
     -h | --help) usage && exit 0 ;;
+    --join) join=yes ;;
     --background) background=yes ;;
-    --join) join=yes && options+=("$1") ;;
-    *)
-      [ $# -ge 2 ] || fail "there is no option $1 without a value" "see: $script --help"
+    --no-wait | --no-start | --check | --print-unit) goal=${1#--} ;;
+    --cluster-file | --credentials | --package | --replace | --backup | --timeout | --prefix | --python)
+      [ $# -ge 2 ] || fail "$1 needs a value" "see: $script --help"
       case $1 in
+        --cluster-file) cluster_file=$2 ;;
+        --credentials) credentials=$2 ;;
+        --package) package=$2 ;;
+        --replace) replaced=$2 ;;
+        --backup) backup=$2 ;;
+        --timeout) timeout=$2 ;;
         --prefix) prefix=$2 ;;
         --python) python=$2 ;;
-        --timeout) timeout=$2 ;;
-        --replace) replaced=$2 ;;
       esac
-      if [ "$1" != --replace ]; then options+=("$1" "$2"); fi
       shift
+      ;;
+    -*) fail "there is no option $1" "see: $script --help" ;;
+    *)
+      [ -z "$name" ] || fail "one name is enough; there are $name and $1" "see: $script --help"
+      name=$1
       ;;
   esac
   shift
 done
+
+# 1. Check everything that can be checked without the programs.
+[ -n "$name" ] || fail "which node is this machine?" "give its name in the cluster file, such as: $script n1"
 [[ $timeout =~ ^[1-9][0-9]*$ ]] || fail "--timeout cannot be '$timeout'" "give a number of seconds"
+[ -z "$package" ] || [ -e "$package" ] || fail "there is no package $package" "build one: packaging/build.sh"
+[ -z "$backup" ] || [ -f "$backup" ] || fail "there is no backup $backup" "check the path"
+if [ -z "$prefix" ] && [ $background = yes ]; then prefix=${RAFT_PREFIX:-/opt/raft}; fi
+prefix=${prefix:-$(find_prefix)}
+[[ $prefix == /* ]] || prefix=$PWD/$prefix
+if [ ! -d /run/systemd/system ] || [ "$(id -u)" != 0 ]; then background=yes; fi
+if [ "$prefix" = "$system_prefix" ] && [ $background = yes ] && [ "$goal" != print-unit ]; then
+  fail "only root can install the service" "run this with sudo, or give --prefix with a directory of your own"
+fi
+is_packaged=no
+if [ "$prefix" = "$system_prefix" ]; then
+  is_packaged=yes
+elif [ "$prefix" = /opt/raft ] && [ $background = no ] && { [ -n "$package" ] || packaged_python >/dev/null; }; then
+  is_packaged=yes
+fi
+[ $is_packaged = yes ] || [ ! -f "$package" ] ||
+  fail "a Debian package cannot be installed in $prefix" "give a directory of wheels: packaging/build.sh --wheels"
+# A copy of this script in a virtual environment uses the programs there.
+if [ -z "$python$package" ] && [ -e "$checkout/../../../pyvenv.cfg" ]; then python=$(realpath -s "$checkout/../../../bin/python"); fi
+if [ -z "$cluster_file" ]; then
+  cluster_file=$prefix/cluster.toml
+  [ -f "$cluster_file" ] || cluster_file=$here/three-node/cluster.toml
+fi
+[ -f "$cluster_file" ] || fail "there is no cluster file $cluster_file" "name it with --cluster-file"
+credentials=${credentials:-$(dirname "$cluster_file")/pki/$name}
 
-say "preparing $name in $prefix"
-"$here/three-node/bootstrap.sh" "$name" --timeout "$timeout" "${options[@]}" >/dev/null
-python=${python:-$prefix/venv/bin/python}
-facts=$(read_node "$prefix/cluster.toml" "$name" "$prefix")
-{ read -r _ && read -r kind && read -r address && read -r _ && read -r endpoints && read -r planned; } <<<"$facts"
+base_python=${python:-$(PATH=/usr/bin:$PATH system_python 2>/dev/null || find_python "$prefix" || system_python)} || exit
+facts=$(python=$base_python read_node "$cluster_file" "$name" "$prefix")
+{ read -r _ && read -r kind && read -r address && read -r voters && read -r endpoints && read -r planned; } <<<"$facts"
 data=$(data_directory "$facts" "$name" "$prefix")
+# These four have a meaning in a systemd unit, and no path needs them.
+for path in "$prefix" "$data"; do
+  case $path in *[\"\\\$%]*) fail "$path has one of the characters \" \\ \$ %" "choose another --prefix or data_dir" ;; esac
+done
+if [ "$goal" = print-unit ]; then
+  if [ $is_packaged = yes ]; then python=${python:-$(packaged_python || true)}; fi
+  print_unit && exit 0
+fi
 
-say "starting $name"
-if [ "$background" = yes ]; then
+# A node with a second data directory would forget its votes.
+if [ ! -e "$data/identity.json" ] && [ -e "$prefix/cluster.toml" ] && [ -z "$backup" ] &&
+  earlier=$(python=$base_python read_node "$prefix/cluster.toml" "$name" "$prefix" 2>/dev/null | sed -n 6p) &&
+  [ -e "$earlier/identity.json" ]; then
+  fail "$name has its data in $earlier, not in $data" "correct its data_dir in the cluster file"
+fi
+cluster_id=-
+if [ -e "$data/identity.json" ]; then
+  found=$("$base_python" -P -c '
+import json, sys, tomllib
+with open(sys.argv[1], "rb") as identity, open(sys.argv[2], encoding="utf-8-sig") as file:
+    own, cluster = json.load(identity)["content"], tomllib.loads(file.read())["cluster"]
+fits = cluster.get("name") == own["cluster_name"] and cluster.get("id") in (None, own["cluster_id"])
+print(own["node_name"], own["cluster_name"], own["cluster_id"], fits)
+' "$data/identity.json" "$cluster_file") || fail "cannot read $data/identity.json" "see why: raftctl doctor --data-dir $(quoted "$data")"
+  read -r owner cluster cluster_id fits <<<"$found"
+  [ "$owner" = "$name" ] ||
+    fail "$data belongs to $owner, not to $name" \
+      "is this the machine of $name? If it is, and $owner never ran here, empty that directory; else choose another data_dir"
+  [ "$fits" = True ] ||
+    fail "$name is formatted already, for the cluster $cluster with the id $cluster_id" \
+      "correct the name or the id in the cluster file, or use another machine"
+  if [ -e "$prefix/cluster.toml" ] && [ "$address" != "$(python=$base_python read_node "$prefix/cluster.toml" "$name" "$prefix" | sed -n 3p)" ]; then
+    fail "$name is formatted already, with another address than $address" \
+      "if the node has moved, correct its address in $prefix/cluster.toml too"
+  fi
+fi
+if [ "$goal" = check ]; then
+  # With its own settings, a node may listen elsewhere, for example behind NAT.
+  if [ "$cluster_id" = - ] && ! grep -qs '^listen' "$data/node.toml"; then check_address; fi
+  version=-
+  if python=$(find_python "$prefix"); then version=$("$python" -P -c 'import raftnode; print(raftnode.__version__)'); fi
+  echo "$(package_format) $("$base_python" -c 'import sys; print("%d.%d" % sys.version_info[:2])') $(uname -m) $version $cluster_id"
+  exit 0
+fi
+[ -e "$data/tls/node.key" ] || [ -f "$credentials/node.key" ] ||
+  fail "there is no certificate for $name in $credentials, and without one the node does not start" \
+    "on the machine of the CA, run: raftctl tls node $name; copy its pki/$name to that path, and run this again"
+
+# 2. The programs. A run whose ssh connection broke may still be at work, so runs take turns.
+mkdir -p "$prefix" || fail "cannot make $prefix" "choose another place with --prefix, or run this as its owner"
+exec 9<"$prefix"
+flock --timeout "$timeout" 9 || fail "another $script is at work in $prefix" "wait for it, and run this again"
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+install_programs
+cmp -s "$cluster_file" "$prefix/cluster.toml" || install -m 644 "$cluster_file" "$prefix/cluster.toml"
+
+# 3. The certificate. One that is there already stays.
+check_certificate() { # its directory, what to do if it is another node's
+  local owner
+  owner=$("$python" -P -c '
+import sys
+from raftnode.wire.tls import Credentials, CredentialsError
+try:
+    print(Credentials(sys.argv[1]).owner.name)
+except CredentialsError as error:
+    sys.exit(str(error))
+' "$1") || fail "the certificate in $1 cannot be used" "copy pki/$name from the machine of the CA there again"
+  [ "$owner" = "$name" ] ||
+    fail "the certificate in $1 is that of $owner, not of $name; nothing was formatted" \
+      "if this is the machine of $owner, run this again with that name; otherwise $2"
+}
+if [ ! -e "$data/tls/node.key" ]; then
+  check_certificate "$credentials" "give --credentials with the directory of $name"
+  install -d -m 700 "$data" "$data/tls"
+  # node.key comes last, so that an interrupted copy is repeated.
+  install -m 600 "$credentials"/* "$data/tls/"
+  chown -R --reference="$data" "$data/tls"
+else
+  [ -e "$data/identity.json" ] || check_certificate "$data/tls" "move that directory away"
+  if [ "$credentials/access.toml" -nt "$data/tls/access.toml" ]; then
+    # Clients were revoked while this node was off.
+    install -m 600 "$credentials/access.toml" "$data/tls/"
+    chown --reference="$data" "$data/tls/access.toml"
+  fi
+fi
+
+# 4. The data directory.
+if [ -e "$data/identity.json" ]; then
+  echo "changed: false  $name is in $data" >&2
+elif [ "$kind" != voter ] || [ $join = yes ]; then
+  options=(--timeout "$timeout")
+  if [ "$kind" = observer ]; then options+=(--observer); fi
+  "$python" -P -m raftnode join --cluster "$voters" --name "$name" --address "$address" --data-dir "$data" "${options[@]}"
+elif [ -n "$backup" ]; then
+  restore_node "$backup" "$prefix/cluster.toml" "$name" "$data" >&2
+else
+  "$python" -P -m raftnode format --cluster-file "$prefix/cluster.toml" --name "$name" --data-dir "$data"
+fi
+
+# 5. The service.
+if [ "$goal" = no-start ]; then
+  start="$(node_command) run --data-dir $(quoted "$data")"
+  if [ $is_packaged = yes ]; then install_service && start="sudo systemctl enable --now raftnode"; fi
+  printf '%s is ready in %s. Start it:\n\n  %s\n\n' "$name" "$data" "$start"
+  printf 'When most of the voters run, from the machine that has pki/admin:\n\n'
+  printf '  %s\n' "export RAFTCTL_ENDPOINTS=$endpoints RAFTCTL_CREDENTIALS=pki/admin" "raftctl status"
+  if [ $join = yes ]; then printf '  %s\n' "raftctl member add $name --address $address"; fi
+  exit 0
+elif [ $background = yes ]; then
   [ "$data" -ef "$planned" ] ||
     fail "$name is in $data, and its data_dir in $prefix/cluster.toml is $planned" \
       "write data_dir = $(quoted "$data") into both cluster files; or stop the node, and move the directory"
   raftctl cluster up -f "$prefix/cluster.toml" --node "$name" --no-wait >&2
 else
-  id raft >/dev/null 2>&1 || useradd --system --home-dir "$prefix" --no-create-home --shell /usr/sbin/nologin raft
-  chown -R raft: "$data"
-  "$here/three-node/bootstrap.sh" "$name" "${options[@]}" --print-unit >/etc/systemd/system/raftnode.service
-  systemctl daemon-reload
-  systemctl enable --now raftnode
+  install_service
+  systemctl is-enabled --quiet raftnode || systemctl enable --quiet raftnode
+  systemctl start raftnode || fail "$name did not start" "$(journalctl --unit raftnode --lines 8 --output cat --no-pager)"
 fi
+exec 9<&-
+if [ "$goal" = no-wait ]; then exit 0; fi
 
-# A node's certificate lets it ask the others, and add itself.
+# 6. The membership. A node's certificate lets it ask the others, and add itself.
 export RAFTCTL_ENDPOINTS=$endpoints RAFTCTL_CREDENTIALS=$data/tls
 unset RAFTCTL_CONTEXT RAFTCTL_TOKEN_FILE
 say "waiting for the cluster"
@@ -95,7 +240,7 @@ if [ -n "$replaced" ]; then
       "if it has to go all the same: $replace -e $endpoints --credentials $(quoted "$data/tls")"
   fi
   raftctl member replace "$replaced" "$name" --address "$address" --timeout "${timeout}s" --yes >&2
-elif [ "$join" = yes ] && [ "$kind" = voter ]; then
+elif [ $join = yes ] && [ "$kind" = voter ]; then
   raftctl member add "$name" --address "$address" --timeout "${timeout}s" >&2
 fi
 say "$name works"

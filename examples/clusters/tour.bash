@@ -8,7 +8,8 @@
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 if [ -z "${QUICKSTART_PYTHON:-}" ] && [ ! -e "$root/pyproject.toml" ]; then
   # These are the copies that were installed together with the programs.
-  QUICKSTART_PYTHON=$(realpath -s "$root/../../../bin/python")
+  QUICKSTART_PYTHON=$(realpath -s "$root/../../../lib/raftctl/current/bin/python")
+  [ -x "$QUICKSTART_PYTHON" ] || QUICKSTART_PYTHON=$(realpath -s "$root/../../../bin/python")
 elif [ -z "${QUICKSTART_PYTHON:-}" ]; then
   QUICKSTART_PYTHON=$root/.venv/bin/python
   [ -x "$QUICKSTART_PYTHON" ] || "${PYTHON:-python3}" -m venv "$root/.venv"

@@ -26,7 +26,7 @@ def raftnode(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 def test_the_units_command_reports_what_the_node_did(cluster: ProcessCluster, raftnode: Command) -> None:
     """Only the running node can find out that a port is taken, or that it cannot turn TLS on."""
     unit = (ROOT / "examples" / "clusters" / "systemd" / "raftnode.service").read_text()
-    (words,) = re.findall(r"^ExecReload=\S+/raftnode (.*) /var/lib/raftnode$", unit, re.MULTILINE)
+    (words,) = re.findall(r"^ExecReload=raftnode (.*) /var/lib/raftnode$", unit, re.MULTILINE)
 
     def reload(settings: str) -> int:
         (cluster.data_dir("n1") / "node.toml").write_text(settings)

@@ -374,8 +374,8 @@ def list_nodes(ctx: CommandContext, *, cluster_file: Annotated[str, CLUSTER_FILE
 
     Example: raftctl cluster list -f demo/cluster.toml
     """
-    file = load_cluster_file(cluster_file, warn=ctx.note)
-    here = nodes_here(file, file.nodes)
+    file = load_cluster_file(cluster_file, data_dirs=False, warn=ctx.note)
+    here = nodes_here(file, [n for n in file.nodes if n.data_dir])
     running = {n.name for n in here if lock_held(n.data_path)}
     pids = {n.name: locked_by(n.data_path) if n.name in running else None for n in file.nodes}
     nodes = [
@@ -383,12 +383,13 @@ def list_nodes(ctx: CommandContext, *, cluster_file: Annotated[str, CLUSTER_FILE
             "id": n.id,
             "name": n.name,
             "address": n.address,
-            "data_dir": n.data_path,
+            "kind": n.kind,
+            "data_dir": n.data_path if n.data_dir else None,
             "pid": pids[n.name],
             "running": n.name in running,
             "here": n in here or is_surely_here(n.address),
         }
         for n in file.nodes
     ]
-    data = {"cluster": {"id": file.given_id, "name": file.name}, "nodes": nodes}
+    data = {"cluster": {"id": file.given_id, "name": file.name, "effective_id": file.id}, "nodes": nodes}
     ctx.output.emit(list_report("cluster.list", data, "nodes", "cluster.node", COLUMNS, name="name"))

@@ -1,0 +1,37 @@
+#!/bin/sh
+# Makes the programs in packages/ beside this script the current ones, and creates the user raft. It runs after each
+# installation.
+#
+# Python loads some modules long after its start, so an upgrade must not replace the files of a running node. Therefore
+# each installation gets its own virtual environment, made of hard links, and the link `current` points to the newest one.
+# An older environment is deleted by the first installation that finds no process in it.
+#
+# usage: activate PYTHON
+set -eu
+umask 022
+PATH=$PATH:/usr/sbin
+root=$(cd "$(dirname "$0")" && pwd)
+
+id raft >/dev/null 2>&1 ||
+  useradd --system --user-group --home-dir /var/lib/raftnode --no-create-home --shell /usr/sbin/nologin raft
+
+new=$(mktemp -d "$root/env.XXXXXX")
+chmod 755 "$new"
+# Without pip, this does not need Debian's python3-venv.
+"$1" -I -m venv --without-pip "$new"
+site=$(echo "$new"/lib/python3*/site-packages)
+cp -al "$root/packages/." "$site"
+# The node's user cannot write bytecode here. The lexers are many, and the programs do not use them.
+"$new/bin/python" -I -m compileall -q -x /pygments/lexers/ "$site"
+for program in raftctl raftnode; do
+  printf '#!%s/bin/python\nfrom %s.__main__ import main\n\nmain()\n' "$new" "$program" >"$new/bin/$program"
+  chmod 755 "$new/bin/$program"
+done
+sync -f "$new"
+ln -sfn "${new##*/}" "$root/next"
+mv -T "$root/next" "$root/current"
+
+for old in "$root"/env.*; do
+  # grep reads the path from its input, so that it does not find its own command line.
+  if [ "$old" != "$new" ] && ! echo "$old/" | grep -qsFf - /proc/[0-9]*/cmdline /proc/[0-9]*/maps; then rm -rf "$old"; fi
+done

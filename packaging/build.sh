@@ -1,0 +1,156 @@
+#!/usr/bin/env bash
+# Builds a Debian package from this checkout, and prints its path. The package has the programs with their dependencies,
+# the unit, the manual pages and the completions. Building needs PyPI; installing does not:
+#
+#   packaging/build.sh
+#   sudo apt install ./dist/raftctl_*.deb
+#
+# Some dependencies are compiled, so a package fits one version of Python on one architecture. A package for other machines
+# than this one goes into a subdirectory, such as dist/python3.13-aarch64. If the source has not changed, nothing is built.
+#
+# usage: build.sh [OPTION...]
+#
+#   --wheels              for other distributions: build a directory of wheels, with an install.sh that needs no network
+#   --python-version X.Y  the machines' version of Python (default: that of /usr/bin/python3)
+#   --machine NAME        what `uname -m` prints there: x86_64 or aarch64 (default: as here)
+#   --output DIR          where the result goes (default: dist in the checkout)
+set -euo pipefail
+umask 022
+
+here=$(cd "$(dirname "$0")" && pwd)
+checkout=$(dirname "$here")
+. "$checkout/examples/clusters/common.bash"
+
+extras=speed,tls
+sources=(pyproject.toml README.md CHANGELOG.md CONTRIBUTING.md LICENSE docs examples man packaging raftnode raftctl)
+
+python=$(PATH=/usr/bin:$PATH system_python) || exit
+own_version=$("$python" -c 'import sys; print("%d.%d" % sys.version_info[:2])')
+format=deb python_version=$own_version machine=$(uname -m) output=$checkout/dist
+while [ $# -gt 0 ]; do
+  case $1 in
+    -h | --help) usage && exit 0 ;;
+    --wheels) format=wheels ;;
+    --python-version | --machine | --output)
+      [ $# -ge 2 ] || fail "$1 needs a value" "see: $script --help"
+      case $1 in
+        --python-version) python_version=$2 ;;
+        --machine) machine=$2 ;;
+        --output) output=$2 ;;
+      esac
+      shift
+      ;;
+    *) fail "there is no option $1" "see: $script --help" ;;
+  esac
+  shift
+done
+[[ $python_version =~ ^3\.(1[1-9]|[2-9][0-9])$ ]] || fail "--python-version cannot be '$python_version'" "give 3.11 or newer"
+case $machine in
+  x86_64) architecture=amd64 ;;
+  aarch64) architecture=arm64 ;;
+  *) fail "there are no compiled dependencies for $machine" "choose x86_64 or aarch64, or install with pip" ;;
+esac
+if [ $format = deb ] && ! type -P dpkg-deb >/dev/null; then
+  fail "dpkg-deb is not installed" "install dpkg, or build a directory of wheels: $0 --wheels"
+fi
+[ "$python_version $machine" = "$own_version $(uname -m)" ] || output+=/python$python_version-$machine
+
+# Prints when the source last changed: the time of the commit, or of the newest file if there are uncommitted changes.
+source_time() (
+  cd "$checkout"
+  if [ -e .git ] && changes=$(git status --porcelain -- "${sources[@]}" 2>/dev/null) && [ -z "$changes" ]; then
+    git log -1 --format=%ct
+  else
+    find "${sources[@]}" -name __pycache__ -prune -o -type f -printf '%Ts\n' | sort -n | tail -n 1
+  fi
+)
+
+find_pip() {
+  pip=("$python" -m pip)
+  if "${pip[@]}" --version >/dev/null 2>&1; then return; fi
+  "$python" -m venv "$work/venv" >/dev/null 2>&1 ||
+    fail "$python has neither pip nor venv" "install one of them, for example: sudo apt install python3-venv"
+  pip=("$work/venv/bin/python" -m pip)
+}
+
+# Puts the project's wheel and those of its dependencies into $work/wheels.
+fetch_wheels() {
+  # pip builds in the directory that it is given, so it gets a copy.
+  mkdir "$work/source"
+  tar -C "$checkout" --exclude __pycache__ --exclude pki -c "${sources[@]}" | tar -C "$work/source" -x
+  "${pip[@]}" wheel --no-deps --wheel-dir "$work" "$work/source" || return
+  "${pip[@]}" download "${target[@]}" --dest "$work/wheels" "$(echo "$work"/raftctl-*.whl)[$extras]" pip
+}
+
+# Writes the files that both formats have besides the wheels. A completion script serves both programs.
+add_files() { # the prefix, the directory of units, zsh's directory
+  local shell
+  install -D -m 755 "$here/activate.sh" "$1/lib/raftctl/activate"
+  install -D -m 644 "$checkout/examples/clusters/systemd/raftnode.service" "$2/raftnode.service"
+  for shell in bash:bash-completion/completions/raftctl "zsh:zsh/$3/_raftctl" fish:fish/vendor_completions.d/raftctl.fish; do
+    "$python" -c 'import runpy, sys; print(runpy.run_path(sys.argv[1])["SCRIPTS"][sys.argv[2]], end="")' \
+      "$checkout/raftctl/completion/shells.py" "${shell%%:*}" | install -D -m 644 /dev/stdin "$1/share/${shell#*:}"
+  done
+  ln -s raftctl "$1/share/bash-completion/completions/raftnode"
+  ln -s raftctl.fish "$1/share/fish/vendor_completions.d/raftnode.fish"
+}
+
+build_wheels() {
+  add_files "$work/wheels/files" "$work/wheels/files/lib/systemd/system" site-functions
+  install -m 755 "$here/install-wheels.sh" "$work/wheels/install.sh"
+  echo "$version $python_version $machine" >"$work/wheels/VERSION"
+  built=$work/wheels
+}
+
+build_deb() {
+  local root=$work/root program glibc wheel
+  local packages=$root/usr/lib/raftctl/packages documents=$root/usr/share/doc/raftctl
+  "${pip[@]}" install "${target[@]}" --no-index --find-links "$work/wheels" --no-compile --target "$packages" "raftctl[$extras]"
+  mv "$packages/share" "$root/usr/share"
+  rm -r "${packages:?}/bin"
+  find "$packages" -type f -exec chmod 644 {} +
+  find "$documents" -name '*.sh' -exec chmod 755 {} +
+  add_files "$root/usr" "$root/lib/systemd/system" vendor-completions
+  mkdir "$root/usr/bin"
+  for program in raftctl raftnode; do ln -s "../lib/raftctl/current/bin/$program" "$root/usr/bin/"; done
+
+  install -m 644 "$here/debian/copyright" "$documents/"
+  install -D -m 644 "$here/debian/lintian-overrides" "$root/usr/share/lintian/overrides/raftctl"
+  printf 'raftctl (%s) unstable; urgency=medium\n\n  * See CHANGELOG.md.\n\n -- %s  %s\n' \
+    "$version" "$(sed -n 's/^Maintainer: //p' "$here/debian/control")" "$(date -uR -d "@$SOURCE_DATE_EPOCH")" >"$documents/changelog"
+  gzip -9n "$documents/changelog" "$root"/usr/share/man/man?/*
+
+  install -D -m 755 -t "$root/DEBIAN" "$here"/debian/{postinst,prerm,postrm}
+  # A wheel's name lists the versions of glibc that it runs on.
+  glibc=$(for wheel in "$work"/wheels/*manylinux_2_*; do grep -oP 'manylinux_2_\K\d+' <<<"$wheel" | sort -n | sed -n 1p; done | sort -n | tail -n 1)
+  sed -e "s/@GLIBC@/2.$glibc/; s/@VERSION@/$version/; s/@ARCHITECTURE@/$architecture/; s/@SIZE@/$(du -sk "$root" | cut -f 1)/" \
+    -e "s/@PYTHON@/$python_version/; s/@NEXT_PYTHON@/3.$((${python_version#3.} + 1))/" "$here/debian/control" >"$root/DEBIAN/control"
+  (cd "$root" && find lib usr -type f -print0 | LC_ALL=C sort -z | xargs -0 md5sum >DEBIAN/md5sums)
+  built=$work/package.deb
+  dpkg-deb --root-owner-group -Zxz -z1 --build "$root" "$built" >/dev/null
+}
+
+SOURCE_DATE_EPOCH=$(source_time)
+export SOURCE_DATE_EPOCH PIP_QUIET=1 PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_ROOT_USER_ACTION=ignore
+# With the time in it, a later commit of the same release is an upgrade.
+version=$(sed -n 's/^__version__.* = "\(.*\)"$/\1/p' "$checkout/raftnode/__init__.py")+$(date -u -d "@$SOURCE_DATE_EPOCH" +%Y%m%d%H%M%S)
+if [ $format = deb ]; then suffix=$architecture.deb; else suffix=wheels; fi
+result=$output/raftctl_${version}_$suffix
+
+if [ ! -e "$result" ]; then
+  if ! mkdir -p "$output" || [ ! -w "$output" ]; then fail "cannot write to $output" "choose another directory with --output"; fi
+  work=$(mktemp -d)
+  trap 'rm -rf "$work" "$result.part"' EXIT
+  target=(--only-binary :all: --python-version "$python_version" --platform "manylinux2014_$machine")
+  # pip prefers the wheels for the oldest glibc, which run on the most machines.
+  for glibc in $(seq 17 "$(getconf GNU_LIBC_VERSION | cut -d . -f 2)"); do target+=(--platform "manylinux_2_${glibc}_$machine"); done
+  find_pip
+  say "building raftctl $version for Python $python_version on $machine"
+  fetch_wheels >&2 || fail "pip could not fetch the dependencies" "build on a machine that reaches PyPI, and copy the result"
+  "build_$format" >&2
+  # Only the newest build stays, so that a wildcard finds one.
+  rm -rf "$output"/raftctl_*_"$suffix" "$result.part"
+  mv "$built" "$result.part"
+  mv "$result.part" "$result"
+fi
+printf '%s\n' "$result"
