@@ -33,5 +33,5 @@ mv -T "$root/next" "$root/current"
 
 for old in "$root"/env.*; do
   # grep reads the path from its input, so that it does not find its own command line.
-  if [ "$old" != "$new" ] && ! echo "$old/" | grep -qsFf - /proc/[0-9]*/cmdline /proc/[0-9]*/maps; then rm -rf "$old"; fi
+  if [ "$old" != "$new" ] && ! echo "$old/" | grep -qsF --file=- -- /proc/[0-9]*/cmdline /proc/[0-9]*/maps; then rm -rf "$old"; fi
 done

@@ -77,7 +77,7 @@ find_pip() {
 fetch_wheels() {
   # pip builds in the directory that it is given, so it gets a copy.
   mkdir "$work/source"
-  tar -C "$checkout" --exclude __pycache__ --exclude pki -c "${sources[@]}" | tar -C "$work/source" -x
+  tar -C "$checkout" --exclude __pycache__ --exclude "examples/*/pki" -c "${sources[@]}" | tar -C "$work/source" -x
   "${pip[@]}" wheel --no-deps --wheel-dir "$work" "$work/source" || return
   "${pip[@]}" download "${target[@]}" --dest "$work/wheels" "$(echo "$work"/raftctl-*.whl)[$extras]" pip
 }

@@ -56,14 +56,16 @@ END
 def test_the_readme_and_the_steps_that_form_a_cluster_can_be_typed(tmp_path: Path) -> None:
     """Their snippets work in one shell. Three directories play the machines, and loopback ports their addresses.
 
-    The installation is typed in the deep run. Else, the programs are those of this environment.
+    The installation is typed in the deep run. Else, the programs are those of this environment. The package and deploy.sh
+    need machines: see tests/deployment.
     """
     base, ports = neighboring_ports(3), free_ports(3)
     checkout, homes = tmp_path / "checkout", [tmp_path / f"10.0.0.1{number}" for number in (1, 2, 3)]
     left_out = shutil.ignore_patterns(".*", "build", "demo", "tests", "*.egg-info", "__pycache__")
     shutil.copytree(ROOT, checkout, ignore=left_out)
     cluster_file = checkout / "examples" / "clusters" / "three-node" / "cluster.toml"
-    cluster_file.write_text(with_ports(cluster_file.read_text(), base, ports))
+    text = with_ports(cluster_file.read_text(), base, ports)
+    cluster_file.write_text(re.sub(r'(?s)(name = "(n\d)".*?)/var/lib/raftnode', r"\1data/\2", text))
     for home in homes:
         home.mkdir()
     environment = shell_environment(tmp_path) | {
@@ -90,11 +92,12 @@ def test_the_readme_and_the_steps_that_form_a_cluster_can_be_typed(tmp_path: Pat
 
 def readme_session() -> str:
     """Return the snippets as one script, with the lines for the first machine repeated for the others."""
-    _tour_and_tests, start, program = blocks(README)
+    _tour_and_tests, start, _deploy, program = blocks(README)
     assert start.startswith(INSTALL)
-    steps = OPERATIONS["install"].partition("\n## Form a cluster\n")[2].partition("\n##")[0]
+    steps = OPERATIONS["install"].partition("\n## Use cloud-init or Ansible\n")[2].partition("\n##")[0]
     snippets = re.findall(r"^ +```sh\n(.*?)^ +```$", steps, re.MULTILINE | re.DOTALL)
     certificates, copy, bootstrap, check = map(textwrap.dedent, snippets)
+    bootstrap = bootstrap.replace("/usr/share/doc/raftctl/", "")
     context, status = check.splitlines()
 
     def on_each(line: str) -> list[str]:

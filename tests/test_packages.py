@@ -26,7 +26,9 @@ def test_a_file_is_installed_where_others_look_for_it(path: Path) -> None:
     assert any(path in ROOT.glob(pattern) for pattern in INSTALLED[target])
 
 
-@pytest.mark.parametrize("script", ["examples/clusters/docker/Dockerfile", "examples/clusters/machine.bash", "packaging/build.sh"])
+@pytest.mark.parametrize(
+    "script", ["examples/clusters/docker/Dockerfile", "examples/clusters/machine.bash", "packaging/build.sh"]
+)
 def test_what_a_build_needs_is_copied_for_it(script: str) -> None:
     """They build from a copy of a part of the checkout. If a file is missing there, pip ends with an error."""
     text = (ROOT / script).read_text()

@@ -164,8 +164,11 @@ if [ ${#new[@]} -gt 0 ]; then
   say "making certificates in $pki"
   if [ -z "$cluster_id" ]; then quietly raftctl tls init -f "$file"; fi
   [ -d "$pki/admin" ] || quietly raftctl tls client admin --role admin -f "$file"
-  quietly raftctl tls node "${new[@]}" -f "$file"
-  for node in "${new[@]}"; do mkdir "$work/$node/pki" && ln -s "$pki/$node" "$work/$node/pki/"; done
+  for node in "${new[@]}"; do
+    quietly raftctl tls node "$node" -f "$file"
+    mkdir "$work/$node/pki"
+    ln -s "$pki/$node" "$work/$node/pki/"
+  done
 fi
 
 # 4. Start the nodes that have data. They know whether a node without data is new, or has lost its disk.

@@ -222,8 +222,8 @@ elif [ $background = yes ]; then
   raftctl cluster up -f "$prefix/cluster.toml" --node "$name" --no-wait >&2
 else
   install_service
-  systemctl is-enabled --quiet raftnode || systemctl enable --quiet raftnode
-  systemctl start raftnode || fail "$name did not start" "$(journalctl --unit raftnode --lines 8 --output cat --no-pager)"
+  systemctl is-enabled --quiet raftnode.service || systemctl enable --quiet raftnode.service
+  systemctl start raftnode.service || fail "$name did not start" "$(journalctl --unit raftnode.service --lines 8 --output cat --no-pager)"
 fi
 exec 9<&-
 if [ "$goal" = no-wait ]; then exit 0; fi
