@@ -56,8 +56,8 @@ END
 def test_the_readme_and_the_steps_that_form_a_cluster_can_be_typed(tmp_path: Path) -> None:
     """Their snippets work in one shell. Three directories play the machines, and loopback ports their addresses.
 
-    The installation is typed in the deep run. Else, the programs are those of this environment. The package and deploy.sh
-    need machines: see tests/deployment.
+    The installation is typed in the deep run. Else, the programs are those of this environment. The package and
+    deploy.sh need machines: see tests/deployment.
     """
     base, ports = neighboring_ports(3), free_ports(3)
     checkout, homes = tmp_path / "checkout", [tmp_path / f"10.0.0.1{number}" for number in (1, 2, 3)]
