@@ -40,6 +40,11 @@ if [[ $funcstack[1] == _raftctl ]]; then _raftctl "$@"; else compdef _raftctl ra
 """
 
 FISH: Final = """\
+# fish derives options from the manual pages, and offers all of them for every command. Load and erase those.
+for program in raftctl raftnode
+    complete -C "$program -" >/dev/null
+    complete -c $program -e
+end
 function __raftctl_offer
     set -l typed (commandline -ct)
     set -l last (string unescape -- $typed; or string unescape -- $typed\\"; or string unescape -- $typed\\')
