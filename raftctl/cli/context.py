@@ -89,7 +89,7 @@ class CommandContext:
         origin = self.endpoint_origin
         if not origin.implicit or self.common.get("bundle") is not None:
             return
-        if origin.name != DEFAULT_ORIGIN:
+        if origin.context:
             current = origin.read()
             if (cluster_id and cluster_id == current.cluster_id) or not set(endpoints).isdisjoint(current.endpoints):
                 return

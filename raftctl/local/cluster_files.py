@@ -150,6 +150,17 @@ def listening_address(node: ClusterNode) -> str:
     return listen
 
 
+def source_of_node(data_dir: str) -> tuple[tuple[str], str, str]:
+    """Return the address, cluster and credentials of the node in a local data directory. Raises CommandError."""
+    path = Path(data_dir)
+    identity = existing_identity(path)
+    if identity is None:
+        raise UsageError(f"{data_dir} is not a data directory", "it has no identity", "name a node with -e")
+    address = listening_address(ClusterNode(identity.node_id, identity.node_name, identity.address, path))
+    has_tls = exists(tls_dir_of(path)) and not _is_off(path / data_files.SETTINGS)
+    return (address,), identity.cluster_id, str(tls_dir_of(path)) if has_tls else ""
+
+
 def is_of_this_machine(address: str) -> bool:
     """Return whether a program could listen at this address. Names are not looked up, and count as local."""
     host, _ = parse_address(address)

@@ -1,4 +1,4 @@
-"""Finds the nodes to ask and the credentials, in this order: flag, environment, context, default.
+"""Finds the nodes to ask and the credentials, in this order: flag, environment, context, local node, default.
 
 The contexts file is `$RAFTCTL_CONFIG`, else `$XDG_CONFIG_HOME/raftctl/config.toml`,
 else `~/.config/raftctl/config.toml`:
@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any, Final, NamedTuple
 
+from raftctl.local.node import local_data_dir
 from raftnode.cli_common.errors import CommandError, NotFound, UsageError
 from raftnode.cli_common.text import did_you_mean, nearest, quote
 from raftnode.wire.address import correct_address, parse_address, parse_member_address, same_address, split_endpoints
@@ -295,7 +296,16 @@ def endpoint_origins(
             yield EndpointOrigin(
                 f"context {current} of {path}", lambda: in_context(current), implicit=True, context=current
             )
+    if data_dir := local_data_dir():
+        yield EndpointOrigin(f"local node in {data_dir}", lambda: _local_node(data_dir), implicit=True)
     yield EndpointOrigin(DEFAULT_ORIGIN, lambda: EndpointSource((DEFAULT_ENDPOINT,)), implicit=True)
+
+
+def _local_node(data_dir: str) -> EndpointSource:
+    # Reading a data directory needs modules that are slow to import.
+    from raftctl.local.cluster_files import source_of_node
+
+    return EndpointSource(*source_of_node(data_dir))
 
 
 def find_proof(credentials: str | None, context_flag: str | None, winner: EndpointOrigin) -> Proof:

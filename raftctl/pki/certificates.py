@@ -1,6 +1,7 @@
 """Makes and reads certificates. Only this module imports `cryptography`."""
 
 import datetime
+import ipaddress
 from typing import Final, NamedTuple
 
 from cryptography import x509
@@ -59,8 +60,9 @@ class Signer:
             return x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key())
         return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(own)
 
-    def issue(self, identity: Identity, days: int) -> Pair:
-        """Return a new certificate and key. It lasts `days`, but not beyond the end of the authority's certificate."""
+    def issue(self, identity: Identity, days: int, host: str = "") -> Pair:
+        """Return a new certificate and key. It names `host`, and expires after `days` or with the CA."""
+        names = [x509.UniformResourceIdentifier(identity.uri), *_host_names(host)]
         key = ec.generate_private_key(ec.SECP256R1())
         uses = [ExtendedKeyUsageOID.CLIENT_AUTH]
         if identity.kind == NODE:
@@ -70,11 +72,19 @@ class Signer:
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
             .add_extension(_key_usage(signs_certificates=False), critical=True)
             .add_extension(x509.ExtendedKeyUsage(uses), critical=False)
-            .add_extension(x509.SubjectAlternativeName([x509.UniformResourceIdentifier(identity.uri)]), critical=False)
+            .add_extension(x509.SubjectAlternativeName(names), critical=False)
             .add_extension(self._key_identifier, critical=False)
             .sign(self._key, None if isinstance(self._key, ed25519.Ed25519PrivateKey) else hashes.SHA256())
         )
         return Pair(_pem(certificate), _key_pem(key))
+
+
+def _host_names(host: str) -> list[x509.GeneralName]:
+    """Return the alternative name that TLS clients compare with the host that they dialed."""
+    try:
+        return [x509.IPAddress(ipaddress.ip_address(host.strip("[]").partition("%")[0]))]
+    except ValueError:
+        return [x509.DNSName(host.rstrip("."))] if host and host.isascii() else []
 
 
 def make_authority(cluster: str) -> Pair:

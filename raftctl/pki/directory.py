@@ -182,9 +182,9 @@ class Pki:
         self.write(self.key_file, pair.key)
         self.write(self.authorities_file, pair.certificate, replace=False)
 
-    def issue(self, identity: Identity, days: int, signer: Signer) -> Certificate:
+    def issue(self, identity: Identity, days: int, signer: Signer, host: str = "") -> Certificate:
         """Issue a certificate, with a new key, and put it into the directory NAME, replacing its files."""
-        pair = signer.issue(identity, days)
+        pair = signer.issue(identity, days, host)
         target, record = self.directory / identity.name, self.directory / ISSUED
         record.mkdir(0o700, exist_ok=True)
         with whole_directory(str(target), replace=True) as part:

@@ -575,6 +575,10 @@ class TlsStatus(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The same for clients with a token."""
     renew_at: str = ""
     """When to renew its certificate (RFC 3339); empty: it has none, or the node's version does not say it."""
+    serial: str = ""
+    """The serial number of its certificate; empty as for `renew_at`."""
+    trusted: list[str] = []
+    """The serial numbers of the CAs that it trusts."""
 
 
 class NodeStatus(msgspec.Struct, frozen=True, array_like=True):

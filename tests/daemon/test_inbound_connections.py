@@ -28,6 +28,8 @@ def test_the_status_counts_callers_with_and_without_tls(run: Run, files: Files) 
                 last_plain=status.last_plain,
                 authority_until=runtime.security.authority_until,
                 renew_at=runtime.security.renew_at,
+                serial=runtime.security.credentials.certificate.serial,
+                trusted=[ca.serial for ca in runtime.security.credentials.trusted],
             )
             assert status.last_plain.endswith(address(wires[-1]))
             for wire in wires:

@@ -27,6 +27,7 @@ ARGUMENTS = {
     "status": "",
     "top": "--count 1 --every 10ms",
     "tls status": "",
+    "tls init": "--rotate trust --pki PKI",
     "tls node": "n4 --pki PKI",
     "tls renew": "n1 --pki PKI",
     "tls revoke": "n1 --pki PKI",

@@ -40,7 +40,7 @@ from tests.support import irregular
 from tests.support.certificates import DAY, Authority, authority, trust
 from tests.support.fake_node import CLUSTER_ID, FakeCluster, FakeNode, make_status
 
-MODEST: Final = ("bundle create", "doctor", "tls node", "tls renew", "tls revoke", "tls token")
+MODEST: Final = ("bundle create", "doctor", "tls init", "tls node", "tls renew", "tls revoke", "tls token")
 """These say what they could not see, and go on."""
 
 

@@ -41,6 +41,11 @@ def directory(cli: Cli, tmp_path: Path, nobody: None) -> Path:
     return path
 
 
+def script(line: str) -> list[str]:
+    """Return the words of the script that a printed line runs on a node's machine."""
+    return shlex.split(shlex.split(shlex.split(line)[-1])[-1])
+
+
 def write_file(path: Path, *nodes: ClusterNode) -> str:
     path.write_text(render("demo", "", nodes).replace('id = ""\n', ""))
     return str(path)
@@ -64,7 +69,7 @@ def test_on_this_machine_the_shell_does_all_of_it(cli: Cli, directory: Path) -> 
         ("data/n2", "DATA_DIR"),
         ("~/raft", "DATA_DIR"),
         ("/srv/raft node", "/srv/raft node"),
-        (None, "DATA_DIR"),
+        (None, "/var/lib/raftnode"),
     ],
 )
 def test_a_path_of_this_machine_is_not_used_on_another(
@@ -73,17 +78,18 @@ def test_a_path_of_this_machine_is_not_used_on_another(
     file = write_file(directory / "cluster.toml", ClusterNode(2, "n2", "10.0.0.12:7001", Path(data_dir or "x")))
     if data_dir is None:
         Path(file).write_text(re.sub("data_dir = .*", "", Path(file).read_text()))
+    assert "ssh" not in cli("tls node n2 -f", file).err, "a first certificate"
     said = cli("tls node n2 -f", file).err
-    assert f"10.0.0.12:{expected}/tls/" in said
+    assert re.search(f"ssh 10.0.0.12 .*cd .*{expected}", said)
     assert ("replace DATA_DIR with the data directory of n2 there" in said) == (expected == "DATA_DIR")
     assert "replace HOST" not in said
 
 
-def test_an_ipv6_address_has_brackets_only_where_a_path_follows(cli: Cli, directory: Path) -> None:
+def test_an_ipv6_address_has_no_brackets(cli: Cli, directory: Path) -> None:
     file = write_file(directory / "cluster.toml", ClusterNode(2, "n2", "[2001:db8::2]:7001", Path("/srv/n2")))
+    assert "ssh" not in cli("tls node n2 -f", file).err, "a first certificate"
     said = cli("tls node n2 -f", file).err
-    assert "  ssh 2001:db8::2 'install -d -m 700 /srv/n2/tls' && scp -p " in said
-    assert " '[2001:db8::2]:/srv/n2/tls/' && ssh 2001:db8::2 " in said
+    assert " | ssh 2001:db8::2 " in said
 
 
 def test_another_nodes_directory_here_is_left_alone(cli: Cli, directory: Path, tmp_path: Path) -> None:
@@ -92,7 +98,8 @@ def test_another_nodes_directory_here_is_left_alone(cli: Cli, directory: Path, t
     (tmp_path / "etc").mkdir()
     options = "-f", str(tmp_path / "etc" / "cluster.toml"), "--pki", str(directory / "pki")
     write_file(tmp_path / "etc" / "cluster.toml", ClusterNode(2, "n2", "10.0.0.12:7001", shared))
-    assert f"10.0.0.12:{shared}/tls/" in cli("tls node n2", *options).err
+    cli("tls node n2", *options)
+    assert f"""ssh 10.0.0.12 "sudo sh -ec 'cd {shared};""" in cli("tls node n2", *options).err
     write_file(tmp_path / "etc" / "cluster.toml", ClusterNode(2, "n2", "127.0.0.1:7001", shared))
     said = cli("tls node n2", *options).err
     assert str(shared) not in said
@@ -104,12 +111,13 @@ def test_a_copy_of_a_silent_nodes_directory_is_not_the_node(cli: Cli, directory:
     """The plan of `recover` leaves one on the machine where it ran. Files that are installed there reach no node."""
     file = write_file(directory / "cluster.toml", ClusterNode(1, "n1", f"{host}:7001", Path("data/n1")))
     said = cli("tls renew n1 -f", file).err
-    assert f"  ssh {host} " in said
+    assert f"| ssh {host} " in said
     assert "  install" not in said
 
 
 def test_what_is_not_known_is_asked_for_once(cli: Cli, directory: Path) -> None:
     """The file was named, and does not have the node."""
+    cli("tls node n4 -f", str(directory / "cluster.toml"))
     said = cli("tls node n4 -f", str(directory / "cluster.toml")).err
     assert "replace HOST with the machine of n4" in said
     assert said.count("replace DATA_DIR") == 1
@@ -138,8 +146,9 @@ def test_running_nodes_say_where_their_files_are(cli: Cli, running: FakeCluster,
     running.stop(3)
     for words in ("renew n1 n2 n3", "node n1 n2 n3", "revoke billing"):
         said = cli(f"tls {words} -f", str(tmp_path / "cluster.toml")).err
-        for i in (1, 2, 3):
-            assert f"""'127.0.0.1:/srv/it'"'"'s {i}/tls/'""" in said, said
+        assert [script(line)[1] for line in said.splitlines() if "| ssh" in line] == [
+            f"/srv/it's {i};" for i in (1, 2, 3)
+        ]
         assert "replace" not in said
 
 
@@ -159,10 +168,7 @@ def test_a_revoked_member_gets_a_new_certificate_first(cli: Cli, running: FakeCl
 def test_a_container_here_has_its_own_directories(cli: Cli, running: FakeCluster, tmp_path: Path) -> None:
     """It runs on the same kernel; its path may be another node's here."""
     running.details[2] = NodeDetails(machine=machine_id(), data_dir=str(tmp_path))
-    assert (
-        f"scp -p {tmp_path}/pki/n2/* 127.0.0.1:{tmp_path}/tls/"
-        in cli("tls renew n2 -f", f"{tmp_path}/cluster.toml").err
-    )
+    assert f"""ssh 127.0.0.1 "sudo sh -ec 'cd {tmp_path};""" in cli("tls renew n2 -f", f"{tmp_path}/cluster.toml").err
 
 
 @pytest.mark.parametrize("is_here", [True, False])
@@ -174,7 +180,7 @@ def test_a_node_on_this_kernel_is_here_only_if_its_address_is(
     running.details[1] = NodeDetails(machine=machine_id(), data_dir=str(tmp_path / "copy" / "data" / "n1"))
     monkeypatch.setattr("raftctl.commands.tls.places.is_of_this_machine", lambda address: is_here)
     said = cli("tls renew n1 -f", str(tmp_path / "cluster.toml")).err
-    assert ("  install" in said, "  ssh" in said) == (is_here, not is_here)
+    assert ("  install" in said, "| ssh" in said) == (is_here, not is_here)
 
 
 def test_revoke_says_which_nodes_do_not_have_the_file(cli: Cli, running: FakeCluster, tmp_path: Path) -> None:
@@ -199,7 +205,7 @@ def test_revoke_says_which_nodes_do_not_have_the_file(cli: Cli, running: FakeClu
     access |= dict.fromkeys((1, 3), AccessList.load(tmp_path / "pki" / "access.toml").digest)
     again = first.err.partition("then see whether it holds: raftctl ")[2].strip()
     second = cli(again)
-    assert (second.code, second.err.count("scp -p")) == (7, 1)
+    assert (second.code, second.err.count("| ssh")) == (7, 1)
     assert "error: billing is revoked, but may still be admitted by n2  [E_NOT_COPIED, exit 7]\n" in second.err
     assert " on n2; copy" in second.err
     assert [node["has_file"] for node in cli(*words, "-o", "json").json["nodes"]] == [True, False, True]
@@ -283,13 +289,10 @@ def test_embedded_nodes_get_their_files_in_credentials(cli: Cli, running: FakeCl
         running.details[1], tls_dir="/etc/my app", peer_data_dirs={3: "/srv/3"}, peer_tls_dirs={2: "/old", 3: "/etc/3"}
     )
     running.stop(3)
+    cli("tls node n4 -f", str(tmp_path / "cluster.toml"))
     lines = cli("tls node n1 n2 n3 n4 -f", str(tmp_path / "cluster.toml")).err.splitlines()
-    one, two, three, four = (shlex.split(line) for line in lines if "scp" in line)
-    assert one[3:] == [
-        *("127.0.0.1:/etc/my app/", "&&", "ssh", "127.0.0.1"),
-        """cd '/etc/my app' && chown --reference='/srv/it'"'"'s 1' ca.crt node.crt node.key""",
-    ]
-    assert (two[3], three[3], four[3]) == ("127.0.0.1:TLS_DIR/", "127.0.0.1:/etc/3/", "HOST:TLS_DIR/")
+    scripts = [script(line) for line in lines if "| ssh" in line]
+    assert [words[-3] for words in scripts] == ["/etc/my app;", "TLS_DIR;", "/etc/3;", "TLS_DIR;"]
     assert [re.findall(r"\bn\d\b", line) for line in lines if "replace TLS_DIR" in line] == [["n2"], ["n4"]]
 
 

@@ -52,7 +52,7 @@ def issue_all(pki: "Pki", plan: ClusterFile) -> None:
         pki.issue(Identity(plan.name, CLIENT, ADMIN, ("admin",)), CLIENT_DAYS, signer)
         for node in plan.nodes:
             assert node.data_dir is not None, "each node of the plan has one"
-            pki.issue(Identity(plan.name, NODE, node.name), NODE_DAYS, signer)
+            pki.issue(Identity(plan.name, NODE, node.name), NODE_DAYS, signer, node.address.rpartition(":")[0])
             pki.install(node.name, plan.path.parent / node.data_dir / data_files.TLS)
 
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
+from raftctl.commands.tls.install import INSTALL, install
 from raftctl.commands.tls.issued import (
     DIRECTORY,
     DRY_RUN,
@@ -29,7 +30,7 @@ from raftctl.local.cluster_files import CLUSTER_FILE
 from raftctl.output.report import Report
 from raftctl.pki import CLIENT_DAYS, DAY_S, NODE_DAYS
 from raftnode.cli_common.advice import advise, raftctl
-from raftnode.cli_common.errors import NotFound, UnknownOutcomeError, UsageError
+from raftnode.cli_common.errors import NotFound, RefusedError, UnknownOutcomeError, UsageError
 from raftnode.cli_common.text import did_you_mean, nearest, quote
 from raftnode.client.deadline import Deadline
 from raftnode.config.access_file import Token, render_revoked, render_token
@@ -51,11 +52,13 @@ def node(
     cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml",
     pki: Annotated[str | None, DIRECTORY] = None,
     days: Annotated[int, Opt("--days", "How long the certificates are valid.", "N", bounds=(1, 3650))] = NODE_DAYS,
+    install_: Annotated[bool, INSTALL] = False,
     dry_run: Annotated[bool, DRY_RUN] = False,
 ) -> None:
     """Issue certificates for nodes, each in a subdirectory of the CA's directory that is named after the node.
 
-    Copy the files of that directory to the node; the command prints how. A node reads them from the directory tls in
+    --install copies them to running nodes; a new node gets them when its machine is set up.
+    A node reads them from the directory tls in
     its data directory, or from credentials= if it is embedded. A node that has a valid certificate keeps it; see
     raftctl tls renew.
 
@@ -70,7 +73,7 @@ def node(
             ) from error
     authority = find_pki(cluster_file, pki)
     wanted = [(Identity(authority.cluster, NODE, name), days) for name in dict.fromkeys(names)]
-    issue(ctx, authority, wanted, cluster_file, dry_run=dry_run)
+    issue(ctx, authority, wanted, cluster_file, installs=install_, dry_run=dry_run)
 
 
 @command("tls client")
@@ -188,6 +191,7 @@ def renew(
     ] = None,
     cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml",
     pki: Annotated[str | None, DIRECTORY] = None,
+    install_: Annotated[bool, INSTALL] = False,
     dry_run: Annotated[bool, DRY_RUN] = False,
 ) -> None:
     """Renew certificates, with the same names and roles, and new keys.
@@ -233,7 +237,7 @@ def renew(
         )
     wanted = [(c.identity, days or max(1, int((c.not_after - c.not_before) // DAY_S))) for c in chosen]
     if wanted or damage is None:
-        issue(ctx, authority, wanted, cluster_file, renews=True, dry_run=dry_run)
+        issue(ctx, authority, wanted, cluster_file, renews=True, installs=install_, dry_run=dry_run)
     if damage is not None:
         raise damage
 
@@ -257,17 +261,18 @@ def revoke(
     *,
     cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml",
     pki: Annotated[str | None, DIRECTORY] = None,
+    install_: Annotated[bool, INSTALL] = False,
     dry_run: Annotated[bool, DRY_RUN] = False,
 ) -> None:
     """Revoke a client, a node's certificates, or one certificate, in the CA's access.toml.
 
     If you revoke a client, its name is refused with every certificate and token. If you revoke a node, its current
     certificates are refused, and it can get a new one. This takes effect on nodes that have the new access.toml; the
-    command prints how to copy it there.
+    command prints how to copy it there, and --install does that and checks the result.
 
-    Then repeat the command: it waits until every node has read the file. If a node has not, or does not report it, the
-    exit code is 7, and an error names the nodes that may still accept the client. For a node, repeat it as it is
-    printed, with the serial number: with the name, it also revokes a certificate that was issued since.
+    Without --install, repeat the command: it waits until every node has read the file. If a node has not, or does not
+    report it, the exit code is 7, and an error names the nodes that may still accept the client. For a node, repeat it
+    as it is printed, with the serial number: with the name, it also revokes a certificate that was issued since.
 
     Example: raftctl tls revoke billing -f demo/cluster.toml
     """
@@ -282,6 +287,8 @@ def revoke(
             for key, value in named
             if not (value in access.revoked_serials if key == "serial" else access.names(value))
         ]
+        if install_ and (member := _node_of(authority, named)) is not None:
+            _check_not_member(ctx, authority, member, file)
         if own is not None and _revokes(entries, own):
             make = raftctl("tls client NAME --role admin", *authority.option)
             ctx.note(
@@ -290,6 +297,8 @@ def revoke(
             )
         if entries and not dry_run:
             authority.add_access("\n".join(render_revoked(key, value) for key, value in entries))
+    if install_ and not dry_run:
+        install(ctx, authority, cluster_file, files=authority.access_file.name)
     digest = "" if dry_run else authority.access.digest
     places = None if dry_run else _look(ctx, authority, file, "" if entries else digest)
     node = _node_of(authority, named)
@@ -329,6 +338,18 @@ def _node_of(authority: "Pki", entries: Sequence[tuple[str, str]]) -> Certificat
     """Return the present certificate of a node, if it is among these entries of access.toml."""
     nodes = (found for found in authority.current.values() if found.identity.kind == NODE)
     return next((found for found in nodes if ("serial", found.serial) in entries), None)
+
+
+def _check_not_member(ctx: CommandContext, authority: "Pki", revoked: Certificate, file: ClusterFile | None) -> None:
+    """Raise RefusedError if --install would lock out a member, which may cost the cluster its quorum."""
+    name = revoked.identity.name
+    if name in find_places(ctx, authority, file).found:
+        raise RefusedError(
+            f"revoking the current certificate of {name} would lock that member out",
+            "the other nodes would refuse it at once",
+            advise("remove the member, or first renew it", "tls renew", name, "--install", *authority.option)
+            + advise("; then revoke the old certificate", "tls revoke", revoked.serial, "--install", *authority.option),
+        )
 
 
 def _warn_if_member(

@@ -5,8 +5,9 @@ from typing import TYPE_CHECKING, Annotated
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
+from raftctl.commands.tls.install import INSTALL, install
 from raftctl.commands.tls.issued import DIRECTORY, DRY_RUN, find_pki
-from raftctl.commands.tls.places import find_cluster_file
+from raftctl.commands.tls.places import find_cluster_file, find_places, own_cluster_file
 from raftctl.local.cluster_files import CLUSTER_FILE
 from raftctl.output.report import Report
 from raftnode.cli_common.advice import advise
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
 STEPS = ("trust", "sign", "forget")
 
 
-@command("tls init")
+@command("tls init", connects=True)
 def init(
     ctx: CommandContext,
     *,
@@ -32,6 +33,7 @@ def init(
     rotate: Annotated[
         str | None, Opt("--rotate", "Rotate the CA of a running cluster, step by step.", "STEP", STEPS)
     ] = None,
+    install_: Annotated[bool, INSTALL] = False,
     dry_run: Annotated[bool, DRY_RUN] = False,
 ) -> None:
     """Create the certificate authority (CA) that signs the certificates of a cluster's nodes and clients.
@@ -49,8 +51,10 @@ def init(
     """
     authority = find_pki(cluster_file, pki)
     if rotate is not None:
-        _rotate(ctx, authority, rotate, dry_run=dry_run)
+        _rotate(ctx, authority, rotate, cluster_file, installs=install_ and not dry_run, dry_run=dry_run)
         return
+    if install_:
+        raise UsageError("--install needs --rotate", "a new CA has no files for nodes", "leave out --install")
     cluster = _cluster_name(ctx, cluster_file, name, authority)
     with nullcontext() if dry_run else authority.changing():
         is_new = not authority.exists
@@ -87,23 +91,32 @@ def _cluster_name(ctx: CommandContext, cluster_file: str, name: str | None, auth
         raise UsageError(f"a cluster cannot be called {found!r}", f"a name {error}", "give another --name") from error
 
 
-def _rotate(ctx: CommandContext, authority: "Pki", step: str, *, dry_run: bool) -> None:
+def _rotate(
+    ctx: CommandContext, authority: "Pki", step: str, cluster_file: str, *, installs: bool, dry_run: bool
+) -> None:
     # This import needs the package `cryptography`, which is there if the authority was found.
     from raftctl.pki.directory import forget, sign, trust
 
     authority.check_exists()
-    option = authority.option
+    option, holder = authority.option, "client" if installs else "node or client"
     change, next_step = {
-        "trust": (trust, advise("copy each ca.crt to its node or client, then", "tls init --rotate sign", *option)),
+        "trust": (trust, advise(f"copy each ca.crt to its {holder}, then", "tls init --rotate sign", *option)),
         "sign": (sign, advise("renew all certificates", "tls renew --all", *option)),
-        "forget": (forget, "copy each ca.crt to its node or client"),
+        "forget": (forget, f"copy each ca.crt to its {holder}"),
     }[step]
+    if installs and step != "trust" and change(authority, dry_run=True):
+        # These steps lock out a node that has missed the previous one.
+        install(ctx, authority, cluster_file)
     with nullcontext() if dry_run else authority.changing():
         changed = change(authority, dry_run=dry_run)
     _emit(ctx, authority, changes=changed)
+    if installs and step != "sign":
+        install(ctx, authority, cluster_file, files=authority.authorities_file.name)
+    elif step != "sign" and not dry_run:
+        places = find_places(ctx, authority, own_cluster_file(ctx, authority, cluster_file))
+        sources = dict.fromkeys(places.found or ["each node"], authority.directory)
+        ctx.note("copy ca.crt to the nodes:", *places.copy(sources, authority.authorities_file.name))
     ctx.note(next_step)
-    if step != "sign":
-        ctx.note(advise("this prints the commands that copy a node's files", "tls node NAME...", *option))
 
 
 def _emit(ctx: CommandContext, authority: "Pki", *, changes: bool) -> None:

@@ -7,10 +7,12 @@ from typing import TYPE_CHECKING, Final
 
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
+from raftctl.commands.tls.install import install
 from raftctl.commands.tls.places import find_places, own_cluster_file
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_key
 from raftctl.pki import open_pki, open_pki_beside
+from raftctl.recovery.rescue import HOST
 from raftnode.cli_common.advice import raftctl
 from raftnode.cli_common.errors import RefusedError, UsageError
 from raftnode.cli_common.text import quote
@@ -77,6 +79,7 @@ def issue(
     *,
     renews: bool = False,
     replaces: bool = False,
+    installs: bool = False,
     dry_run: bool = False,
 ) -> None:
     """Issue a certificate for each identity and number of days, print them all, and say what to copy where.
@@ -84,6 +87,8 @@ def issue(
     A holder keeps a valid certificate, unless the command `renews` it, or `replaces` a client's with other rights.
     Raises CommandError.
     """
+    nodes = [identity.name for identity, _ in wanted if identity.kind == NODE]
+    hosts = {} if dry_run or not nodes else _hosts(ctx, pki, nodes, cluster_file)
     with nullcontext() if dry_run else pki.changing():
         current = pki.current
         for identity, _ in wanted:
@@ -100,7 +105,7 @@ def issue(
         signer = pki.signer
         if not dry_run:
             for identity, days in new:
-                current[identity.name] = pki.issue(identity, days, signer)
+                current[identity.name] = pki.issue(identity, days, signer, hosts.get(identity.name, ""))
     names = [identity.name for identity, _ in new]
     for name in names:
         if (old := former[name]) is not None and pki.is_revoked(old):
@@ -115,11 +120,21 @@ def issue(
         ctx.output.emit(Report(schema, {**record, "names": names}, line, names=names))
         return
     ctx.output.emit(_issued_report(ctx, schema, pki, [current[identity.name] for identity, _ in wanted], names))
-    _say_what_to_copy(ctx, pki, [identity for identity, _ in wanted], cluster_file)
+    # A new node gets its first certificate when its machine is set up.
+    to_copy = [i for i, _ in wanted if i.kind == CLIENT or (former[i.name] is not None and not installs)]
+    _say_what_to_copy(ctx, pki, to_copy, cluster_file)
+    if installs and nodes:
+        install(ctx, pki, cluster_file, nodes)
     for name in names if replaces else ():
         if (old := former[name]) is not None:
             revoke = raftctl("tls revoke", old.serial, *pki.option)
             ctx.note(f"the former certificate is valid until {rfc3339(old.not_after)[:10]}; to end it now: " + revoke)
+
+
+def _hosts(ctx: CommandContext, pki: "Pki", nodes: Sequence[str], cluster_file: str) -> dict[str, str]:
+    """Return the hosts that the nodes' certificates name: from the members' addresses, else from the cluster file."""
+    places = find_places(ctx, pki, own_cluster_file(ctx, pki, cluster_file))
+    return {name: host for name in nodes if (host := places.place(name).host) != HOST}
 
 
 def _say_what_to_copy(ctx: CommandContext, pki: "Pki", found: Sequence[Identity], cluster_file: str) -> None:

@@ -1,6 +1,7 @@
 """Where each node keeps its TLS files, and the commands that copy files there."""
 
 import os
+import shlex
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -10,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
 from raftctl.local.cluster_files import NO_HOLDER, holder_of, is_of_this_machine, is_surely_here, load_cluster_file
+from raftctl.local.node import DATA_DIR
 from raftctl.recovery.rescue import HOST
 from raftctl.view.fetch import (
     ROUND_S,
@@ -60,6 +62,8 @@ class NodeMachine:
     """The directory from which the node reads its TLS files; empty: it has not reported that."""
     is_embedded: bool | None = None
     """Whether a program runs the node, and so may give it any directory as `credentials=`; None: unknown."""
+    tls: TlsStatus | None = None
+    """What the node reports; None: it does not answer."""
 
     def has(self, digest: str) -> bool | None:
         """Return whether the node uses the access.toml with this SHA-256; None: unknown."""
@@ -75,11 +79,11 @@ class NodeMachine:
         """The directory to which the node's TLS files go, or UNKNOWN_TLS_DIR."""
         return self.tls_dir or (UNKNOWN_TLS_DIR if self.is_embedded else self.default_tls_dir)
 
-    def copy(self, directory: str, files: str) -> str:
+    def copy(self, directory: str, files: str, *, unattended: bool = False) -> str:
         """Return the command that copies `files`, a name or a pattern in `directory`, to the node.
 
         A directory in `credentials=` belongs to the program, and may have other files. So the command changes neither
-        those files nor the directory's owner and mode.
+        those files nor the directory's owner and mode. `unattended`: ssh fails instead of prompting.
         """
         source, target = f"{quote_path(directory)}/{files}", self.target
         is_default = target == self.default_tls_dir
@@ -90,17 +94,26 @@ class NodeMachine:
             copy = f"{install} -m 600 {source} {quote(target)}/"
             must_make = is_default or not (is_there or target == UNKNOWN_TLS_DIR)
             return f"{install} -d -m 700 {quote(target)} && {copy}" if must_make else copy
-        # The remote shell parses the paths again. If root copies the files, the node cannot read them without chown.
-        ssh, copy = f"ssh {quote(self.host.strip('[]'))}", f"scp -p {source} {quote(f'{self.host}:{target}/')}"
-        if is_default:
-            make = f"install -d -m 700 {quote(target)}"
-            own = f"chown -R --reference={quote(self.data_dir)} {quote(target)}"
-            return f"{ssh} {quote(make)} && {copy} && {ssh} {quote(own)}"
         names = " ".join(quote_path(path.name) for path in sorted(Path(directory).glob(files)))
-        # A new member has no data directory yet.
-        model = "." if self.data_dir == UNKNOWN_DIR else self.data_dir
-        own = f"cd {quote(target)} && chown --reference={quote(model)} {names}"
-        return f"{copy} && {ssh} {quote(own)}"
+        ssh = "ssh -oBatchMode=yes -oConnectTimeout=10" if unattended else "ssh"
+        remote = f"sudo sh -ec {shlex.quote(self._receiver(is_default=is_default))}"
+        # Double quotes are easier to read than nested single quotes.
+        word = f'"{remote}"' if remote.isprintable() and set(remote).isdisjoint('"$`\\!') else quote(remote)
+        return f"tar -C {quote_path(directory)} -cf - {names} | {ssh} {quote_path(self.host.strip('[]'))} {word}"
+
+    def _receiver(self, *, is_default: bool) -> str:
+        """Return the script that unpacks the files on the node's machine, for the owner of the data directory.
+
+        It replaces the old files only when all new ones have arrived, and keeps no copy elsewhere.
+        """
+        # A new embedded member has no data directory yet.
+        home = self.target if self.data_dir == UNKNOWN_DIR and not is_default else self.data_dir
+        tls = data_files.TLS if is_default else shlex.quote(self.target)
+        make = f"mkdir -pm 700 {tls}; chown --reference=. {tls}; " if is_default else ""
+        return (
+            f"cd {shlex.quote(home)}; {make}rm -rf {tls}/.new; mkdir -m 700 {tls}/.new; tar -xof - -C {tls}/.new; "
+            f"chown --reference=. {tls}/.new/*; sync {tls}/.new/*; mv {tls}/.new/* {tls}; rmdir {tls}/.new"
+        )
 
     def _install(self) -> str:
         """Return the beginning of a command that installs files on this machine for the node's user."""
@@ -122,7 +135,7 @@ class NodeMachines:
     silent: str = ""
     """Why no node answered; "" if any did."""
 
-    def _place(self, name: str) -> NodeMachine:
+    def place(self, name: str) -> NodeMachine:
         """Return the place of a node, which need not be a member. A cluster's nodes are all embedded, or none is."""
         place = self.found.get(name) or _place_in_file(self.file, name)
         known = {other.is_embedded for other in (place, *self.found.values())} - {None}
@@ -133,7 +146,7 @@ class NodeMachines:
 
         `files` is a file name or a pattern.
         """
-        places = [self._place(name) for name in sources]
+        places = [self.place(name) for name in sources]
         lines = [f"  {place.copy(str(sources[place.name]), files)}" for place in places]
         without_host = [place.name for place in places if place.host == HOST]
         without_data_dir = [place.name for place in places if place.target == os.path.join(UNKNOWN_DIR, data_files.TLS)]
@@ -181,7 +194,7 @@ def own_cluster_file(ctx: CommandContext, pki: "Pki", cluster_file: str) -> Clus
     file = next((file for file in found if file is not None and file.name == pki.cluster), None)
     if file is not None:
         # Nodes tell a revoked client that it was revoked, but do not answer a caller without a certificate.
-        credentials = _credentials(pki) or _credentials(pki, revoked=True)
+        credentials = status_credentials(pki) or status_credentials(pki, revoked=True)
         ctx.ask_by_default([node.address for node in file.nodes], file.given_id, credentials)
     return file
 
@@ -211,7 +224,7 @@ def find_places(ctx: CommandContext, pki: "Pki", file: ClusterFile | None) -> No
         places.silent = "none was named: give -e HOST:PORT, or the cluster file with -f FILE"
         return places
     own = own_caller(ctx, pki)
-    if own is not None and pki.access.is_revoked(own) and (other := _credentials(pki)):
+    if own is not None and pki.access.is_revoked(own) and (other := status_credentials(pki)):
         ctx.use_credentials(other)
     try:
         with ctx.cluster() as cluster:
@@ -283,12 +296,12 @@ def _ask(cluster: Cluster, pki: "Pki", file: ClusterFile | None) -> dict[str, No
         if member.status is not None:
             # A node of 0.1.0 has no TLS.
             tls = member.status.tls or TlsStatus("off")
-            place = replace(place, access=tls.access, mode=tls.mode)
+            place = replace(place, access=tls.access, mode=tls.mode, tls=tls)
         found[member.name] = place
     return found
 
 
-def _credentials(pki: "Pki", *, revoked: bool = False) -> str:
+def status_credentials(pki: "Pki", *, revoked: bool = False) -> str:
     """Return the directory of a client of this authority that may ask nodes for their status; "" if there is none.
 
     `revoked`: accept a client whose certificate is no longer valid.
@@ -322,10 +335,10 @@ def _place_in_file(file: ClusterFile | None, name: str) -> NodeMachine:
     if file is None or node is None:
         return NodeMachine(name)
     host = node.address.rpartition(":")[0]
-    if node.data_dir is None:
-        return NodeMachine(name, host)
-    holder = holder_of(node.data_path)
     is_local = is_loopback(parse_address(node.address)[0])
+    if node.data_dir is None:
+        return NodeMachine(name, host, UNKNOWN_DIR if is_local else DATA_DIR)
+    holder = holder_of(node.data_path)
     if (holder == (file.name, name) and is_surely_here(node.address)) or (is_local and holder in (None, NO_HOLDER)):
         tls_dir = str(recorded_tls_dir(node.data_path) or "")
         return NodeMachine(

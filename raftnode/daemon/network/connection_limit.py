@@ -194,6 +194,7 @@ class InboundConnections:
 
     def status(self, security: Security) -> TlsStatus:
         """Return how the node protects its connections, and how many clients are connected with and without TLS."""
+        own = security.credentials
         return TlsStatus(
             mode=security.mode,
             until=security.until,
@@ -207,4 +208,6 @@ class InboundConnections:
             ending_certificates=security.ending("certificate"),
             ending_tokens=security.ending("token"),
             renew_at=security.renew_at,
+            serial="" if own is None else own.certificate.serial,
+            trusted=[] if own is None else [ca.serial for ca in own.trusted],
         )

@@ -1,0 +1,100 @@
+"""--install: copies TLS files to the nodes over ssh, and waits until the nodes use them."""
+
+import subprocess
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from typing import TYPE_CHECKING, Final
+
+from raftctl.cli.command import Opt
+from raftctl.cli.context import CommandContext
+from raftctl.commands.tls.places import NodeMachine, find_places, own_cluster_file, status_credentials
+from raftctl.recovery.rescue import HOST
+from raftctl.view.fetch import UNKNOWN_TLS_DIR
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import UnknownOutcomeError
+from raftnode.client.deadline import Deadline
+from raftnode.config.values import rfc3339
+
+if TYPE_CHECKING:
+    from raftctl.pki.directory import Pki
+
+INSTALL: Final = Opt("--install", "Install the files on the nodes with ssh and sudo, and wait until they are in use.")
+
+COPY_S: Final = 60.0
+POLL_S: Final = 0.5
+RELOAD_S: Final = 12.0
+"""A node reloads changed files within this time."""
+WAIT_S: Final = 30.0
+
+
+def install(ctx: CommandContext, pki: "Pki", cluster_file: str, names: Sequence[str] = (), files: str = "*") -> None:
+    """Install `files`, a name or a pattern, on these nodes or else on all members, and wait until they are in use.
+
+    A node that fails does not stop the others. Raises UnknownOutcomeError, which names each such node.
+    """
+    file = own_cluster_file(ctx, pki, cluster_file)
+    # Other credentials may be copies that do not trust the new CA, or that have expired.
+    if credentials := status_credentials(pki):
+        ctx.use_credentials(credentials)
+    places = find_places(ctx, pki, file)
+    targets = [places.place(name) for name in names or places.found]
+    with ThreadPoolExecutor() as pool:
+        reasons = list(pool.map(lambda place: _copy(pki, place, files), targets))
+    failed = {place.name: reason for place, reason in zip(targets, reasons, strict=True) if reason}
+    if copied := [place.name for place in targets if place.name not in failed]:
+        ctx.note(f"installed on {', '.join(copied)}; waiting for the reload")
+    deadline, reload = Deadline(ctx.common["timeout"] or WAIT_S), Deadline(RELOAD_S)
+    while True:
+        places = find_places(ctx, pki, file)
+        pending = {
+            name: reason
+            for name in names or places.found
+            if name not in failed and (reason := _not_in_use(pki, places.place(name), files, reload))
+        }
+        if not pending or not deadline.pause(POLL_S):
+            break
+    failed |= pending
+    if failed or not targets:
+        raise UnknownOutcomeError(
+            f"the new files may not be in use on {', '.join(failed) or 'the nodes'}",
+            "; ".join(filter(None, (*(f"{name}: {reason}" for name, reason in failed.items()), places.silent))),
+            advise("fix that, then install them", "tls node", *(failed or ["NODE"]), "--install", *pki.option),
+            code="E_NOT_COPIED",
+        )
+    ctx.note(f"in use on {', '.join(copied)}")
+
+
+def _copy(pki: "Pki", place: NodeMachine, files: str) -> str:
+    """Run the command that copies the files to a node. Return why it failed; "" if it did not."""
+    if place.host == HOST or place.target == UNKNOWN_TLS_DIR:
+        return "its machine or its TLS directory is unknown"
+    if files == "*" and place.name not in pki.current:
+        return f"it has no certificate in {pki.directory}"
+    source = pki.directory / place.name if files == "*" else pki.directory
+    command = ["bash", "-o", "pipefail", "-c", place.copy(str(source), files, unattended=True)]
+    try:
+        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=COPY_S, check=False)
+    except (OSError, subprocess.TimeoutExpired) as error:
+        return str(error) if isinstance(error, OSError) else f"the copy did not finish within {COPY_S:g} s"
+    said = " ".join(done.stderr.decode(errors="replace").split())
+    return (said or f"the copy exited with {done.returncode}") if done.returncode else ""
+
+
+def _not_in_use(pki: "Pki", place: NodeMachine, files: str, reload: Deadline) -> str:
+    """Return why a node is not known to use the installed files; "" if it uses them."""
+    tls = place.tls
+    if tls is None:
+        return "it does not answer"
+    if tls.mode == "off":
+        return "its tls.mode is off"
+    if files in ("*", pki.access_file.name) and pki.access.digest not in ("", tls.access):
+        return "it uses another access.toml"
+    if files == pki.access_file.name:
+        return ""
+    own = pki.current.get(place.name) if files == "*" else None
+    if tls.serial:
+        is_new = set(tls.trusted) == {ca.serial for ca in pki.authorities} and (not own or own.serial == tls.serial)
+    else:
+        # A node of 0.2.0 reports only the expiry.
+        is_new = not reload.remaining() and (not own or rfc3339(own.not_after) == tls.until)
+    return "" if is_new else "it still uses other certificates"
