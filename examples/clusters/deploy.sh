@@ -68,22 +68,21 @@ bootstrap() { # the node's name, options of scripted-bootstrap.sh; sends the fil
 in_parallel() { # the function, what to do if it fails, the nodes
   local node failed=()
   local -A jobs=()
+  # Each job gets a process group, which the trap can end as a whole.
+  set -m
   for node in "${@:3}"; do
     { "$1" "$node" 2>&1 >"$work/$node.out" | sed -u "s/^\(scripted-bootstrap.sh: \)\?/$node: /" >&2; } &
     jobs[$node]=$!
   done
+  set +m
   for node in "${@:3}"; do wait "${jobs[$node]}" || failed+=("$node (${host[$node]})"); done
   [ ${#failed[@]} = 0 ] || fail "failed on ${failed[*]}" "$2"
 }
 
 check_machine() { bootstrap "$1" --check; }
-
-install_node() {
-  local options=(--no-wait)
-  if [ -n "${sent[$1]:-}" ]; then options+=(--package "${sent[$1]}"); fi
-  if [[ " ${joining[*]} " == *" $1 "* ]]; then options+=(--join); fi
-  bootstrap "$1" "${options[@]}"
-}
+install_programs() { bootstrap "$1" --install-only --package "${sent[$1]}" && rm "$work/$1/${sent[$1]}"; }
+start_node() { bootstrap "$1" --no-wait; }
+join_node() { bootstrap "$1" --no-wait --join; }
 
 add_package() { # the node's name
   local format python_version machine path=$package output=$checkout/dist options=()
@@ -120,7 +119,7 @@ wanted=$(raftctl cluster list -f "$file" -o json)
 wanted=$(rows nodes <<<"$wanted")
 pki=$(realpath -s "$(dirname "$file")")/pki
 work=$(mktemp -d)
-trap 'rm -rf "$work"' EXIT
+trap 'for job in $(jobs -p); do kill -- "-$job" 2>/dev/null || true; done; rm -rf "$work"' EXIT
 nodes=() old=() new=() joining=() forming=() endpoints=''
 declare -A host=() address=() kind=() facts=() sent=()
 {
@@ -156,7 +155,7 @@ done
   fail "the cluster exists, and $pki has no certificate admin" "name the cluster file that has the cluster's pki/ beside it"
 if [ $only_check = yes ]; then say "all machines are ready; new nodes: ${new[*]:-none}" && exit 0; fi
 
-# 3. The package and the certificates.
+# 3. Make the package and the certificates, and install the package.
 if [ $upgrade = yes ]; then receiving=("${nodes[@]}"); else receiving=("${new[@]}"); fi
 for node in "${receiving[@]}"; do add_package "$node"; done
 quietly() { "$@" >"$work/said" 2>&1 || { cat "$work/said" >&2 && exit 2; }; }
@@ -170,12 +169,13 @@ if [ ${#new[@]} -gt 0 ]; then
     ln -s "$pki/$node" "$work/$node/pki/"
   done
 fi
+again="correct the cause, and run this again: it continues where it stopped"
+in_parallel install_programs "$again" "${receiving[@]}"
 
 # 4. Start the nodes that have data. They know whether a node without data is new, or has lost its disk.
-again="correct the cause, and run this again: it continues where it stopped"
 members=$wanted
 if [ -n "$cluster_id" ]; then
-  in_parallel install_node "$again" "${old[@]}"
+  in_parallel start_node "$again" "${old[@]}"
   read_members || fail "the nodes run, but this machine cannot ask them" "see why: raftctl doctor -e $endpoints --credentials $(quoted "$pki/admin")"
 fi
 for node in "${new[@]}"; do
@@ -189,11 +189,11 @@ for node in "${new[@]}"; do
   fi
 done
 
-# 5. Form the cluster, and let the other nodes join it.
-in_parallel install_node "$again" "${forming[@]}"
+# 5. Form the cluster, and let the other nodes join it. They take turns, because the leader gives out ids in order.
+in_parallel start_node "$again" "${forming[@]}"
 say "waiting for a leader"
 raftctl wait --leader --timeout "${timeout}s" >/dev/null
-in_parallel install_node "$again" "${joining[@]}"
+for node in "${joining[@]}"; do in_parallel join_node "$again" "$node"; done
 read_members
 for node in "${nodes[@]}"; do
   [ -n "$(member_kind "$node")" ] ||

@@ -118,7 +118,8 @@ UNIT
 # release or an operator has put into /etc stays.
 install_service() {
   id raft >/dev/null 2>&1 || useradd --system --user-group --no-create-home --shell /usr/sbin/nologin raft
-  if [ "$(stat -c %u "$data")" = 0 ]; then chown -R raft: "$data"; fi
+  # An operator's own unit may have another user.
+  if [ "$(stat -c %U "$data")" != raft ] && { [ -O "$data" ] || [ ! -e "$unit_override" ]; }; then chown -R raft: "$data"; fi
   if [ "$python" != "$(packaged_python)" ]; then
     if grep -qsF "\"$data\"" "$unit_override"; then return; fi
     print_unit >"$work/unit"

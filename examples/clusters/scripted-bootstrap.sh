@@ -24,6 +24,7 @@
 #   --timeout SECONDS    how long to wait for the cluster, and then for the node (default: 300)
 #   --no-wait            return when the node runs; a voter that joins then needs `raftctl member add`
 #   --no-start           prepare the machine, and print how to start the node
+#   --install-only       install the programs, and do nothing else
 #   --check              change nothing; print the package format, the Python version, the architecture, the installed
 #                        version and the id of the cluster whose data is here, with - for none
 #
@@ -49,7 +50,7 @@ while [ $# -gt 0 ]; do
     -h | --help) usage && exit 0 ;;
     --join) join=yes ;;
     --background) background=yes ;;
-    --no-wait | --no-start | --check | --print-unit) goal=${1#--} ;;
+    --no-wait | --no-start | --install-only | --check | --print-unit) goal=${1#--} ;;
     --cluster-file | --credentials | --package | --replace | --backup | --timeout | --prefix | --python)
       [ $# -ge 2 ] || fail "$1 needs a value" "see: $script --help"
       case $1 in
@@ -150,7 +151,7 @@ if [ "$goal" = check ]; then
   echo "$(package_format) $("$base_python" -c 'import sys; print("%d.%d" % sys.version_info[:2])') $(uname -m) $version $cluster_id"
   exit 0
 fi
-[ -e "$data/tls/node.key" ] || [ -f "$credentials/node.key" ] ||
+[ "$goal" = install-only ] || [ -e "$data/tls/node.key" ] || [ -f "$credentials/node.key" ] ||
   fail "there is no certificate for $name in $credentials, and without one the node does not start" \
     "on the machine of the CA, run: raftctl tls node $name; copy its pki/$name to that path, and run this again"
 
@@ -161,6 +162,7 @@ flock --timeout "$timeout" 9 || fail "another $script is at work in $prefix" "wa
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 install_programs
+if [ "$goal" = install-only ]; then exit 0; fi
 cmp -s "$cluster_file" "$prefix/cluster.toml" || install -m 644 "$cluster_file" "$prefix/cluster.toml"
 
 # 3. The certificate. One that is there already stays.
@@ -199,7 +201,9 @@ if [ -e "$data/identity.json" ]; then
 elif [ "$kind" != voter ] || [ $join = yes ]; then
   options=(--timeout "$timeout")
   if [ "$kind" = observer ]; then options+=(--observer); fi
-  "$python" -P -m raftnode join --cluster "$voters" --name "$name" --address "$address" --data-dir "$data" "${options[@]}"
+  # This script takes the next steps that the command prints.
+  "$python" -P -m raftnode join --cluster "$voters" --name "$name" --address "$address" --data-dir "$data" "${options[@]}" 2>&1 |
+    sed '/^start it: /d; /^if it replaces /d; /^otherwise, /d' >&2
 elif [ -n "$backup" ]; then
   restore_node "$backup" "$prefix/cluster.toml" "$name" "$data" >&2
 else
