@@ -8,6 +8,12 @@ fail() { # what happened, what to do next
   printf '%s: %s\n  %s\n' "$script" "$1" "$2" >&2
   exit 2
 }
+require() { # programs that the script needs
+  local program
+  for program; do
+    type -P "$program" >/dev/null || fail "$program is not found: the PATH is $PATH" "install it; nothing was changed"
+  done
+}
 quoted() { # as one may paste it into a shell
   if [[ $1 == *' '* && $1 != *[\'[:cntrl:]]* ]]; then printf "'%s'" "$1"; else printf '%q' "$1"; fi
 }

@@ -2,9 +2,9 @@
 # Restarts the nodes of a cluster one after the other, while clients go on reading and writing: after an upgrade of the
 # programs, or for new settings that need a restart. Run it from any machine that reaches the nodes.
 #
-# Each voter is drained first: it hands leadership over, and the others must be a quorum without it; otherwise nothing is
-# stopped, and the exit code is 6. The next node has its turn when the last one works again. The leader comes last, so
-# leadership moves once.
+# A node is stopped only if the others are a quorum without it, and it has no damaged files or invalid settings. Otherwise
+# the exit code is 6. Each voter is drained first, and the next node has its turn when the last one works again. The leader
+# comes last, so leadership moves once.
 #
 # If it stops before the end, it says how to go on with the rest. A member that was drained already comes first, and is
 # not drained afterwards.
@@ -22,6 +22,7 @@ set -euo pipefail
 
 . "$(dirname "$0")/common.bash"
 
+# shellcheck disable=SC2016 # expanded for each node
 restart='ssh "$HOST" sudo systemctl restart raftnode'
 begun=$(date +%s%3N)
 timeout=300
@@ -45,6 +46,7 @@ while [ $# -gt 0 ]; do
   shift
 done
 [[ $timeout =~ ^[1-9][0-9]*$ ]] || fail "--timeout cannot be '$timeout'" "give a number of seconds"
+require python3
 
 # Prints a line for each member: its name, its kind, its address, when it was started (in milliseconds since 1970, or 0 if
 # it does not answer), and whether it is drained. Drained members come first, and the leader comes last.
@@ -69,7 +71,7 @@ done
 unfinished=
 when="When the members work,"
 stopped() {
-  local status=$? line= word
+  local status=$? line='' word
   if [ "$status" -ne 0 ] && [ -n "$unfinished" ]; then
     # They may have been set for this run only.
     for word in RAFTCTL_{CONFIG,CONTEXT,ENDPOINTS,CREDENTIALS,TOKEN_FILE}; do
@@ -97,10 +99,8 @@ for line in "${lines[@]}"; do
     continue
   fi
   unfinished="$name was not restarted"
-  if [ "$drained" = True ]; then
-    # Since then, others may have failed.
-    raftctl member can-stop "$name"
-  elif [ "$kind" = voter ]; then
+  raftctl member can-stop "$name" >/dev/null
+  if [ "$kind" = voter ] && [ "$drained" = False ]; then
     raftctl member drain "$name" --timeout "${timeout}s"
   fi
   host=${address%:*}

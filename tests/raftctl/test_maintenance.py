@@ -6,6 +6,7 @@ import msgspec
 import pytest
 
 from raftnode.wire import client as wire
+from raftnode.wire.details import NodeDetails
 from tests.raftctl.conftest import Cli
 from tests.raftctl.scripted import damage_n3
 from tests.support.fake_node import FakeCluster, Reply
@@ -25,6 +26,17 @@ def test_can_stop_answers_by_exit_code(cluster: FakeCluster, cli: Cli) -> None:
     for node in cluster.nodes.values():
         node.close()
     assert cli("member can-stop n2 --timeout 0.3s").code == 4
+
+
+def test_a_member_with_invalid_settings_cannot_be_stopped(cluster: FakeCluster, cli: Cli) -> None:
+    """n2 has not reloaded its file yet, and n3 has rejected its own."""
+    cluster.details[2] = NodeDetails(settings_problem="node.toml: typo")
+    rejecting = wire.StatusResult(0, msgspec.structs.replace(cluster.status(3), reload_failures=["node.key: typo"]))
+    cluster.interfere = lambda node, request: rejecting if node == 3 and isinstance(request, wire.GetStatus) else None
+    assert cli("member can-stop n1").code == 0
+    for name in ("n2", "n3"):
+        got = cli(f"member can-stop {name}")
+        assert (got.code, got.error, "typo" in got.err) == (6, "E_REFUSED", True)
 
 
 def test_can_stop_does_not_count_who_is_drained_or_behind(cluster: FakeCluster, cli: Cli) -> None:

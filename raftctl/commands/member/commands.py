@@ -28,7 +28,7 @@ from raftctl.commands.member.operations import (
 from raftctl.output.report import Column, Report, list_report, table_rows
 from raftctl.output.text import with_article
 from raftctl.view.cluster_view import FULL, Member, View, build_view, find_member, find_one_member
-from raftctl.view.fetch import ROUND_S, as_leader_sees, fetch_view, view_with_leader
+from raftctl.view.fetch import ROUND_S, as_leader_sees, ask_details, fetch_view, view_with_leader
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import NotCaughtUpError, RefusedError
 from raftnode.cli_common.text import printable
@@ -297,29 +297,40 @@ def can_stop(ctx: CommandContext, member: Annotated[str, MEMBER]) -> None:
     """Check whether the cluster keeps working while a member is stopped. The exit code is the verdict.
 
     It counts only voters that have answered since the command began, have caught up and are not drained. A member with
-    damaged files cannot be stopped, because it would not start again.
+    damaged files, or with invalid settings or TLS files, cannot be stopped, because it would not start again.
 
     - 0: It can be stopped now.
     - 3: There is no such member.
     - 4: No node answers.
     - 5: There is no leader, so the answer is not known.
-    - 6: The others would not be a quorum, or the member has damaged files.
+    - 6: The others would not be a quorum, or the member would not start again.
 
     Example: raftctl member can-stop n2 && echo "n2 can be stopped"
     """
     with ctx.cluster() as cluster:
         view = fetch_view(cluster, ROUND_S)
         stop = evaluate_stop(view, find_one_member(view, member))
-        if stop.votes and not stop.damage and view.leader is None:
+        if stop.votes and not stop.obstacles and view.leader is None:
             view = view_with_leader(cluster)
             stop = evaluate_stop(view, find_one_member(view, member))
+        stop = stop._replace(refused_files=_refused_files(cluster, stop.member))
     name = stop.member.name
     verdict = f"{name} {'can' if stop.allowed else 'cannot'} be stopped"
     data = {"member": name, "id": stop.member.id, **stop.record()}
     text = f"{verdict}: {stop.arithmetic}" if stop.allowed else verdict
     ctx.output.emit(Report("member.can_stop", data, printable(text), names=[name] * stop.allowed))
     if not stop.allowed:
-        raise RefusedError(verdict, stop.arithmetic, stop.next_step, code="E_REFUSED" if stop.damage else "E_QUORUM")
+        raise RefusedError(verdict, stop.arithmetic, stop.next_step, code="E_REFUSED" if stop.obstacles else "E_QUORUM")
+
+
+def _refused_files(cluster: Cluster, member: Member) -> tuple[str, ...]:
+    """Return why a member rejected its settings or TLS files at the last reload, or would reject its settings now."""
+    if member.status is None:
+        return ()
+    if member.status.reload_failures:
+        return tuple(member.status.reload_failures)
+    reports, _, _ = ask_details(cluster, [member.address], cluster.deadline.capped(ROUND_S))
+    return tuple(problem for report in reports.values() if (problem := report.details.settings_problem))
 
 
 def _check_can_lead(member: Member, leader: NodeStatus) -> None:

@@ -209,6 +209,8 @@ class Stop(NamedTuple):
     reasons: tuple[str, ...]
     """Why the remaining voters do not count."""
     joint: bool
+    refused_files: tuple[str, ...] = ()
+    """Why the member refuses its settings or TLS files."""
 
     @property
     def votes(self) -> bool:
@@ -218,18 +220,23 @@ class Stop(NamedTuple):
     @property
     def allowed(self) -> bool:
         """Whether the others can work without it, and it could start again."""
-        return not self.member.is_damaged and (not self.votes or (self.left >= self.quorum and not self.joint))
+        return not self.obstacles and (not self.votes or (self.left >= self.quorum and not self.joint))
 
     @property
-    def damage(self) -> list[str]:
-        """The reason why it could not start again, if there is one."""
-        return [f"{self.member.name} has damaged files, and would not start again"] if self.member.is_damaged else []
+    def obstacles(self) -> list[str]:
+        """The reasons why it could not start again."""
+        name = self.member.name
+        damage = [f"{name} has damaged files, and would not start again"] if self.member.is_damaged else []
+        return [
+            *damage,
+            *(f"{name} rejects its files, and may not start again: {reason}" for reason in self.refused_files),
+        ]
 
     @property
     def arithmetic(self) -> str:
         """The numbers behind the verdict, in words."""
-        if self.damage:
-            return "; ".join([*self.damage, *self.reasons])
+        if self.obstacles:
+            return "; ".join([*self.obstacles, *self.reasons])
         if not self.votes:
             return f"it is {with_article(self.member.kind)}, which does not count toward the quorum"
         reasons = [
@@ -243,7 +250,9 @@ class Stop(NamedTuple):
     @property
     def next_step(self) -> str:
         """The advice if the member cannot be stopped."""
-        if self.damage:
+        if self.refused_files:
+            return advise("correct its files, reload the node, and repeat this; for details, see", "doctor")
+        if self.member.is_damaged:
             return advise("repeat this when it has healed itself; if that does not happen, see", "doctor")
         if self.voters - 1 < self.quorum:
             return advise("the cluster is too small to spare a voter; add one", "member add NAME --address HOST:PORT")
@@ -258,7 +267,7 @@ class Stop(NamedTuple):
             "voters_left": self.left,
             "quorum": self.quorum,
             "joint": self.joint,
-            "reasons": [*self.damage, *self.reasons],
+            "reasons": [*self.obstacles, *self.reasons],
         }
 
 
