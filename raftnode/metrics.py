@@ -60,6 +60,7 @@ GAUGES: Final = (
     Gauge("raftnode_log_bytes", "Size of the log's files.", lambda s, d: d.log_bytes),
     Gauge("raftnode_snapshots_bytes", "Size of the stored snapshots.", lambda s, d: d.snapshot_bytes),
     Gauge("raftnode_snapshot_time_seconds", "When the newest snapshot was taken.", lambda s, d: _date(d.snapshot_at)),
+    Gauge("raftnode_backup_time_seconds", "When the node last served a backup.", lambda s, d: _date(d.backup_at)),
     Gauge("raftnode_disk_free_bytes", "Free space on the data directory's disk.", lambda s, d: d.disk_free_bytes),
     Gauge("raftnode_disk_bytes", "Size of the data directory's disk.", lambda s, d: d.disk_bytes),
     Gauge("raftnode_storage_full", "1 while the node's disk is full.", lambda s, d: int(s.storage_state == "full")),

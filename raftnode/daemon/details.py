@@ -46,6 +46,7 @@ class SelfDescription:
         settings = self._controls.settings
         in_force = {setting.key: setting.show(setting.value_in(settings)) for setting in SETTINGS}
         newest = self._replica.snapshots.newest
+        backup = self._replica.events.newest(("snapshot.saved",))
         in_file, chosen, problem = self._file()
         waiting = {key: value for key, value in in_file.items() if value != in_force[key]}
         # These settings came from the file when it was read. The file may have changed later.
@@ -80,6 +81,7 @@ class SelfDescription:
             copies=self._runtime.duplicate_nodes.places(),
             tls_dir=self._tls_dir,
             peer_tls_dirs=self._runtime.peer_tls_directories(),
+            backup_at="" if backup is None else backup.ts,
         )
 
     def _file(self) -> tuple[dict[str, str], list[str], str]:

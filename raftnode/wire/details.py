@@ -109,6 +109,8 @@ class NodeDetails(msgspec.Struct, frozen=True, array_like=True):
     """The directory from which it reads its TLS files. An embedded node may have it outside `data_dir`."""
     peer_tls_dirs: dict[int, str] = {}
     """The same for the other members, by id, as each last said; also of members that are down."""
+    backup_at: str = ""
+    """When a client last saved a backup from this node (RFC 3339, UTC); empty: its events record none."""
 
 
 def encode_details(details: NodeDetails) -> bytes:

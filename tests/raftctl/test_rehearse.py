@@ -3,6 +3,7 @@
 import os
 import tempfile
 from collections.abc import Mapping, Sequence
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 
@@ -97,9 +98,12 @@ def test_a_backup_is_rehearsed_and_leaves_nothing(tmp_path: Path, cli: Cli, monk
         monkeypatch.setenv("RAFTCTL_ENDPOINTS", cluster.endpoints[0])
         for key in ("a", "b", "c"):
             assert cli(f"kv put {key} 1").code == 0
+        assert "raftnode_backup_time_seconds" not in cli("metrics").out
         saved = cli(f"snapshot save {file} -o json").json
         (event,) = cli("events list --type snapshot.saved -o json").json["events"]
         assert event["data"]["index"] == saved["index"]
+        (metric,) = (line for line in cli("metrics").out.splitlines() if line.startswith("raftnode_backup_time"))
+        assert float(metric.split()[-1]) == datetime.fromisoformat(event["ts"]).timestamp()
         assert " has no newer entries; " in cli(f"snapshot rehearse {file}").out
         assert cli("kv put b 2").code == 0
         end = cli("status -o json").json["members"][0]["commit_index"]

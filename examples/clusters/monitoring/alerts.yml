@@ -1,6 +1,8 @@
 # Alert rules for Prometheus. `raftctl doctor` then says more, and what to do.
 groups:
   - name: raft
+    # With the default of 1m, an alert would fire up to two minutes after its `for`.
+    interval: 5s
     rules:
       - alert: RaftNodeDown
         expr: up{job="raft"} == 0
@@ -29,7 +31,8 @@ groups:
         annotations:
           summary: "If one more voter of {{ $labels.cluster }} fails, it takes no writes."
       - alert: RaftLeadershipFlaps
-        expr: sum by (cluster) (increase(raftnode_elections_won_total[15m])) > 3
+        # increase() extrapolates, so three elections count as slightly more than 3.
+        expr: round(sum by (cluster) (increase(raftnode_elections_won_total[15m]))) > 3
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }} changed its leader {{ $value | humanize }} times in 15 minutes."
@@ -72,3 +75,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate of {{ $labels.node }} of {{ $labels.cluster }} ends in {{ $value | humanizeDuration }}."
+  # For a nightly backup. Only the node that served a backup reports it, and that node may be down.
+  - name: raft-backups
+    interval: 1m
+    rules:
+      - alert: RaftBackupOld
+        expr: time() - max by (cluster) (max_over_time(raftnode_backup_time_seconds[26h])) > 26 * 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "The last backup of {{ $labels.cluster }} is {{ $value | humanizeDuration }} old."
+      - alert: RaftNoBackup
+        expr: count by (cluster) (raftnode_has_leader) unless on (cluster) raftnode_backup_time_seconds
+        for: 26h
+        labels: {severity: warning}
+        annotations:
+          summary: "No node of {{ $labels.cluster }} has recorded a backup."

@@ -2,10 +2,10 @@
 #
 #     [http]
 #     listen = "10.0.0.1:9701"
-global:
-  scrape_interval: 15s
 rule_files: [alerts.yml]
 scrape_configs:
   - job_name: raft
+    # Alerts fire up to one scrape interval later.
+    scrape_interval: 5s
     static_configs:
       - targets: ["127.0.0.1:9701", "127.0.0.1:9702", "127.0.0.1:9703"]
