@@ -37,13 +37,15 @@ def wait_until(condition: Callable[[], object]) -> None:
 
 
 class Site:
-    """A cluster with TLS. Its directory stands for /opt."""
+    """A cluster with TLS. Its directory stands for /opt, and its pki for /etc/raftctl."""
 
     def __init__(self, path: Path) -> None:
         self.path, self.file = path, path / "cluster.toml"
         base = neighboring_ports(3)
         self.endpoints = ",".join(f"127.0.0.1:{base + number}" for number in range(3))
         raftctl("cluster", "init", path, "--name", "demo", "--nodes", 3, "--base-port", base, "--tls")
+        example = (CLUSTERS / "endpoints.env").read_text()
+        (path / "pki" / "endpoints").write_text(re.sub(r"(?<==)10\..*", self.endpoints, example))
 
     def install(self, name: str) -> tuple[str, dict[str, str]]:
         """Make the certificate that an example asks for. Return its text for this site, and its variables."""
@@ -51,15 +53,16 @@ class Site:
         (certificate,) = re.findall(r"^#   raftctl (tls client .*) -f cluster.toml$", text, re.MULTILINE)
         raftctl(*certificate.split(), "-f", self.file)
         for old, new in (
-            ("10.0.0.11:7001,10.0.0.12:7001,10.0.0.13:7001", self.endpoints),
-            ("/opt/raft/venv/bin", PROGRAMS),
-            ("/opt/raft/reboot-in-turn.sh", CLUSTERS / "reboot-in-turn.sh"),
-            ("/opt/raft/", f"{self.path}/pki/"),
+            ("/usr/local/bin", PROGRAMS),
+            ("ExecStart=raftctl", f"ExecStart={PROGRAMS}/raftctl"),
+            ("/usr/local/lib/raftctl", CLUSTERS),
+            ("/etc/raftctl/", f"{self.path}/pki/"),
             ("/opt/report.sh", self.path / "program"),
             ("/usr/bin/billing", self.path / "program"),
         ):
             text = text.replace(old, str(new))
-        return text, dict(re.findall(r"^(?:Environment=)?([A-Z_]+)=(.*)$", text, re.MULTILINE))
+        files = [Path(file).read_text() for file in re.findall(r"^EnvironmentFile=(.*)$", text, re.MULTILINE)]
+        return text, dict(re.findall(r"^(?:Environment=)?([A-Z_]+)=(.*)$", "".join([text, *files]), re.MULTILINE))
 
     def write_program(self, script: str) -> None:
         (self.path / "program").write_text(f"#!/bin/sh\n{script}\n")
@@ -118,7 +121,7 @@ def test_a_standby_takes_over_when_the_service_is_stopped(site: Site, tmp_path: 
                 assert second.stdout.readline() == "serves\n"
 
 
-@pytest.mark.parametrize("name", ["standby", "raft-rebooted"])
+@pytest.mark.parametrize("name", ["standby", "raft-rebooted", "raft-backup", "virtual-address", "config-from-keys"])
 def test_systemd_accepts_a_unit(tmp_path: Path, name: str) -> None:
     if shutil.which("systemd-analyze") is None:
         pytest.skip("systemd is not installed")

@@ -2,8 +2,8 @@
 # Backs up a cluster, and proves that the backup can be restored. For cron(8), which mails what is printed. So it prints the
 # name of the new file on standard output, and everything else on standard error. In a crontab:
 #
-#   PATH=/opt/raft/venv/bin:/usr/bin:/bin
-#   15 3 * * *  RAFTCTL_CONTEXT=prod /opt/raft/backup-cron.sh /srv/backups --keep 14 >/dev/null
+#   PATH=/usr/local/bin:/usr/bin:/bin
+#   15 3 * * *  RAFTCTL_CONTEXT=prod /usr/local/lib/raftctl/backup-cron.sh /srv/backups --keep 14 >/dev/null
 #
 # The proof is a throw-away cluster on this machine, which is made from the file, read, and compared with the live one; it
 # needs as much room in TMPDIR as the backup. A file that fails the test is renamed to FILE.failed, so that it never
@@ -16,35 +16,43 @@
 # If the leader hangs or ends during the backup, another member gives it, and a line on standard error says so. If the
 # cluster has no leader for 20 s, a member's copy is saved with a warning: it may lack the last writes, and is not compared.
 #
-# The exit code is 0 only if there is a new backup that has passed.
+# The exit code is 0 only if there is a new backup that has passed, and was copied if you asked for that.
 #
-# usage: backup-cron.sh DIR [--keep N] [--no-compare]
+# usage: backup-cron.sh DIR [--keep N] [--copy-to REMOTE] [--no-compare]
 #
-#   DIR           where the backups are; it must exist, so that nothing is written beside a disk that is not mounted
-#   --keep N      how many to keep (default: 14)
-#   --no-compare  restore and read the backup, and do not compare it: the role backup alone is enough for that
+#   DIR               where the backups are; it must exist, so that nothing is written beside a disk that is not mounted
+#   --keep N          how many to keep (default: 14)
+#   --copy-to REMOTE  copy the backups there with rclone(1), such as offsite:raft/prod; nothing is deleted or replaced there
+#   --no-compare      restore and read the backup, and do not compare it: the role backup alone is enough for that
 set -euo pipefail
 
 . "$(dirname "$0")/common.bash"
 
 directory=
 keep=14
+remote=
 compare=--compare
 while [ $# -gt 0 ]; do
   case $1 in
-    --keep)
-      [ $# -ge 2 ] || fail "$1 needs a value" "see: $script --help"
-      keep=$2 && shift
+    --keep | --copy-to)
+      [ -n "${2:-}" ] || fail "$1 needs a value" "see: $script --help"
+      if [ "$1" = --keep ]; then keep=$2; else remote=$2; fi
+      shift
       ;;
     --no-compare) compare=--no-compare ;;
     -h | --help) usage && exit 0 ;;
     -*) fail "there is no option $1" "see: $script --help" ;;
-    *) directory=$1 ;;
+    *)
+      [ -z "$directory" ] || fail "give one directory, not $directory and $1" "see: $script --help"
+      directory=$1
+      ;;
   esac
   shift
 done
 [ -n "$directory" ] || fail "where are the backups to go?" "name a directory: $script /srv/backups"
 [ -d "$directory" ] || fail "there is no directory $directory" "mount its disk, or make it if it is on none"
+[ -w "$directory" ] || fail "$(id -un) cannot write to $directory" "run this as its owner"
+require flock ${remote:+rclone}
 
 exec 9>"$directory/.lock"
 flock --nonblock 9 || fail "another backup to $directory is under way" "if it hangs, find it: fuser $(quoted "$directory/.lock")"
@@ -65,5 +73,10 @@ if [ "$status" -ne 0 ]; then
     say "the backup cannot be relied on, and is now $file.failed"
   fi
   exit "$status"
+fi
+if [ -n "$remote" ]; then
+  # This also copies the backups that an earlier run could not. In a relative path, a colon would mean a remote.
+  rclone copy --quiet --immutable --include '/*.snap' -- "$(realpath "$directory")" "$remote" ||
+    fail "$file is a good backup, but was not copied to $remote" "check the remote: rclone lsl $(quoted "$remote")"
 fi
 printf '%s\n' "$file"

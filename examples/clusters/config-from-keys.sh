@@ -1,13 +1,7 @@
 #!/usr/bin/env bash
 # Keeps a configuration file in step with keys, and reloads its service. In TEMPLATE, {{NAME}} stands for the value of the
-# key PREFIX + NAME. With the prefix web/, `listen {{port}};` gets the value of web/port. As a service of systemd:
-#
-#   [Service]
-#   Type=notify
-#   Environment=RAFTCTL_CONTEXT=prod
-#   ExecStart=/opt/raft/config-from-keys.sh web/ /etc/nginx/site.in /etc/nginx/conf.d/site.conf systemctl reload nginx
-#   Restart=always
-#   RestartSec=5
+# key PREFIX + NAME. With the prefix web/, `listen {{port}};` gets the value of web/port.
+# systemd/config-from-keys.service runs it as a service.
 #
 # FILE is written at the start and after changes, with values of one revision, and replaced in one step. RELOAD runs only if
 # FILE has changed, or if the last reload has failed. If a key is missing, FILE stays as it is. After such a failure, the
@@ -26,6 +20,8 @@ prefix=$1 template=$2 file=$3
 [ -r "$template" ] || fail "cannot read $template" "check the path and its permissions"
 
 if ! $is_update; then
+  require python3 cmp "$4"
+  [ -w "$(dirname "$file")" ] || fail "$(id -un) cannot replace $file" "create its directory, and let this user write to it"
   program=$(find_raftctl)
   # After revision 0 there is a change or a gap, if the prefix has a key. So the first run needs no new change.
   exec "$program" kv watch "$prefix" --after 0 --latest --keep-going -- "$0" --update "$@"

@@ -2,8 +2,8 @@
 # Exports keys into a compressed file, and removes the oldest ones. For cron(8), which mails what is printed. So it prints the
 # name of the new file on standard output, and everything else on standard error. In a crontab:
 #
-#   PATH=/opt/raft/venv/bin:/usr/bin:/bin
-#   45 3 * * *  RAFTCTL_CONTEXT=prod /opt/raft/export-cron.sh /srv/exports --prefix users/ --keep 14 >/dev/null
+#   PATH=/usr/local/bin:/usr/bin:/bin
+#   45 3 * * *  RAFTCTL_CONTEXT=prod /usr/local/lib/raftctl/export-cron.sh /srv/exports --prefix users/ --keep 14 >/dev/null
 #
 # Unlike a backup (backup-cron.sh), an export can go back into a running cluster, in whole or in part:
 #
@@ -33,13 +33,18 @@ while [ $# -gt 0 ]; do
       ;;
     -h | --help) usage && exit 0 ;;
     -*) fail "there is no option $1" "see: $script --help" ;;
-    *) directory=$1 ;;
+    *)
+      [ -z "$directory" ] || fail "give one directory, not $directory and $1" "see: $script --help"
+      directory=$1
+      ;;
   esac
   shift
 done
 [[ $keep =~ ^[1-9][0-9]{0,8}$ ]] || fail "--keep cannot be $keep" "give a number from 1 on"
 [ -n "$directory" ] || fail "where are the exports to go?" "name a directory: $script /srv/exports"
 [ -d "$directory" ] || fail "there is no directory $directory" "mount its disk, or make it if it is on none"
+[ -w "$directory" ] || fail "$(id -un) cannot write to $directory" "run this as its owner"
+require flock gzip
 
 # The progress of a long export is not worth a mail.
 exec 2> >(grep -Ev '^(exporting|checking|importing)[: ]' >&2)

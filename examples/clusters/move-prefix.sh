@@ -43,6 +43,7 @@ from=$1 to=$2 prefix=$3 directory=$4
 hex=$(printf %s "$prefix" | od -An -v -tx1 | tr -d ' \n')
 keys=$directory/keys.jsonl state=$directory/state.json
 
+require flock
 umask 077
 mkdir -p "$directory"
 exec 9>"$directory/.lock"

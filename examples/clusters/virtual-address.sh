@@ -3,12 +3,15 @@
 #
 #   raftctl elect vip/web --ttl 6s --grace 1s -- ./virtual-address.sh 10.0.0.100/24 eth0
 #
+# systemd/virtual-address.service runs that line as a service.
+#
 # It needs ip(8), and root or CAP_NET_ADMIN. If arping(8) is installed, it tells the neighbors that the address has moved.
 # If the whole host or raftctl was frozen, the address can stay for 3 seconds after another host has it.
 #
 # usage: virtual-address.sh ADDRESS/BITS DEVICE
 set -eu
 
+case ${1:-} in -h | --help) exec sed -n '2,/^# usage/s/^# \{0,1\}//p' "$0" ;; esac
 if [ $# -ne 2 ]; then
   sed -n 's/^# usage/usage/p' "$0" >&2
   exit 2
