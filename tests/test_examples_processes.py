@@ -223,6 +223,20 @@ def test_a_backup_is_saved_without_a_leader(tmp_path: Path) -> None:
     assert said.endswith("a.snap\n")
 
 
+def test_a_backup_that_was_not_copied_fails_and_is_copied_by_the_next_run(tmp_path: Path) -> None:
+    if shutil.which("rclone") is None:
+        pytest.skip("rclone is not installed")
+    backups, remote = tmp_path / "back:ups", tmp_path / "re mote"
+    backups.mkdir()
+    program = tmp_path / "raftctl"
+    program.write_text('#!/bin/sh\nif [ "$2" = save ]; then mktemp -p "$4" XXXXXX.snap; fi\n')
+    program.chmod(0o755)
+    environment = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "RCLONE_CONFIG": str(tmp_path / "rclone.conf")}
+    for target, code in (("missing:", 2), (str(remote), 0)):
+        Running(tmp_path / "log", "backup-cron.sh", str(backups), "--copy-to", target, **environment).finish(code)
+    assert [file.suffix for file in remote.iterdir()] == [".snap", ".snap"]
+
+
 def test_the_certificate_of_another_node_formats_nothing(machines: Machines) -> None:
     """The retry with the right name found the directory taken."""
     shutil.copytree(machines.path / "pki" / "n1", machines.path / "pki" / "n2", dirs_exist_ok=True)

@@ -4,8 +4,10 @@ import json
 import re
 import shutil
 import subprocess
+from pathlib import Path
 
 import pytest
+import yaml
 
 from raftnode.metrics import describe
 from tests.support.paths import ROOT
@@ -28,3 +30,42 @@ def test_the_dashboard_and_the_alerts_ask_only_for_metrics_that_exist() -> None:
 def test_promtool_accepts_the_rules_and_the_configuration() -> None:
     assert PROMTOOL is not None
     subprocess.run([PROMTOOL, "check", "config", str(MONITORING / "prometheus.yml")], check=True, capture_output=True)
+
+
+def series(name: str, values: str) -> dict[str, str]:
+    return {"series": f'{name}{{cluster="c",job="raft"}}', "values": values}
+
+
+TIMINGS = [
+    ("RaftNodeDown", 60, [series("up", "0x9")]),
+    ("RaftAllNodesDown", 60, [series("up", "0x9")]),
+    ("RaftNoLeader", 10, [series("raftnode_has_leader", "0x9")]),
+    ("RaftMemberLags", 300, [series("raftnode_member_lag_entries", "10001x9")]),
+    ("RaftDiskNearlyFull", 300, [series("raftnode_disk_free_bytes", "9x9"), series("raftnode_disk_bytes", "100x9")]),
+    ("RaftClockDiffers", 300, [series("raftnode_clock_seconds", "6+60x9")]),
+    ("RaftLeadershipFlaps", 720, [series("raftnode_elections_won_total", "0 0 0 1 1 1 2 2 2 3 3 3 4 4")]),
+    ("RaftCertificateEnds", 65, [series("raftnode_certificate_end_time_seconds", f"{14 * 86400 + 60}x9")]),
+    # The node that served the backup stops after an hour.
+    ("RaftBackupOld", 26 * 3600 + 60, [series("raftnode_backup_time_seconds", "0x60")]),
+    ("RaftNoBackup", 26 * 3600, [series("raftnode_has_leader", "1x1700")]),
+]
+"""An alert, the second at which it fires, and its series, with one sample a minute."""
+
+
+@pytest.mark.skipif(PROMTOOL is None, reason="promtool is not installed")
+@pytest.mark.parametrize(("alert", "second", "inputs"), TIMINGS, ids=[timing[0] for timing in TIMINGS])
+def test_an_alert_fires_on_time(tmp_path: Path, alert: str, second: int, inputs: list[dict[str, str]]) -> None:
+    """promtool ignores the interval of a group, so the test passes it on. Prometheus's default is a minute."""
+    assert PROMTOOL is not None
+    groups = yaml.safe_load((MONITORING / "alerts.yml").read_text())["groups"]
+    ((group, rule),) = ((group, rule) for group in groups for rule in group["rules"] if rule["alert"] == alert)
+    (tmp_path / "rule.yml").write_text(json.dumps({"groups": [{"name": "one", "rules": [rule]}]}))
+    firing = f'count(ALERTS{{alertname="{alert}",alertstate="firing"}})'
+    checks = [
+        {"expr": firing, "eval_time": f"{second - 1}s", "exp_samples": []},
+        {"expr": firing, "eval_time": f"{second}s", "exp_samples": [{"labels": "{}", "value": 1}]},
+    ]
+    test = {"interval": "1m", "input_series": inputs, "promql_expr_test": checks}
+    file = {"rule_files": ["rule.yml"], "evaluation_interval": group.get("interval", "1m"), "tests": [test]}
+    (tmp_path / "test.yml").write_text(json.dumps(file))
+    subprocess.run([PROMTOOL, "test", "rules", "test.yml"], cwd=tmp_path, check=True)

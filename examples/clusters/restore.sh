@@ -11,8 +11,8 @@
 #   restore.sh prod-20261123T031500.123Z.snap n1 --cluster-file cluster.toml
 #
 # The old node's data directory is moved aside, to a name that ends with .old-TIME; its settings and certificate are used
-# again. Nothing is moved unless the backup is whole and fits the cluster file. It can be run again: it goes on where it
-# stopped.
+# again. Nothing is moved unless the backup is whole and fits the cluster file. It uses the installed programs. If you run
+# it again, it continues where it stopped.
 #
 # Writes that came after the backup are missing. The time in the id says where the new log begins, so that no revision or lock
 # token is used again: see "raftctl snapshot restore" in raftctl(1). With an id that has no time, the log begins 2^40 indexes
@@ -35,14 +35,14 @@ shift 2
 [ -f "$backup" ] || fail "there is no backup $backup" "see what there is: ls -l $(quoted "$(dirname "$backup")")"
 
 options=("$@")
-prefix=${RAFT_PREFIX:-/opt/raft}
-cluster_file=$here/three-node/cluster.toml
-python=
+prefix=$(find_prefix)
+cluster_file='' python='' package=''
 while [ $# -gt 1 ]; do
   case $1 in
     --prefix) prefix=$2 ;;
     --cluster-file) cluster_file=$2 ;;
     --python) python=$2 ;;
+    --package) package=$2 ;;
   esac
   shift
 done
@@ -50,10 +50,24 @@ case $prefix in
   /*) ;;
   *) prefix=$PWD/$prefix ;;
 esac
-python=${python:-$prefix/venv/bin/python}
+if [ -z "$cluster_file" ]; then
+  cluster_file=$here/three-node/cluster.toml
+  options+=(--cluster-file "$cluster_file")
+fi
+if [ -z "$python" ] && ! python=$(find_python "$prefix"); then
+  # A new machine has no data to move aside.
+  exec "$here/scripted-bootstrap.sh" "$name" --backup "$backup" "${options[@]}"
+fi
+# Use the installed programs, so that nothing needs PyPI.
+[ -n "$package" ] || options+=(--python "$python")
+# This checks the options, and changes nothing.
+"$here/scripted-bootstrap.sh" "$name" "${options[@]}" --print-unit >/dev/null
 facts=$(read_node "$cluster_file" "$name" "$prefix")
 old=$(data_directory "$facts" "$name" "$prefix")
 data=$(sed -n 6p <<<"$facts")
+if [ -d "$old" ] && ! { [ -r "$old" ] && [ -w "$(dirname "$old")" ]; }; then
+  fail "$(id -un) cannot move $old aside" "run this with sudo"
+fi
 is_restored() { # whether the data directory is of the cluster in the file
   "$python" -P -c '
 import json, sys, tomllib
@@ -65,6 +79,7 @@ with open(sys.argv[1], "rb") as identity, open(sys.argv[2], encoding="utf-8-sig"
 if [ -e "$old/identity.json" ] && ! is_restored; then
   stop="kill \"\$(cat $(quoted "$old/LOCK"))\""
   if [ -d /run/systemd/system ] && systemctl is-active --quiet raftnode; then stop="systemctl disable --now raftnode"; fi
+  require flock mountpoint
   flock --nonblock "$old/LOCK" true ||
     fail "the old $name still runs" "stop the other nodes of its cluster, and this one: $stop"
   ! mountpoint --quiet "$old" ||
