@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Moves a running cluster from plain connections to TLS, to another authority (CA), and back to plain connections, while a
+# Moves a running cluster from plain connections to TLS, to another CA, and back to plain connections, while a
 # client writes all the time.
 #
-# Each step is a line that it prints before it takes it, as for a cluster on three machines: there, copy the files with
-# scp, and reload the nodes with systemctl reload. Like quickstart.sh, it leaves nothing behind but .venv.
+# It prints each command before it runs it. On three machines the commands are the same, except that you reload the nodes
+# with systemctl reload. Like quickstart.sh, it leaves nothing behind but .venv.
 set -euo pipefail
 
 . "$(dirname "$0")/tour.bash"
@@ -41,30 +41,6 @@ wait_until() {
   return 1
 }
 
-copy_to_nodes() {
-  local node
-  for node in n1 n2 n3; do
-    run install -d -m 700 "demo/data/$node/tls"
-    run install -m 600 "demo/pki/$node"/* "demo/data/$node/tls/"
-  done
-}
-
-# Copies what the last command has changed, and waits until every node has taken it up.
-copy_and_wait() {
-  local since
-  since=$(date -u +%Y-%m-%dT%H:%M:%S.%3NZ)
-  copy_to_nodes
-  for _ in $(seq 100); do
-    if [ "$(raftctl events list --type tls.reloaded --since "$since" -o jsonl 2>/dev/null |
-      grep -o '"node":"n[123]"' | sort -u | wc -l)" = 3 ]; then
-      return
-    fi
-    sleep 0.5
-  done
-  echo "not every node has taken up the new files" >&2
-  return 1
-}
-
 endpoints="127.0.0.1:$port,127.0.0.1:$((port + 1)),127.0.0.1:$((port + 2))"
 
 say "A cluster without TLS, and a client that writes all the time."
@@ -80,17 +56,17 @@ run raftctl tls init -f demo/cluster.toml
 run raftctl tls node n1 n2 n3 -f demo/cluster.toml
 run raftctl tls client admin --role admin -f demo/cluster.toml
 
-say "2. Copy them to the nodes, and let in callers with and without TLS."
-copy_to_nodes
+say "2. Install them on the nodes, and admit clients with and without TLS."
+run raftctl tls node n1 n2 n3 --install -f demo/cluster.toml
 reload optional
 wait_until 'all(n["mode"] == "optional" and not n["plain_links"] for n in s["nodes"])'
 
-say "3. Give the clients their certificates, until nobody comes without."
+say "3. Give the clients their certificates, until all of them use TLS."
 run raftctl context set demo -e "$endpoints" --credentials demo/pki/admin
 wait_until 's["complete"]'
 run raftctl tls status --timeout 10s
 
-say "4. Let in nobody without TLS any more."
+say "4. Require TLS."
 reload required
 wait_until 'all(n["mode"] == "required" for n in s["nodes"])'
 run raftctl tls status --timeout 10s
@@ -99,17 +75,14 @@ run raftctl context set plain -e "$endpoints"
 run raftctl kv get number --context plain || status=$?
 expect "the exit code without a certificate" 9 "$status"
 
-say "5. Another authority takes over: everybody trusts both, then it signs, then the former one is forgotten."
-run raftctl tls init --rotate trust -f demo/cluster.toml
-copy_and_wait
-run raftctl tls init --rotate sign -f demo/cluster.toml
-run raftctl tls renew --all -f demo/cluster.toml
-copy_and_wait
-run raftctl tls init --rotate forget -f demo/cluster.toml
-copy_and_wait
+say "5. Rotate the CA: trust both, sign with the new one, then forget the old one."
+run raftctl tls init --rotate trust --install -f demo/cluster.toml
+run raftctl tls init --rotate sign --install -f demo/cluster.toml
+run raftctl tls renew --all --install -f demo/cluster.toml
+run raftctl tls init --rotate forget --install -f demo/cluster.toml
 run raftctl tls status --timeout 10s
 
-say "And back: first let in both, then take the certificates from the clients, then turn TLS off."
+say "And back: first admit both, then take the certificates from the clients, then turn TLS off."
 reload optional
 wait_until 'all(n["mode"] == "optional" for n in s["nodes"])'
 run raftctl context set demo --credentials ""

@@ -26,10 +26,11 @@ from raftctl.local.contexts import (
     load_contexts,
     missing_config,
 )
+from raftctl.local.node import needs_sudo
 from raftctl.output.output import Output, note, wipe_progress
 from raftctl.output.text import shown_time
 from raftnode.cli_common.advice import Advice, Arguments, advise, completed, raftctl, render
-from raftnode.cli_common.errors import CommandError, UsageError, access_error
+from raftnode.cli_common.errors import CommandError, Unreachable, UsageError, access_error
 from raftnode.cli_common.text import quote
 from raftnode.config.values import format_duration
 
@@ -39,7 +40,7 @@ if TYPE_CHECKING:
     from raftctl.output.progress import ProgressReporter
     from raftnode.client.connections.tls import TlsConfig
 
-_ISSUING: Final = ("tls client", "tls node", "tls renew", "tls revoke", "tls token")
+_ISSUING: Final = ("tls client", "tls init", "tls node", "tls renew", "tls revoke", "tls token")
 """The commands that need the authority. Only tls revoke also needs the nodes."""
 
 _OTHER_CREDENTIALS: Final = ("E_TLS_CA", "E_TLS_FILES", "E_TLS_NAME", "E_TLS_PLAIN", "E_TLS_REQUIRED")
@@ -75,6 +76,10 @@ class CommandContext:
         """The seconds that the command may take."""
         given = self.common.get("timeout")
         return self.command.timeout if given is None else float(given)
+
+    def option(self, name: str) -> Any:
+        """Return the value of one of the command's own options; None if the command has no such option."""
+        return self._values.get(name)
 
     @property
     def endpoint_origin(self) -> EndpointOrigin:
@@ -125,6 +130,8 @@ class CommandContext:
         from raftnode.client.errors import WrongCluster
 
         cause = error.__cause__
+        if isinstance(error, Unreachable) and "source" in self.__dict__ and not self.names_endpoints and needs_sudo():
+            return "to ask this machine's node, repeat the command with sudo"
         if "source" not in self.__dict__ or not (isinstance(cause, WrongCluster) or error.code in _OTHER_CREDENTIALS):
             return ""
         origin = self.endpoint_origin
@@ -136,7 +143,7 @@ class CommandContext:
                 return advise(
                     f"if context {owner} means cluster {most}, save that", "context set", owner, "--cluster-id", most
                 )
-            forget = advise("if its cluster was made anew, forget the id", "context set", owner, "--cluster-id", "")
+            forget = advise("if its cluster was recreated, clear the id", "context set", owner, "--cluster-id", "")
             return forget if own_id else ""
         if error.code == "E_TLS_FILES" and not os.path.isdir(self.source.credentials):
             # A misspelled directory should be corrected. Another context may have other rights.
@@ -361,7 +368,7 @@ class CommandContext:
 
     def at_authority(self, command: str) -> str:
         """Return the end of an advice: where to run a command that needs the authority, and the command."""
-        return (": " if self.authority else ", on the machine that has the authority: ") + command
+        return (": " if self.authority else ", on the machine that has the CA: ") + command
 
     def progress(self) -> "ProgressReporter":
         """Return the progress reporter: it updates one line on a terminal, else it prints a line every five seconds."""

@@ -86,6 +86,7 @@ def doctor(
         facts = ask_cluster(ctx, ask)
     except Unreachable as error:
         here = [n.data_path for n in file.nodes if n.data_dir and os.path.isdir(n.data_dir)] if file else []
+        here = here or list(filter(None, [ctx.endpoint_origin.data_dir]))
         where = [word for path in here or [UNKNOWN_DIR] for word in ("--data-dir", path)]
         place = "" if here else f", with its data directory in place of {UNKNOWN_DIR}"
         error.next_step = advise(f"see why, on the machine of a node{place}", "doctor", *where)

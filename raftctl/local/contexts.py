@@ -68,6 +68,8 @@ class EndpointOrigin(NamedTuple):
     """Whether it is a default: the current context or the built-in endpoint."""
     context: str = ""
     """The name of the saved context; "" for other places."""
+    data_dir: str = ""
+    """The data directory of the local node; "" for other places."""
 
 
 class Contexts:
@@ -106,9 +108,9 @@ def check_member_address(text: str) -> None:
         parse_member_address(text)
     except ValueError as error:
         raise UsageError(
-            f"no member can be at {text}",
+            f"{text} cannot be a member's address",
             f"a member's address {error}",
-            "give the host that the other nodes reach it at",
+            "give a host that the other nodes can reach",
         ) from error
 
 
@@ -297,7 +299,9 @@ def endpoint_origins(
                 f"context {current} of {path}", lambda: in_context(current), implicit=True, context=current
             )
     if data_dir := local_data_dir():
-        yield EndpointOrigin(f"local node in {data_dir}", lambda: _local_node(data_dir), implicit=True)
+        yield EndpointOrigin(
+            f"local node in {data_dir}", lambda: _local_node(data_dir), implicit=True, data_dir=data_dir
+        )
     yield EndpointOrigin(DEFAULT_ORIGIN, lambda: EndpointSource((DEFAULT_ENDPOINT,)), implicit=True)
 
 

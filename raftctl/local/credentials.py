@@ -72,11 +72,11 @@ def _read_token(directory: str, path: str) -> str:
     except OSError as error:
         raise CredentialsError(f"{path} cannot be read: {error.strerror}") from error
     except ValueError as error:
-        raise CredentialsError(f"{path} holds no token: it {error}") from error
+        raise CredentialsError(f"{path} contains no token: it {error}") from error
     if reason:
         raise CredentialsError(reason)
     if not token:
         raise CredentialsError(f"{path} is empty")
     if not token.isascii():
-        raise CredentialsError(f"{path} holds no token")
+        raise CredentialsError(f"{path} contains no token")
     return token

@@ -29,7 +29,7 @@ def open_pki(directory: str) -> "Pki":
         if (error.name or "").partition(".")[0] != "cryptography":
             raise
         raise UsageError(
-            "certificates cannot be made here",
+            "cannot issue certificates on this machine",
             "the Python package cryptography is not installed",
             f"install it: {quote(sys.executable)} -m pip install 'raftctl[tls]'",
         ) from error

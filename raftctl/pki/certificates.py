@@ -106,6 +106,12 @@ def read_certificates(file: bytes) -> list[Certificate]:
     return [_describe(certificate) for certificate in _load(file)]
 
 
+def host_of(file: bytes) -> str:
+    """Return the host that a node's certificate names; "" if it names none."""
+    names = _load(file)[0].extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    return next((str(name.value) for name in names if isinstance(name, x509.DNSName | x509.IPAddress)), "")
+
+
 def cluster_of(file: bytes) -> str:
     """Return the name of the cluster that an authority is for; "" if it was made by another program."""
     (certificate, *_) = _load(file)

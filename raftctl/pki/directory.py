@@ -79,9 +79,9 @@ class Pki:
             raise _unusable(self.key_file, str(error)) from error
         if signer.certificate.not_after <= time.time():
             raise RefusedError(
-                f"the authority in {self.directory} has expired",
-                "no node accepts what it signs",
-                advise("replace it while the nodes still accept each other", "tls init --rotate trust", *self.option),
+                f"the CA in {self.directory} has expired",
+                "nodes refuse the certificates that it signs",
+                advise("rotate it while the nodes still accept each other", "tls init --rotate trust", *self.option),
                 code="E_TLS_EXPIRED",
             )
         return signer
@@ -151,6 +151,12 @@ class Pki:
         """The tokens and revocations."""
         return AccessList.load(self.access_file)
 
+    def host_of(self, name: str) -> str:
+        """Return the host in the current certificate of a node; "" if there is none."""
+        found = self.current.get(name)
+        is_node = found is not None and found.identity.kind == NODE
+        return certificates.host_of(self.read(self.directory / name / f"{NODE}.crt")) if is_node else ""
+
     def is_valid(self, certificate: Certificate) -> bool:
         """Return whether a certificate has neither expired nor been revoked."""
         return certificate.not_after > time.time() and not self.is_revoked(certificate)
@@ -200,7 +206,7 @@ class Pki:
             except CredentialsError as error:
                 reason = str(error).replace(part, str(target))
                 raise UsageError(
-                    f"no certificate for {identity} can be made", reason, "give fewer or shorter prefixes"
+                    f"cannot issue a certificate for {identity}", reason, "give fewer or shorter prefixes"
                 ) from error
             # Write the record first. Without it, the certificate could not be revoked by its owner's name.
             self.write(record / f"{certificate.serial}.crt", pair.certificate)
@@ -219,7 +225,7 @@ class Pki:
             raise damage
         if paths.exists(path) or name in (NEXT_KEY_FILE, ACCESS_FILE, ISSUED):
             raise RefusedError(
-                f"{path} is taken",
+                f"{path} exists already",
                 "existing files are not overwritten",
                 "give another name, or move it away",
                 code="E_EXISTS",
@@ -277,7 +283,7 @@ class Pki:
         try:
             return certificates.read_certificates(self.read(path))
         except ValueError as error:
-            raise _unusable(path, "it holds no complete certificate") from error
+            raise _unusable(path, "it contains no complete certificate") from error
 
     def read(self, path: Path) -> bytes:
         """Return the content of a file in the directory."""
@@ -287,13 +293,15 @@ class Pki:
         except FileNotFoundError as error:
             if path == self.authorities_file:
                 raise UsageError(
-                    f"there is no authority in {self.directory}",
+                    f"there is no CA in {self.directory}",
                     f"{path} does not exist",
                     "name its directory with --pki DIR, or its cluster with -f DIR/cluster.toml; if the cluster has no "
-                    "authority yet: " + raftctl("tls init -f cluster.toml"),
+                    "CA yet: " + raftctl("tls init -f cluster.toml"),
                     code="E_TLS_FILES",
                 ) from error
-            raise _unusable(path, "it does not exist; make certificates on the machine that has the key") from error
+            raise _unusable(
+                path, "it does not exist; issue certificates on the machine that has the CA's key"
+            ) from error
         except OSError as error:
             raise _unusable(path, error.strerror or str(error)) from error
         except ValueError as error:
@@ -324,9 +332,9 @@ def trust(pki: Pki, *, dry_run: bool) -> bool:
     changed = _next_signer(pki) is None
     if changed and len(pki.authorities) > 1:
         raise RefusedError(
-            "the last change of the authority is not finished",
-            f"{pki.authorities_file} still has the former one",
-            advise("end it", "tls init --rotate forget", *pki.option),
+            "the last CA rotation is not finished",
+            f"{pki.authorities_file} still has the old CA",
+            advise("finish it", "tls init --rotate forget", *pki.option),
         )
     if dry_run:
         return changed
@@ -344,9 +352,9 @@ def sign(pki: Pki, *, dry_run: bool) -> bool:
         if len(pki.authorities) > 1:
             return False
         raise UsageError(
-            "there is no other authority to sign with",
+            "there is no new CA to sign with",
             f"{pki.authorities_file} has one certificate",
-            advise("make it first", "tls init --rotate trust", *pki.option),
+            advise("create it first", "tls init --rotate trust", *pki.option),
         )
     if not dry_run:
         os.replace(pki.next_key_file, pki.key_file)
@@ -358,8 +366,8 @@ def forget(pki: Pki, *, dry_run: bool) -> bool:
     signer = pki.signer
     if _next_signer(pki) is not None:
         raise RefusedError(
-            "the next authority does not sign yet",
-            "only the one that signs would be trusted, and the next one would be lost",
+            "the new CA does not sign yet",
+            "this step would keep the old CA and discard the new one",
             advise("switch to it", "tls init --rotate sign", *pki.option),
         )
     own = signer.certificate.issuer
@@ -369,7 +377,7 @@ def forget(pki: Pki, *, dry_run: bool) -> bool:
     if late:
         # `renew --all` would leave out nodes that are not members.
         raise RefusedError(
-            "the former authority is still needed",
+            "the old CA is still needed",
             f"it signed the certificates of {', '.join(late)}",
             advise("renew them", "tls renew", *late, *pki.option)
             + "; if one of them is gone for good, revoke it instead: "

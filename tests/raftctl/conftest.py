@@ -78,6 +78,7 @@ def clean_environment(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("RAFTCTL_CONFIG", str(tmp_path / "contexts.toml"))
     monkeypatch.setattr("raftctl.local.node.DATA_DIRS", ())
+    monkeypatch.setattr("raftctl.local.node.UNITS", ())
 
 
 @pytest.fixture

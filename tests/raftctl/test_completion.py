@@ -46,6 +46,7 @@ LINES: dict[str, list[str]] = {
     "raftctl kv get Ü\t": ["kv", "get", KEYS[4]],
     "raftctl kv get esc\t": ["kv", "get", "esc"],
     "raftctl member drain w\t": ["member", "drain", "with space"],
+    "raftctl status --cont\tx": ["status", "--context", "x"],
     "raftctl status --context=pr\t": ["status", "--context=prod [eu]"],
     "raftctl snapshot verify my\tda\t": ["snapshot", "verify", "my backups/daily 1.snap"],
     "raftctl status >my\tda\t": ["status"],
@@ -82,7 +83,9 @@ def test_each_shell_completes_what_exists(
     (tmp_path / "start.bash").write_text("source <(raftctl completion bash)")
     (tmp_path / ".zshrc").write_text("autoload -U compinit; compinit -u; source <(raftctl completion zsh)")
     # Where this is missing, fish reads all manual pages of the machine in the background.
-    (tmp_path / ".local" / "share" / "fish" / "generated_completions").mkdir(parents=True)
+    (generated := tmp_path / ".local" / "share" / "fish" / "generated_completions").mkdir(parents=True)
+    # What fish derives from the manual page must not make --context ambiguous.
+    (generated / "raftctl.fish").write_text("complete -c raftctl -l contents")
     (tmp_path / "my backups").mkdir()
     (tmp_path / "my backups" / "daily 1.snap").touch()
     monkeypatch.chdir(tmp_path)
@@ -252,7 +255,7 @@ def test_each_value_can_be_offered_or_cannot_be_known() -> None:
         if param.kind is not bool and not param.declaration.choices and param.declaration.metavar not in known
     }
     numbers = {"N", "I", "LO", "HI", "INDEX", "TERM", "REVISION", "PORT", "COMPARISON"}
-    assert others == numbers | {"NAME", "NEW", "ID", "HOST", "HOST:PORT", "DURATION", "WHEN"} | {
+    assert others == numbers | {"NAME", "NEW", "ID", "LOGIN", "HOST", "HOST:PORT", "DURATION", "WHEN"} | {
         "VALUE",
         "EXPECTED",
         "TEXT",

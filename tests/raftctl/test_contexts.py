@@ -187,7 +187,7 @@ def test_a_context_of_a_cluster_that_was_made_anew_can_be_corrected(cli: Cli, cl
     assert "see which" in got.err
     cli("context set demo --credentials ''")
     got = cli("member list --context demo")
-    assert "forget the id: raftctl context set demo --cluster-id ''; or" in got.err
+    assert "clear the id: raftctl context set demo --cluster-id ''; or" in got.err
     assert cli("version --context demo").err.endswith("raftctl context set demo --cluster-id ''\n")
     cli("context set demo --cluster-id ''")
     assert cli("member list --context demo").code == 0

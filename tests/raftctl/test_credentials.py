@@ -120,7 +120,7 @@ def test_messages_name_the_cluster_in_every_command_that_asks_it(tmp_path: Path)
     assert ctx.source.credentials
     found = {path for path in registry.COMMANDS if "--credentials" in ctx.render(raftctl(path))}
     # These need no node, and the credentials in use may have ended.
-    issuing = {"tls node", "tls renew", "tls token"}
+    issuing = {"tls init", "tls node", "tls renew", "tls token"}
     assert found - {"config explain"} == {path for path in registry.COMMANDS if registry.load(path).connects} - issuing
 
 
@@ -352,9 +352,9 @@ def test_a_command_for_the_authoritys_machine_has_no_path_of_this_one(
     """A member may be removed on a node's machine, with that node's certificate."""
     own = shutil.copytree(alice, tmp_path / "data" / "tls")
     got = cli(f"member remove n3 --yes -e {secured.endpoints} --credentials {own}")
-    assert "on the machine that has the authority: raftctl tls revoke n3\n" in got.err
+    assert "on the machine that has the CA: raftctl tls revoke n3\n" in got.err
     got = cli(f"member add n4 --address 127.0.0.1:1 --timeout 300ms --credentials {own}")
-    assert "on the machine that has the authority: raftctl tls node n4\n" in got.err
+    assert "on the machine that has the CA: raftctl tls node n4\n" in got.err
 
 
 def test_only_the_certificates_of_members_are_renewed_together(

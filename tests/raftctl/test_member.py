@@ -628,5 +628,5 @@ def test_no_member_is_at_all_interfaces(cluster: FakeCluster, cli: Cli, command:
     """Exit 2, before anybody is asked."""
     got = cli(f"member {command} --address", address)
     assert got.code == 2
-    assert f"no member can be at {address}" in got.err
+    assert f"{address} cannot be a member" in got.err
     assert cluster.count(wire.ChangeMembers) == 0

@@ -36,7 +36,7 @@ def test_a_dry_run_tells_nothing(data_dir: str, cli: Cli) -> None:
     [
         ("n9 --address 10.0.0.2:1", 3, "the cluster has: n1, n2, n3"),
         ("n2 --address 127.0.0.1:7003", 6, "n3 (id 3) has it"),
-        ("n2 --address 0.0.0.0:7001", 2, "no member can be at 0.0.0.0:7001"),
+        ("n2 --address 0.0.0.0:7001", 2, "0.0.0.0:7001 cannot be a member"),
     ],
 )
 def test_an_impossible_move_is_refused(data_dir: str, cli: Cli, arguments: str, code: int, reason: str) -> None:

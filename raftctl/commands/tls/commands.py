@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.commands.tls.install import INSTALL, install
+from raftctl.commands.tls.install import INSTALL, install, install_options
 from raftctl.commands.tls.issued import (
     DIRECTORY,
     DRY_RUN,
@@ -23,15 +23,17 @@ from raftctl.commands.tls.issued import (
     grants,
     issue,
     say_if_literal,
+    say_whose,
 )
 from raftctl.commands.tls.places import NodeMachine, NodeMachines, find_places, own_caller, own_cluster_file
+from raftctl.commands.tls.ssh import USER
 from raftctl.local.atomic_write import STANDARD_OUTPUT, destination
 from raftctl.local.cluster_files import CLUSTER_FILE
 from raftctl.output.report import Report
 from raftctl.pki import CLIENT_DAYS, DAY_S, NODE_DAYS
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import NotFound, RefusedError, UnknownOutcomeError, UsageError
-from raftnode.cli_common.text import did_you_mean, nearest, quote
+from raftnode.cli_common.text import did_you_mean, nearest
 from raftnode.client.deadline import Deadline
 from raftnode.config.access_file import Token, render_revoked, render_token
 from raftnode.config.cluster_file import ClusterFile
@@ -53,6 +55,7 @@ def node(
     pki: Annotated[str | None, DIRECTORY] = None,
     days: Annotated[int, Opt("--days", "How long the certificates are valid.", "N", bounds=(1, 3650))] = NODE_DAYS,
     install_: Annotated[bool, INSTALL] = False,
+    user: Annotated[str | None, USER] = None,
     dry_run: Annotated[bool, DRY_RUN] = False,
 ) -> None:
     """Issue certificates for nodes, each in a subdirectory of the CA's directory that is named after the node.
@@ -69,7 +72,7 @@ def node(
             parse_node_name(name)
         except ValueError as error:
             raise UsageError(
-                f"there can be no node {name!r}", f"a name {error}", "give its name, such as n1"
+                f"{name!r} is not a valid node name", f"a name {error}", "give its name, such as n1"
             ) from error
     authority = find_pki(cluster_file, pki)
     wanted = [(Identity(authority.cluster, NODE, name), days) for name in dict.fromkeys(names)]
@@ -123,6 +126,8 @@ def token(
     ] = None,
     cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml",
     pki: Annotated[str | None, DIRECTORY] = None,
+    install_: Annotated[bool, INSTALL] = False,
+    user: Annotated[str | None, USER] = None,
     dry_run: Annotated[bool, DRY_RUN] = False,
 ) -> None:
     """Issue a token: a secret for a program that cannot use a certificate.
@@ -165,12 +170,15 @@ def token(
         file=place,
     )
     emit(Report("tls.token", record, line, names=[name]))
-    if not dry_run:
+    if dry_run:
+        return
+    if file is None:
+        say_whose(ctx, name, authority.directory / name)
+    if install_:
+        install(ctx, authority, cluster_file, files=authority.access_file.name)
+    else:
         places = find_places(ctx, authority, own_cluster_file(ctx, authority, cluster_file))
         ctx.note("it is valid on the nodes that have the new access.toml:", *places.copy_access(authority))
-        if file is None:
-            directory = authority.directory / name
-            ctx.note(f"give {name} that directory, and nobody else: export RAFTCTL_CREDENTIALS={quote(str(directory))}")
 
 
 @command("tls renew", connects=True)
@@ -192,6 +200,7 @@ def renew(
     cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml",
     pki: Annotated[str | None, DIRECTORY] = None,
     install_: Annotated[bool, INSTALL] = False,
+    user: Annotated[str | None, USER] = None,
     dry_run: Annotated[bool, DRY_RUN] = False,
 ) -> None:
     """Renew certificates, with the same names and roles, and new keys.
@@ -205,7 +214,7 @@ def renew(
         raise UsageError(
             "it is not clear which certificates to renew",
             "give either names or --all",
-            advise("see who has one", "tls status --pki DIR"),
+            advise("list the certificates", "tls status --pki DIR"),
         )
     authority = find_pki(cluster_file, pki)
     authority.check_exists()
@@ -214,8 +223,8 @@ def renew(
     if missing := [name for name in names if name not in current and authority.damage(name) is None]:
         raise NotFound(
             f"{', '.join(missing)} has no certificate",
-            f"{authority.directory} has those of {', '.join(current) or 'nobody'}",
-            advise(f"{did_you_mean(nearest(missing[0], current))}make one", "tls node NAME")
+            f"{authority.directory} has certificates for: {', '.join(current) or 'none'}",
+            advise(f"{did_you_mean(nearest(missing[0], current))}issue one", "tls node NAME")
             + ", or "
             + raftctl("tls client NAME"),
         )
@@ -262,6 +271,7 @@ def revoke(
     cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml",
     pki: Annotated[str | None, DIRECTORY] = None,
     install_: Annotated[bool, INSTALL] = False,
+    user: Annotated[str | None, USER] = None,
     dry_run: Annotated[bool, DRY_RUN] = False,
 ) -> None:
     """Revoke a client, a node's certificates, or one certificate, in the CA's access.toml.
@@ -347,8 +357,10 @@ def _check_not_member(ctx: CommandContext, authority: "Pki", revoked: Certificat
         raise RefusedError(
             f"revoking the current certificate of {name} would lock that member out",
             "the other nodes would refuse it at once",
-            advise("remove the member, or first renew it", "tls renew", name, "--install", *authority.option)
-            + advise("; then revoke the old certificate", "tls revoke", revoked.serial, "--install", *authority.option),
+            advise("remove the member, or first renew it", "tls renew", name, *install_options(ctx, authority))
+            + advise(
+                "; then revoke the old certificate", "tls revoke", revoked.serial, *install_options(ctx, authority)
+            ),
         )
 
 
@@ -403,7 +415,7 @@ def _say_where_it_holds(
     silent = [name for name, place in found.items() if place.access is None]
     late = [name for name, place in found.items() if not place.has(digest) and name not in (*unprotected, *silent)]
     if optional := [name for name, place in found.items() if place.mode == "optional"]:
-        ctx.note(f"warning: callers without TLS are admitted by {', '.join(optional)}, whoever they are")
+        ctx.note(f"warning: callers without TLS are admitted by {', '.join(optional)}, without authentication")
     admitting = [name for name in found if name in (*unprotected, *silent, *late)]
     if found and not admitting:
         refusing = ", ".join(name for name, place in found.items() if place.refuses)

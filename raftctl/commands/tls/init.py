@@ -5,9 +5,10 @@ from typing import TYPE_CHECKING, Annotated
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.commands.tls.install import INSTALL, install
+from raftctl.commands.tls.install import INSTALL, install, install_options
 from raftctl.commands.tls.issued import DIRECTORY, DRY_RUN, find_pki
 from raftctl.commands.tls.places import find_cluster_file, find_places, own_cluster_file
+from raftctl.commands.tls.ssh import USER
 from raftctl.local.cluster_files import CLUSTER_FILE
 from raftctl.output.report import Report
 from raftnode.cli_common.advice import advise
@@ -34,6 +35,7 @@ def init(
         str | None, Opt("--rotate", "Rotate the CA of a running cluster, step by step.", "STEP", STEPS)
     ] = None,
     install_: Annotated[bool, INSTALL] = False,
+    user: Annotated[str | None, USER] = None,
     dry_run: Annotated[bool, DRY_RUN] = False,
 ) -> None:
     """Create the certificate authority (CA) that signs the certificates of a cluster's nodes and clients.
@@ -41,7 +43,7 @@ def init(
     Anyone who has its key, ca.key, controls the cluster. Keep the key on this machine.
 
     To rotate the CA while the cluster runs, take these steps, and copy the files to all nodes and clients after each of
-    them:
+    them. With --install, a step updates the nodes, and stops if a node has missed the previous step.
 
     - trust: Create a second CA; nodes and clients trust both.
     - sign: Sign with the new CA. Then renew all certificates.
@@ -60,7 +62,7 @@ def init(
         is_new = not authority.exists
         if not is_new and authority.cluster != cluster:
             raise RefusedError(
-                f"{authority.directory} is the authority of another cluster",
+                f"{authority.directory} is the CA of another cluster",
                 f"its cluster is {authority.cluster}, not {cluster}",
                 "give another directory: --pki DIR",
                 code="E_EXISTS",
@@ -70,8 +72,8 @@ def init(
     _emit(ctx, authority, changes=is_new)
     if is_new and not dry_run:
         ctx.note(
-            f"{authority.directory}/ca.key can sign for everything: keep it on this machine, and keep a copy offline",
-            advise("make the nodes' certificates", "tls node NAME...", *authority.option),
+            f"{authority.directory}/ca.key controls the cluster: keep it on this machine, and keep a copy offline",
+            advise("issue the nodes' certificates", "tls node NAME...", *authority.option),
             advise("and the clients'", "tls client NAME --role ROLE", *authority.option),
         )
 
@@ -81,14 +83,14 @@ def _cluster_name(ctx: CommandContext, cluster_file: str, name: str | None, auth
     found = name or (file.name if file is not None else "") or (authority.cluster if authority.exists else "")
     if not found:
         raise UsageError(
-            "the authority needs the cluster's name",
+            "the CA needs the cluster's name",
             f"there is no {cluster_file}",
             "name the cluster file with -f, or the cluster with --name",
         )
     try:
         return parse_node_name(found)
     except ValueError as error:
-        raise UsageError(f"a cluster cannot be called {found!r}", f"a name {error}", "give another --name") from error
+        raise UsageError(f"{found!r} is not a valid cluster name", f"a name {error}", "give another --name") from error
 
 
 def _rotate(
@@ -98,11 +100,11 @@ def _rotate(
     from raftctl.pki.directory import forget, sign, trust
 
     authority.check_exists()
-    option, holder = authority.option, "client" if installs else "node or client"
+    option = install_options(ctx, authority) if installs else authority.option
     change, next_step = {
-        "trust": (trust, advise(f"copy each ca.crt to its {holder}, then", "tls init --rotate sign", *option)),
+        "trust": (trust, advise("give each client its new ca.crt, then", "tls init --rotate sign", *option)),
         "sign": (sign, advise("renew all certificates", "tls renew --all", *option)),
-        "forget": (forget, f"copy each ca.crt to its {holder}"),
+        "forget": (forget, "give each client its new ca.crt"),
     }[step]
     if installs and step != "trust" and change(authority, dry_run=True):
         # These steps lock out a node that has missed the previous one.
@@ -124,7 +126,7 @@ def _emit(ctx: CommandContext, authority: "Pki", *, changes: bool) -> None:
     directory = str(authority.directory)
     record, line = ctx.changed(
         changes,
-        f"authority in {directory}",
+        f"CA in {directory}",
         directory=directory,
         authorities=[{"name": c.issuer, "serial": c.serial, "until": rfc3339(c.not_after)} for c in known],
     )

@@ -14,6 +14,7 @@ from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import UnknownOutcomeError
 from raftnode.client.deadline import Deadline
 from raftnode.config.values import rfc3339
+from raftnode.wire.identity import NODE
 
 if TYPE_CHECKING:
     from raftctl.pki.directory import Pki
@@ -34,44 +35,54 @@ def install(ctx: CommandContext, pki: "Pki", cluster_file: str, names: Sequence[
     """
     file = own_cluster_file(ctx, pki, cluster_file)
     # Other credentials may be copies that do not trust the new CA, or that have expired.
-    if credentials := status_credentials(pki):
+    nodes = (name for name, found in pki.current.items() if found.identity.kind == NODE and pki.is_valid(found))
+    if credentials := status_credentials(pki) or next((str(pki.directory / name) for name in nodes), ""):
         ctx.use_credentials(credentials)
     places = find_places(ctx, pki, file)
     targets = [places.place(name) for name in names or places.found]
     with ThreadPoolExecutor() as pool:
-        reasons = list(pool.map(lambda place: _copy(pki, place, files), targets))
+        reasons = list(pool.map(lambda place: _copy(pki, place, files, places.user), targets))
     failed = {place.name: reason for place, reason in zip(targets, reasons, strict=True) if reason}
     if copied := [place.name for place in targets if place.name not in failed]:
         ctx.note(f"installed on {', '.join(copied)}; waiting for the reload")
     deadline, reload = Deadline(ctx.common["timeout"] or WAIT_S), Deadline(RELOAD_S)
     while True:
         places = find_places(ctx, pki, file)
-        pending = {
-            name: reason
-            for name in names or places.found
-            if name not in failed and (reason := _not_in_use(pki, places.place(name), files, reload))
-        }
+        awaited = [places.place(name) for name in names or places.found if name not in failed]
+        plain = [place.name for place in awaited if place.mode == "off"]
+        pending = {p.name: why for p in awaited if p.name not in plain and (why := _not_in_use(pki, p, files, reload))}
         if not pending or not deadline.pause(POLL_S):
             break
     failed |= pending
+    if plain and files == pki.access_file.name:
+        failed |= dict.fromkeys(plain, "it runs without TLS, and admits everyone")
+    elif plain:
+        ctx.note(f"warning: TLS is off on {', '.join(plain)}; see MOVE A RUNNING CLUSTER TO TLS in raft-operations(7)")
+    if in_use := [place.name for place in awaited if place.name not in (*failed, *plain)]:
+        ctx.note(f"in use on {', '.join(in_use)}")
     if failed or not targets:
         raise UnknownOutcomeError(
             f"the new files may not be in use on {', '.join(failed) or 'the nodes'}",
             "; ".join(filter(None, (*(f"{name}: {reason}" for name, reason in failed.items()), places.silent))),
-            advise("fix that, then install them", "tls node", *(failed or ["NODE"]), "--install", *pki.option),
+            advise("fix that, then install them", "tls node", *(failed or ["NODE"]), *install_options(ctx, pki)),
             code="E_NOT_COPIED",
         )
-    ctx.note(f"in use on {', '.join(copied)}")
 
 
-def _copy(pki: "Pki", place: NodeMachine, files: str) -> str:
+def install_options(ctx: CommandContext, pki: "Pki") -> tuple[object, ...]:
+    """Return the options with which an advised command installs files as this one does."""
+    user = ctx.option("user")
+    return "--install", *(("--user", user) if user else ()), *pki.option
+
+
+def _copy(pki: "Pki", place: NodeMachine, files: str, user: str) -> str:
     """Run the command that copies the files to a node. Return why it failed; "" if it did not."""
     if place.host == HOST or place.target == UNKNOWN_TLS_DIR:
         return "its machine or its TLS directory is unknown"
     if files == "*" and place.name not in pki.current:
         return f"it has no certificate in {pki.directory}"
     source = pki.directory / place.name if files == "*" else pki.directory
-    command = ["bash", "-o", "pipefail", "-c", place.copy(str(source), files, unattended=True)]
+    command = ["bash", "-o", "pipefail", "-c", place.copy(str(source), files, user, cluster=pki.cluster)]
     try:
         done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=COPY_S, check=False)
     except (OSError, subprocess.TimeoutExpired) as error:
@@ -85,10 +96,9 @@ def _not_in_use(pki: "Pki", place: NodeMachine, files: str, reload: Deadline) ->
     tls = place.tls
     if tls is None:
         return "it does not answer"
-    if tls.mode == "off":
-        return "its tls.mode is off"
+    failure = "; ".join(place.reload_failures)
     if files in ("*", pki.access_file.name) and pki.access.digest not in ("", tls.access):
-        return "it uses another access.toml"
+        return failure or "it still uses another access.toml"
     if files == pki.access_file.name:
         return ""
     own = pki.current.get(place.name) if files == "*" else None
@@ -96,5 +106,5 @@ def _not_in_use(pki: "Pki", place: NodeMachine, files: str, reload: Deadline) ->
         is_new = set(tls.trusted) == {ca.serial for ca in pki.authorities} and (not own or own.serial == tls.serial)
     else:
         # A node of 0.2.0 reports only the expiry.
-        is_new = not reload.remaining() and (not own or rfc3339(own.not_after) == tls.until)
-    return "" if is_new else "it still uses other certificates"
+        is_new = not (reload.remaining() or failure) and (not own or rfc3339(own.not_after) == tls.until)
+    return "" if is_new else failure or "it still uses other certificates"

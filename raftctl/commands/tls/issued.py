@@ -3,6 +3,7 @@
 import os
 from collections.abc import Sequence
 from contextlib import nullcontext
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from raftctl.cli.command import Opt
@@ -39,7 +40,9 @@ def client_identity(cluster: str, name: str, roles: Sequence[str], prefixes: Seq
     """Return a client's identity. Raises UsageError if it is invalid."""
     if not roles:
         raise UsageError(
-            f"{name} needs a role", "without one it could do nothing", f"give --role, one of {', '.join(ROLES)}"
+            f"{name} needs a role",
+            "a client without a role has no permissions",
+            f"give --role, one of {', '.join(ROLES)}",
         )
     identity = Identity(cluster, CLIENT, name, tuple(dict.fromkeys(roles)), tuple(map(os.fsencode, prefixes)))
     try:
@@ -47,7 +50,7 @@ def client_identity(cluster: str, name: str, roles: Sequence[str], prefixes: Seq
         check_prefixes(identity.prefixes)
     except ValueError as error:
         raise UsageError(
-            f"there can be no client {name!r}", f"it {error}", "correct the name or the prefixes"
+            f"{name!r} is not a valid client", f"it {error}", "correct the name or the prefixes"
         ) from error
     reason = ""
     if Right.DUMP in identity.rights:
@@ -115,7 +118,7 @@ def issue(
             )
     schema = ctx.command.path.replace(" ", ".")
     if dry_run:
-        would = f"would issue certificates for {', '.join(names)}" if names else "each has a certificate already"
+        would = f"would issue certificates for {', '.join(names)}" if names else "all certificates exist already"
         record, line = ctx.changed(bool(names), would=would)
         ctx.output.emit(Report(schema, {**record, "names": names}, line, names=names))
         return
@@ -128,13 +131,19 @@ def issue(
     for name in names if replaces else ():
         if (old := former[name]) is not None:
             revoke = raftctl("tls revoke", old.serial, *pki.option)
-            ctx.note(f"the former certificate is valid until {rfc3339(old.not_after)[:10]}; to end it now: " + revoke)
+            ctx.note(f"the old certificate expires on {rfc3339(old.not_after)[:10]}; to revoke it now: " + revoke)
 
 
 def _hosts(ctx: CommandContext, pki: "Pki", nodes: Sequence[str], cluster_file: str) -> dict[str, str]:
-    """Return the hosts that the nodes' certificates name: from the members' addresses, else from the cluster file."""
+    """Return the hosts for the nodes' certificates: from the members' addresses, the cluster file or the old ones."""
     places = find_places(ctx, pki, own_cluster_file(ctx, pki, cluster_file))
-    return {name: host for name in nodes if (host := places.place(name).host) != HOST}
+    hosts = {name: pki.host_of(name) if (host := places.place(name).host) == HOST else host for name in nodes}
+    if unknown := [name for name, host in hosts.items() if not host]:
+        ctx.note(
+            f"warning: no address is known for {', '.join(unknown)}, so a new certificate names no host; only other "
+            "TLS clients need that: add the node to the cluster file, then renew its certificate"
+        )
+    return hosts
 
 
 def _say_what_to_copy(ctx: CommandContext, pki: "Pki", found: Sequence[Identity], cluster_file: str) -> None:
@@ -152,8 +161,12 @@ def _say_what_to_copy(ctx: CommandContext, pki: "Pki", found: Sequence[Identity]
         )
     for client in found:
         if client.kind == CLIENT:
-            directory = quote(os.path.abspath(pki.directory / client.name))
-            ctx.note(f"give {client.name} that directory, and nobody else: export RAFTCTL_CREDENTIALS={directory}")
+            say_whose(ctx, client.name, pki.directory / client.name)
+
+
+def say_whose(ctx: CommandContext, name: str, directory: Path) -> None:
+    """Say how a client uses its directory of credentials."""
+    ctx.note(f"give that directory only to {name}: export RAFTCTL_CREDENTIALS={quote(os.path.abspath(directory))}")
 
 
 def check_new_client(pki: "Pki", name: str, *, needs_directory: bool = True) -> None:
@@ -181,7 +194,7 @@ def _check(pki: "Pki", identity: Identity, current: Certificate | None, *, repla
     is_client = identity.kind == CLIENT == current.identity.kind
     if not (is_client and replaces):
         raise RefusedError(
-            f"{name} has another certificate already",
+            f"{name} already has a different certificate",
             f"it is for {grants(current.identity)}, not for {grants(identity)}",
             "give another name" + (", or --replace to change its rights" if is_client else ""),
             code="E_EXISTS",

@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING, Any
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
+from raftctl.commands.tls import ssh
 from raftctl.local.cluster_files import NO_HOLDER, holder_of, is_of_this_machine, is_surely_here, load_cluster_file
-from raftctl.local.node import DATA_DIR
+from raftctl.local.node import DATA_DIR, OPT_DATA_DIRS
 from raftctl.recovery.rescue import HOST
 from raftctl.view.fetch import (
     ROUND_S,
@@ -64,6 +65,7 @@ class NodeMachine:
     """Whether a program runs the node, and so may give it any directory as `credentials=`; None: unknown."""
     tls: TlsStatus | None = None
     """What the node reports; None: it does not answer."""
+    reload_failures: tuple[str, ...] = ()
 
     def has(self, digest: str) -> bool | None:
         """Return whether the node uses the access.toml with this SHA-256; None: unknown."""
@@ -79,11 +81,14 @@ class NodeMachine:
         """The directory to which the node's TLS files go, or UNKNOWN_TLS_DIR."""
         return self.tls_dir or (UNKNOWN_TLS_DIR if self.is_embedded else self.default_tls_dir)
 
-    def copy(self, directory: str, files: str, *, unattended: bool = False) -> str:
+    def copy(self, directory: str, files: str, user: str = "", *, cluster: str = "") -> str:
         """Return the command that copies `files`, a name or a pattern in `directory`, to the node.
 
         A directory in `credentials=` belongs to the program, and may have other files. So the command changes neither
-        those files nor the directory's owner and mode. `unattended`: ssh fails instead of prompting.
+        those files nor the directory's owner and mode.
+
+        With the name of the `cluster`, the command is for --install: it never prompts, and first looks for the node's
+        data directory on its machine.
         """
         source, target = f"{quote_path(directory)}/{files}", self.target
         is_default = target == self.default_tls_dir
@@ -95,25 +100,15 @@ class NodeMachine:
             must_make = is_default or not (is_there or target == UNKNOWN_TLS_DIR)
             return f"{install} -d -m 700 {quote(target)} && {copy}" if must_make else copy
         names = " ".join(quote_path(path.name) for path in sorted(Path(directory).glob(files)))
-        ssh = "ssh -oBatchMode=yes -oConnectTimeout=10" if unattended else "ssh"
-        remote = f"sudo sh -ec {shlex.quote(self._receiver(is_default=is_default))}"
-        # Double quotes are easier to read than nested single quotes.
-        word = f'"{remote}"' if remote.isprintable() and set(remote).isdisjoint('"$`\\!') else quote(remote)
-        return f"tar -C {quote_path(directory)} -cf - {names} | {ssh} {quote_path(self.host.strip('[]'))} {word}"
-
-    def _receiver(self, *, is_default: bool) -> str:
-        """Return the script that unpacks the files on the node's machine, for the owner of the data directory.
-
-        It replaces the old files only when all new ones have arrived, and keeps no copy elsewhere.
-        """
         # A new embedded member has no data directory yet.
-        home = self.target if self.data_dir == UNKNOWN_DIR and not is_default else self.data_dir
-        tls = data_files.TLS if is_default else shlex.quote(self.target)
-        make = f"mkdir -pm 700 {tls}; chown --reference=. {tls}; " if is_default else ""
-        return (
-            f"cd {shlex.quote(home)}; {make}rm -rf {tls}/.new; mkdir -m 700 {tls}/.new; tar -xof - -C {tls}/.new; "
-            f"chown --reference=. {tls}/.new/*; sync {tls}/.new/*; mv {tls}/.new/* {tls}; rmdir {tls}/.new"
-        )
+        enter = f"cd {shlex.quote(target if self.data_dir == UNKNOWN_DIR and not is_default else self.data_dir)}"
+        if cluster:
+            known = [] if self.data_dir == UNKNOWN_DIR else [self.data_dir]
+            candidates = list(dict.fromkeys((*known, DATA_DIR, f"{OPT_DATA_DIRS}/{self.name}")))
+            enter = ssh.enter_data_dir(candidates, cluster, self.name)
+        script = f"{enter}; {ssh.unpack('' if is_default else target)}"
+        receive = ssh.as_root(self.host, user, script, unattended=bool(cluster))
+        return f"tar -C {quote_path(directory)} -cf - {names} | {receive}"
 
     def _install(self) -> str:
         """Return the beginning of a command that installs files on this machine for the node's user."""
@@ -134,6 +129,8 @@ class NodeMachines:
     file: ClusterFile | None
     silent: str = ""
     """Why no node answered; "" if any did."""
+    user: str = ""
+    """The ssh login; "": ssh chooses it."""
 
     def place(self, name: str) -> NodeMachine:
         """Return the place of a node, which need not be a member. A cluster's nodes are all embedded, or none is."""
@@ -147,7 +144,7 @@ class NodeMachines:
         `files` is a file name or a pattern.
         """
         places = [self.place(name) for name in sources]
-        lines = [f"  {place.copy(str(sources[place.name]), files)}" for place in places]
+        lines = [f"  {place.copy(str(sources[place.name]), files, self.user)}" for place in places]
         without_host = [place.name for place in places if place.host == HOST]
         without_data_dir = [place.name for place in places if place.target == os.path.join(UNKNOWN_DIR, data_files.TLS)]
         if without_host:
@@ -220,8 +217,9 @@ def find_places(ctx: CommandContext, pki: "Pki", file: ClusterFile | None) -> No
     places = NodeMachines(
         {} if file is None else {node.name: _place_in_file(file, node.name) for node in file.nodes}, file
     )
+    places.user = ctx.option("user") or ""
     if not ctx.names_endpoints:
-        places.silent = "none was named: give -e HOST:PORT, or the cluster file with -f FILE"
+        places.silent = "no node was named: give -e HOST:PORT, or the cluster file with -f FILE"
         return places
     own = own_caller(ctx, pki)
     if own is not None and pki.access.is_revoked(own) and (other := status_credentials(pki)):
@@ -296,7 +294,9 @@ def _ask(cluster: Cluster, pki: "Pki", file: ClusterFile | None) -> dict[str, No
         if member.status is not None:
             # A node of 0.1.0 has no TLS.
             tls = member.status.tls or TlsStatus("off")
-            place = replace(place, access=tls.access, mode=tls.mode, tls=tls)
+            place = replace(
+                place, access=tls.access, mode=tls.mode, tls=tls, reload_failures=tuple(member.status.reload_failures)
+            )
         found[member.name] = place
     return found
 

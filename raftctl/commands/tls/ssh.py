@@ -1,0 +1,52 @@
+"""The shell commands that put TLS files on a node's machine, for a login with sudo.
+
+The files go through a pipe straight into the node's directory, so that no private key stays anywhere else.
+"""
+
+import shlex
+from collections.abc import Sequence
+from typing import Final
+
+from raftctl.cli.command import Opt
+from raftnode.cli_common.text import quote, quote_path
+from raftnode.config import data_files
+
+USER: Final = Opt("--user", "The ssh login on the nodes' machines.", "LOGIN", default_text="as in ~/.ssh/config")
+
+
+def as_root(host: str, user: str, script: str, *, unattended: bool) -> str:
+    """Return the command that runs a script as root on a host. `unattended`: fail instead of prompting."""
+    ssh, sudo = "ssh", "" if user == "root" else "sudo "
+    if unattended:
+        ssh, sudo = "ssh -oBatchMode=yes -oConnectTimeout=10", '$([ "$(id -u)" = 0 ] || echo sudo -n) '
+    login = f" -l {quote(user)}" if user else ""
+    # The remote shell may be dash, which cannot read all that `quote()` writes.
+    remote = f"{sudo}sh -ec {shlex.quote(script)}"
+    # Double quotes are easier to read than nested single quotes.
+    word = f'"{remote}"' if remote.isprintable() and set(remote).isdisjoint('"$`\\!') else quote(remote)
+    return f"{ssh}{login} {quote_path(host.strip('[]'))} {word}"
+
+
+def enter_data_dir(candidates: Sequence[str], cluster: str, node: str) -> str:
+    """Return a script that changes to the first of these directories that belongs to the node, or else fails."""
+    owns = " && ".join(
+        f'grep -qsF {shlex.quote(field)} "$d/{data_files.IDENTITY}"'
+        for field in (f'"cluster_name":"{cluster}"', f'"node_name":"{node}"')
+    )
+    missing = shlex.quote(f"its data directory is not at {' or '.join(candidates)}")
+    each = " ".join(map(shlex.quote, candidates))
+    return f'for d in {each}; do {owns} && break; d=; done; [ "$d" ] || {{ echo {missing} >&2; exit 1; }}; cd "$d"'
+
+
+def unpack(tls_dir: str) -> str:
+    """Return a script that unpacks standard input into `tls_dir`, for the owner of the working directory.
+
+    The old files are replaced only when all new ones are on the disk. "" stands for the data directory's `tls`, which
+    is created if it is missing.
+    """
+    tls = shlex.quote(tls_dir or data_files.TLS)
+    make = "" if tls_dir else f"mkdir -pm 700 {tls}; chown --reference=. {tls}; "
+    return (
+        f"{make}rm -rf {tls}/.new; mkdir -m 700 {tls}/.new; tar -xof - -C {tls}/.new; "
+        f"chown --reference=. {tls}/.new/*; sync {tls}/.new/*; mv {tls}/.new/* {tls}; rmdir {tls}/.new"
+    )

@@ -1,0 +1,107 @@
+"""raftctl tls --install, with stand-ins for ssh and sudo that run the remote command here."""
+
+import os
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from raftctl.pki.directory import Pki
+from raftnode.config.access_file import AccessList
+from raftnode.wire import client as wire
+from raftnode.wire.details import NodeDetails
+from raftnode.wire.tls import Credentials
+from tests.raftctl.conftest import Cli
+from tests.support.fake_node import FakeCluster
+
+PROGRAMS = {
+    "ssh": 'echo "$*" >>logins; for last; do :; done; exec sh -c "$last"',
+    "sudo": 'shift; exec "$@"',
+}
+
+
+def data(node: int) -> Path:
+    return Path(f"it's $far/data/n{node}").absolute()
+
+
+@pytest.fixture
+def nodes(cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeCluster]:
+    """Three nodes on other machines, which use whatever files they have."""
+    monkeypatch.chdir(tmp_path)
+    for name, script in PROGRAMS.items():
+        Path(name).write_text(f"#!/bin/sh\n{script}\n")
+        Path(name).chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    for name in ("DATA_DIR", "OPT_DATA_DIRS"):
+        monkeypatch.setattr(f"raftctl.commands.tls.places.{name}", str(tmp_path / "none"))
+    assert cli("cluster init --tls --name demo", "it's $far").code == 0
+    Path("it's $far/pki").rename("pki")
+    Path("contexts.toml").unlink()
+
+    def answer(node: int, request: object) -> wire.StatusResult | None:
+        if not isinstance(request, wire.GetStatus):
+            return None
+        own, access = Credentials(data(node) / "tls"), AccessList.load(data(node) / "tls" / "access.toml")
+        trusted = [ca.serial for ca in own.trusted]
+        tls = wire.TlsStatus("required", access=access.digest, serial=own.certificate.serial, trusted=trusted)
+        return wire.StatusResult(0, msgspec.structs.replace(cluster.status(node), tls=tls))
+
+    with FakeCluster(credentials={i: data(i) / "tls" for i in (1, 2, 3)}) as cluster:
+        for i in cluster.nodes:
+            cluster.details[i] = NodeDetails(machine="another machine", data_dir=str(data(i)))
+        cluster.interfere = answer
+        monkeypatch.setenv("RAFTCTL_ENDPOINTS", cluster.endpoints)
+        yield cluster
+
+
+def is_installed(node: int) -> bool:
+    own, issued = ({f.name: f.read_bytes() for f in d.iterdir()} for d in (data(node) / "tls", Path(f"pki/n{node}")))
+    return own == issued
+
+
+@pytest.mark.parametrize(
+    "words", ["renew n1 n2 n3", "revoke 0123456789", "token ci --role reader", "init --rotate trust"]
+)
+def test_every_node_gets_its_files(cli: Cli, nodes: FakeCluster, words: str) -> None:
+    done = cli(f"tls {words} --install --user deploy")
+    assert done.code == 0, done.err
+    assert all(map(is_installed, nodes.nodes))
+    assert Path("logins").read_text().count(" -l deploy 127.0.0.1 ") == 3
+
+
+def test_a_key_never_goes_into_another_nodes_directory(cli: Cli, nodes: FakeCluster) -> None:
+    """The other nodes still get their files."""
+    shutil.copy(data(1) / "identity.json", data(2))
+    done = cli("tls renew n1 n2 n3 --install")
+    assert (done.error, done.advice) == ("E_NOT_COPIED", ["tls node n2 --install --pki pki"])
+    assert list(map(is_installed, nodes.nodes)) == [True, False, True]
+
+
+def test_a_node_that_keeps_its_old_files_is_an_error(cli: Cli, nodes: FakeCluster) -> None:
+    """And the rotation does not continue."""
+    assert cli("tls init --rotate trust").code == 0
+    stale = wire.TlsStatus("required", serial="01", trusted=[Pki("pki").authorities[0].serial])
+    answer = nodes.interfere
+    nodes.interfere = lambda node, request: (
+        wire.StatusResult(0, msgspec.structs.replace(nodes.status(node), tls=stale))
+        if node == 3 and isinstance(request, wire.GetStatus)
+        else answer(node, request)
+    )
+    done = cli("tls init --rotate sign --install --timeout 1s")
+    assert (done.error, done.advice) == ("E_NOT_COPIED", ["tls node n3 --install --pki pki"])
+    assert Path("pki/next.key").exists()
+
+
+def test_a_dry_run_reaches_no_machine(cli: Cli, nodes: FakeCluster) -> None:
+    for words in ("renew n1", "node n1", "revoke 0123456789", "token ci --role reader", "init --rotate trust"):
+        assert cli(f"tls {words} --install --dry-run").code == 0
+    assert not Path("logins").exists()
+
+
+def test_a_renewal_keeps_the_host_if_no_address_is_known(cli: Cli, nodes: FakeCluster) -> None:
+    for node in nodes.nodes:
+        nodes.stop(node)
+    assert cli("tls renew n1 --timeout 0.2s").code == 0
+    assert Pki("pki").host_of("n1") == "127.0.0.1"
