@@ -19,7 +19,7 @@ from raftnode.wire.identity import NODE
 if TYPE_CHECKING:
     from raftctl.pki.directory import Pki
 
-INSTALL: Final = Opt("--install", "Install the files on the nodes with ssh and sudo, and wait until they are in use.")
+INSTALL: Final = Opt("--install", "Install on the nodes over ssh, and check.")
 
 COPY_S: Final = 60.0
 POLL_S: Final = 0.5
