@@ -33,5 +33,6 @@ mv -T "$root/next" "$root/current"
 
 for old in "$root"/env.*; do
   # grep reads the path from its input, so that it does not find its own command line.
+  # shellcheck disable=SC2062 # these patterns name files
   if [ "$old" != "$new" ] && ! echo "$old/" | grep -qsF --file=- -- /proc/[0-9]*/cmdline /proc/[0-9]*/maps; then rm -rf "$old"; fi
 done

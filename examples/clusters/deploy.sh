@@ -119,6 +119,7 @@ wanted=$(raftctl cluster list -f "$file" -o json)
 wanted=$(rows nodes <<<"$wanted")
 pki=$(realpath -s "$(dirname "$file")")/pki
 work=$(mktemp -d)
+# shellcheck disable=SC2154 # the loop sets job
 trap 'for job in $(jobs -p); do kill -- "-$job" 2>/dev/null || true; done; rm -rf "$work"' EXIT
 nodes=() old=() new=() joining=() forming=() endpoints=''
 declare -A host=() address=() kind=() facts=() sent=()
