@@ -157,8 +157,14 @@ done
 if [ $only_check = yes ]; then say "all machines are ready; new nodes: ${new[*]:-none}" && exit 0; fi
 
 # 3. Make the package and the certificates, and install the package.
-if [ $upgrade = yes ]; then receiving=("${nodes[@]}"); else receiving=("${new[@]}"); fi
-for node in "${receiving[@]}"; do add_package "$node"; done
+receiving=()
+for node in "${nodes[@]}"; do
+  read -r _ _ _ version found <<<"${facts[$node]}"
+  if [ $upgrade = yes ] || [ "$version" = - ] || [ "$found" = - ]; then
+    add_package "$node"
+    receiving+=("$node")
+  fi
+done
 quietly() { "$@" >"$work/said" 2>&1 || { cat "$work/said" >&2 && exit 2; }; }
 if [ ${#new[@]} -gt 0 ]; then
   say "making certificates in $pki"
@@ -226,6 +232,6 @@ raftctl status
 for node in $others; do say "$node is a member, but not in $file; to remove it: raftctl member remove $node"; done
 if [ $upgrade = yes ]; then
   say "running nodes keep their version until they restart: $(quoted "$here/rolling-restart.sh")"
-elif [ -n "$package" ] && [ ${#old[@]} -gt 0 ]; then
-  say "${old[*]} keep their programs; --upgrade installs the package there too"
+elif [ -n "$package" ] && [ ${#receiving[@]} -lt ${#nodes[@]} ]; then
+  say "machines that already had a node keep their programs; --upgrade installs the package there too"
 fi
