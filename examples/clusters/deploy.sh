@@ -58,10 +58,13 @@ trap "rm -rf $files" EXIT; trap "exit 1" HUP INT PIPE TERM
 [ -d /run/systemd/system ] || { echo "this machine does not run systemd" >&2; exit 2; }
 cd "$files" && tar -xmo && bash examples/clusters/scripted-bootstrap.sh "$@" --cluster-file cluster.toml'
 
-bootstrap() { # the node's name, options of scripted-bootstrap.sh; sends the files in $work/NAME along
-  local command
-  printf -v command ' %s' "sh -c '$receiver' sh" "$@" --timeout "$timeout"
-  tar -C "$work/$1" -ch . | "${ssh[@]}" -- "${host[$1]}" "\$([ \"\$(id -u)\" = 0 ] || echo sudo -n)$command"
+as_root() { # the node's name, a command line for its machine
+  "${ssh[@]}" -- "${host[$1]}" "\$([ \"\$(id -u)\" = 0 ] || echo sudo -n) $2"
+}
+
+# Runs scripted-bootstrap.sh on a node's machine, with the files in $work/NAME. No argument needs quotes.
+bootstrap() { # the node's name, options
+  tar -C "$work/$1" -ch . | as_root "$1" "sh -c '$receiver' sh $* --timeout $timeout"
 }
 
 # Runs a function for each node at the same time. Each line of its messages begins with the node's name.
@@ -79,7 +82,13 @@ in_parallel() { # the function, what to do if it fails, the nodes
   [ ${#failed[@]} = 0 ] || fail "failed on ${failed[*]}" "$2"
 }
 
-check_machine() { bootstrap "$1" --check; }
+check_machine() {
+  if ! as_root "$1" true </dev/null; then
+    echo "this must work without asking for a password or a host key: ssh ${host[$1]} sudo -n true" >&2
+    return 2
+  fi
+  bootstrap "$1" --check
+}
 install_programs() { bootstrap "$1" --install-only --package "${sent[$1]}" && rm "$work/$1/${sent[$1]}"; }
 start_node() { bootstrap "$1" --no-wait; }
 join_node() { bootstrap "$1" --no-wait --join; }
@@ -114,6 +123,7 @@ member_kind() { awk -v name="$1" 'NR > 1 && $2 == name { print $4 }' <<<"$member
 founders() { awk 'NR == 1 || $4 == "voter"' <<<"$1"; }
 
 # 1. Read the file.
+require ssh tar
 base_python=$(system_python) || exit
 wanted=$(raftctl cluster list -f "$file" -o json)
 wanted=$(rows nodes <<<"$wanted")
@@ -141,7 +151,7 @@ unset RAFTCTL_CONTEXT RAFTCTL_TOKEN_FILE
 
 # 2. Check all machines before any is changed.
 say "checking ${nodes[*]}"
-in_parallel check_machine "nothing was changed. Each machine must pass this without a question: ssh HOST sudo -n true" "${nodes[@]}"
+in_parallel check_machine "nothing was changed; correct the cause, and run this again" "${nodes[@]}"
 cluster_id=
 for node in "${nodes[@]}"; do
   # A login script may have printed something before.

@@ -1,7 +1,7 @@
 """Debian machines with systemd, sshd and sudo: containers of systemd-nspawn on a network of their own.
 
-The host must be Debian, with debootstrap, systemd-container and iproute2, and the caller must be root. The host need not
-run systemd. Machine N has the address 10.0.0.N, and no route to the host or beyond.
+The host must be Debian, with debootstrap, systemd-container and iproute2, and the caller must be root. The host need
+not run systemd. Machine N has the address 10.0.0.N, and no route to the host or beyond.
 """
 
 import contextlib
@@ -25,7 +25,8 @@ STEP_SECONDS = 600
 PREPARE_IMAGE = r"""
 useradd --create-home --shell /bin/bash admin
 echo 'admin ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/admin
-runuser -l admin -c 'ssh-keygen -q -t ed25519 -N "" -f ~/.ssh/id_ed25519 && cp ~/.ssh/id_ed25519.pub ~/.ssh/authorized_keys'
+runuser -l admin -c 'ssh-keygen -q -t ed25519 -N "" -f ~/.ssh/id_ed25519'
+runuser -l admin -c 'cp ~/.ssh/id_ed25519.pub ~/.ssh/authorized_keys'
 sed 's/^/10.0.0.* /' /etc/ssh/ssh_host_ed25519_key.pub >/etc/ssh/ssh_known_hosts
 : >/etc/machine-id
 : >/etc/resolv.conf

@@ -1,0 +1,57 @@
+"""deploy.sh and the bootstrap check first. These cases need no machines."""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.support.paths import ROOT
+
+CLUSTERS = ROOT / "examples" / "clusters"
+EXAMPLE = (CLUSTERS / "three-node" / "cluster.toml").read_text()
+
+
+def run(folder: Path, *words: str | Path, **environment: str) -> subprocess.CompletedProcess[str]:
+    path = f"{folder / 'bin'}:{Path(sys.executable).parent}:{os.environ['PATH']}"
+    environment |= {"PATH": path, "RAFTCTL_CONFIG": str(folder / "contexts.toml")}
+    return subprocess.run(words, cwd=folder, env=environment, capture_output=True, text=True, timeout=60)
+
+
+def install_program(folder: Path, name: str, lines: str) -> Path:
+    program = folder / "bin" / name
+    program.parent.mkdir(exist_ok=True)
+    program.write_text(f"#!/bin/sh\n{lines}\n")
+    program.chmod(0o755)
+    return program
+
+
+@pytest.mark.parametrize(
+    ("text", "answer", "reason"),
+    [
+        (EXAMPLE, "case $* in *10.0.0.12*) exit 255;; esac; echo deb 3.11 x86_64 - -", "failed on n2 (10.0.0.12)\n"),
+        (EXAMPLE, "echo deb 3.11 x86_64 0.3.0 one", "has no certificate admin"),
+        (EXAMPLE, "case $* in *10.0.0.13*) id=b;; esac; echo deb 3.11 x86_64 0.3.0 ${id:-a}", "different clusters"),
+        (EXAMPLE.replace("10.0.0.12:7001", "10.0.0.11:7002"), "exit 255", "two nodes are on 10.0.0.11"),
+        (EXAMPLE.replace("id = 2", "id = 1"), "exit 255", "cluster.toml"),
+    ],
+    ids=["unreachable", "no CA", "two clusters", "one machine", "invalid file"],
+)
+def test_deploy_changes_nothing_if_a_check_fails(tmp_path: Path, text: str, answer: str, reason: str) -> None:
+    """In particular, it makes no second CA for a cluster that exists."""
+    (tmp_path / "cluster.toml").write_text(text, encoding="utf-8-sig", newline="\r\n")
+    install_program(tmp_path, "ssh", f'cat >/dev/null; echo "$*" | tail -n 2 >>"$0.log"; {answer}')
+    done = run(tmp_path, CLUSTERS / "deploy.sh", "cluster.toml")
+    assert (done.returncode, reason in done.stderr) == (2, True), done.stderr
+    assert sorted(path.name for path in tmp_path.iterdir()) == ["bin", "cluster.toml"]
+    calls = "".join(log.read_text() for log in tmp_path.glob("bin/*.log"))
+    assert calls.count("scripted-bootstrap.sh") == calls.count(" --check ")
+
+
+def test_the_bootstrap_says_that_venv_is_missing(tmp_path: Path) -> None:
+    """It exited with 1 and printed nothing, because venv explains itself on standard output."""
+    python = install_program(tmp_path, "old", f'case $* in *"-m venv"*) exit 1;; esac; exec {sys.executable} "$@"')
+    options = ("--prefix", "prefix", "--install-only")
+    done = run(tmp_path, CLUSTERS / "scripted-bootstrap.sh", "n1", *options, PYTHON=str(python))
+    assert (done.returncode, "python3-venv" in done.stderr) == (2, True), done.stderr
