@@ -28,6 +28,7 @@ NODE = '\n[[node]]\nid = {0}\nname = "n{0}"\naddress = "10.0.0.1{0}:7001"\ndata_
 PROCESS = "systemctl show --property MainPID --property NRestarts raftnode"
 STATE = f"{PROCESS}; sudo find /etc/raftnode /etc/systemd /usr/lib/raftctl/current /var/lib/raftnode/tls -printf %p%T@"
 WRITER = """
+import time
 from pathlib import Path
 from raftnode.client import Client
 
@@ -36,6 +37,7 @@ with Client("10.0.0.11:7001,10.0.0.12:7001,10.0.0.13:7001", credentials="prod/pk
     while not Path("stop").exists():
         count += 1
         assert client.incr("count") == count
+        time.sleep(0.02)
 print(count)
 """
 
