@@ -69,7 +69,7 @@ find_prefix() {
 # Prints the Python of the Debian package or of the directory of wheels. Fails if neither is installed.
 packaged_python() {
   local python
-  for python in /usr/{,local/}lib/raftctl/current/bin/python; do
+  for python in /usr/{local/,}lib/raftctl/current/bin/python; do
     if [ -x "$python" ]; then echo "$python" && return; fi
   done
   return 1
@@ -77,8 +77,12 @@ packaged_python() {
 
 # Prints the Python that has this machine's programs. Fails if there is none.
 find_python() { # the prefix
-  case $1 in "$system_prefix" | /opt/raft) if packaged_python; then return; fi ;; esac
-  [ -x "$1/venv/bin/raftnode" ] && printf '%s\n' "$1/venv/bin/python"
+  local venv=$1/venv
+  if [ "$1" = "$system_prefix" ] || [ "$1" = /opt/raft ]; then
+    if packaged_python; then return; fi
+    venv=/opt/raft/venv
+  fi
+  [ -x "$venv/bin/raftnode" ] && printf '%s\n' "$venv/bin/python"
 }
 
 # Prints what a cluster file says of a node: what its data directory belongs to, its kind and address, the addresses of

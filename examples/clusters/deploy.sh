@@ -98,7 +98,7 @@ add_package() { # the node's name
   read -r format python_version machine _ <<<"${facts[$1]}"
   if [ -z "$path" ]; then
     [ -x "$checkout/packaging/build.sh" ] || fail "there is no checkout to build the package from" "give --package"
-    [ "$format" = deb ] || options=(--wheels)
+    if [ "$format" != deb ] || ! type -P dpkg-deb >/dev/null; then options=(--wheels); fi
     [ -w "$checkout" ] || output=$(dirname "$file")/dist
     path=$("$checkout/packaging/build.sh" "${options[@]}" --python-version "$python_version" --machine "$machine" --output "$output")
   elif [ -f "$path" ] && [ "$format" != deb ]; then

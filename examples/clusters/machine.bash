@@ -14,6 +14,8 @@ install_package() { # the package
     bash "$1/install.sh" >&2
     return
   fi
+  [ "$(package_format)" = deb ] ||
+    fail "this machine takes a directory of wheels, not a Debian package" "build one: packaging/build.sh --wheels"
   wanted=$(dpkg-deb --field "$1" Version) || fail "$1 is not a Debian package" "build one: packaging/build.sh"
   if [ "$(dpkg-query -W -f '${Status} ${Version}' raftctl 2>/dev/null)" = "install ok installed $wanted" ]; then return; fi
   # dpkg would replace the files first, and check the dependencies afterward.
@@ -50,6 +52,8 @@ install_programs() {
   local format=()
   if [ -n "$python" ]; then return; fi
   if [ "$is_packaged" = yes ]; then
+    # A node that was installed by hand keeps its programs until it gets a package.
+    if [ -z "$package" ] && [ "$cluster_id" != - ] && python=$(find_python "$prefix"); then return; fi
     if [ -z "$package" ] && ! packaged_python >/dev/null; then
       [ -e "$checkout/pyproject.toml" ] || fail "the programs are not installed" "give --package, or run this in a checkout"
       [ "$(package_format)" = deb ] || format=(--wheels)
@@ -57,6 +61,8 @@ install_programs() {
     fi
     if [ -n "$package" ]; then install_package "$package"; fi
     python=$(packaged_python)
+    [ "$(type -P raftnode)" -ef "${python%/*}/raftnode" ] ||
+      say "warning: another raftnode comes before the installed one on the PATH: $(type -P raftnode)"
   elif [ -n "$package" ] || [ -e "$checkout/pyproject.toml" ]; then
     install_venv
     python=$prefix/venv/bin/python
@@ -67,7 +73,12 @@ install_programs() {
 }
 
 package_format() { # which one this machine takes
-  if type -P dpkg >/dev/null && [ "$base_python" -ef /usr/bin/python3 ]; then echo deb; else echo wheels; fi
+  # Programs in /usr/local would hide those of a Debian package.
+  if type -P dpkg >/dev/null && [ "$base_python" -ef /usr/bin/python3 ] && [ ! -e /usr/local/lib/raftctl ]; then
+    echo deb
+  else
+    echo wheels
+  fi
 }
 
 # Prints how a unit or a shell starts raftnode.
@@ -114,6 +125,10 @@ ReadWritePaths="$data"
 UNIT
 }
 
+unit_data() { # the data directory that the service has now, if its unit is not only the package's
+  cat "$unit_override" "$drop_in" 2>/dev/null | sed -nE 's/^ExecStart=.* --data-dir ("([^"]+)"|([^ ]+)).*/\2\3/p' | tail -n 1 || true
+}
+
 # Makes the service raftnode run these programs on this data directory, from its next start on. A unit that an earlier
 # release or an operator has put into /etc stays.
 install_service() {
@@ -121,7 +136,7 @@ install_service() {
   # An operator's own unit may have another user.
   if [ "$(stat -c %U "$data")" != raft ] && { [ -O "$data" ] || [ ! -e "$unit_override" ]; }; then chown -R raft: "$data"; fi
   if [ "$python" != "$(packaged_python)" ]; then
-    if grep -qsF "\"$data\"" "$unit_override"; then return; fi
+    if [ "$(unit_data)" = "$data" ]; then return; fi
     print_unit >"$work/unit"
     install -m 644 "$work/unit" "$unit_override"
   elif [ "$data" != /var/lib/raftnode ] || [ -e "$unit_override" ] || [ -e "$drop_in" ]; then

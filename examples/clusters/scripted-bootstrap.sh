@@ -117,10 +117,13 @@ if [ "$goal" = print-unit ]; then
 fi
 
 # A node with a second data directory would forget its votes.
-if [ ! -e "$data/identity.json" ] && [ -e "$prefix/cluster.toml" ] && [ -z "$backup" ] &&
-  earlier=$(python=$base_python read_node "$prefix/cluster.toml" "$name" "$prefix" 2>/dev/null | sed -n 6p) &&
-  [ -e "$earlier/identity.json" ]; then
-  fail "$name has its data in $earlier, not in $data" "correct its data_dir in the cluster file"
+if [ ! -e "$data/identity.json" ] && [ -z "$backup" ]; then
+  earlier=("$(python=$base_python read_node "$prefix/cluster.toml" "$name" "$prefix" 2>/dev/null | sed -n 6p || true)")
+  if [ $is_packaged = yes ]; then earlier+=("$(unit_data)" /var/lib/raftnode); fi
+  for path in "${earlier[@]}"; do
+    [ ! -e "$path/identity.json" ] ||
+      fail "this machine has a node's data in $path, not in $data" "if it is that of $name, write its path as data_dir into the cluster file"
+  done
 fi
 cluster_id=-
 if [ -e "$data/identity.json" ]; then
