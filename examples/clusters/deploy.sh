@@ -118,15 +118,18 @@ for node in sorted(found[sys.argv[1]], key=lambda node: node["id"]):
     print(node["id"], node["name"], node["address"], node["kind"])
 ' "$1"
 }
-read_members() { members=$(raftctl member list --timeout 10s -o json) && members=$(rows members <<<"$members"); }
+read_members() {
+  raftctl member list --timeout 10s >/dev/null && members=$(raftctl member list --timeout 10s -o json | rows members)
+}
 member_kind() { awk -v name="$1" 'NR > 1 && $2 == name { print $4 }' <<<"$members"; }
 founders() { awk 'NR == 1 || $4 == "voter"' <<<"$1"; }
 
 # 1. Read the file.
 require ssh tar
 base_python=$(system_python) || exit
-wanted=$(raftctl cluster list -f "$file" -o json)
-wanted=$(rows nodes <<<"$wanted")
+# With -o json, an error would be JSON too.
+raftctl cluster list -f "$file" >/dev/null
+wanted=$(raftctl cluster list -f "$file" -o json 2>/dev/null | rows nodes)
 pki=$(realpath -s "$(dirname "$file")")/pki
 work=$(mktemp -d)
 # shellcheck disable=SC2154 # the loop sets job

@@ -11,6 +11,7 @@ from tests.support.paths import ROOT
 
 CLUSTERS = ROOT / "examples" / "clusters"
 EXAMPLE = (CLUSTERS / "three-node" / "cluster.toml").read_text()
+ONE_MACHINE = EXAMPLE.replace("10.0.0.12:7001", "10.0.0.11:7002").replace("data_dir", "# data_dir")
 
 
 def run(folder: Path, *words: str | Path, **environment: str) -> subprocess.CompletedProcess[str]:
@@ -33,8 +34,8 @@ def install_program(folder: Path, name: str, lines: str) -> Path:
         (EXAMPLE, "case $* in *10.0.0.12*) exit 255;; esac; echo deb 3.11 x86_64 - -", "failed on n2 (10.0.0.12)\n"),
         (EXAMPLE, "echo deb 3.11 x86_64 0.3.0 one", "has no certificate admin"),
         (EXAMPLE, "case $* in *10.0.0.13*) id=b;; esac; echo deb 3.11 x86_64 0.3.0 ${id:-a}", "different clusters"),
-        (EXAMPLE.replace("10.0.0.12:7001", "10.0.0.11:7002"), "exit 255", "two nodes are on 10.0.0.11"),
-        (EXAMPLE.replace("id = 2", "id = 1"), "exit 255", "cluster.toml"),
+        (ONE_MACHINE, "exit 255", "two nodes are on 10.0.0.11"),
+        (EXAMPLE.replace("id = 2", "id = 1"), "exit 255", "error: cannot use cluster.toml"),
     ],
     ids=["unreachable", "no CA", "two clusters", "one machine", "invalid file"],
 )
