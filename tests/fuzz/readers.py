@@ -154,6 +154,8 @@ NO_READERS = {
     "raftctl.commands.kv.revisions:in_the_log": "makes text of a key, whatever bytes it has",
     "raftctl.commands.kv.export_file:_text_or_bytes": "makes text of any bytes",
     "raftctl.commands.metrics:metrics": "makes text of metrics",
+    "raftctl.commands.tls.install:_copy": "makes text of what ssh reports",
+    "raftctl.local.node:_candidates": "makes a path of any bytes",
     "raftctl.output.text:escape_bytes": "makes text of any bytes",
     "raftctl.output.text:key_shown_as": "reads a word of the command line",
     "raftctl.view.keys:composed_otherwise": "compares a word of the command line with keys",

@@ -94,6 +94,15 @@ def test_a_node_that_keeps_its_old_files_is_an_error(cli: Cli, nodes: FakeCluste
     assert Path("pki/next.key").exists()
 
 
+def test_nodes_without_tls_get_their_files_for_later(cli: Cli, nodes: FakeCluster) -> None:
+    """But a revocation has no effect there."""
+    with FakeCluster() as plain:
+        plain.details.update(nodes.details)
+        done = cli("tls renew n1 --install -e", plain.endpoints)
+        assert (done.code, is_installed(1), "TLS is off on n1" in done.err) == (0, True, True), done.err
+        assert cli("tls revoke 0123456789 --install -e", plain.endpoints).error == "E_NOT_COPIED"
+
+
 def test_a_dry_run_reaches_no_machine(cli: Cli, nodes: FakeCluster) -> None:
     for words in ("renew n1", "node n1", "revoke 0123456789", "token ci --role reader", "init --rotate trust"):
         assert cli(f"tls {words} --install --dry-run").code == 0

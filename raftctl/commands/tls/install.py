@@ -39,6 +39,9 @@ def install(ctx: CommandContext, pki: "Pki", cluster_file: str, names: Sequence[
     if credentials := status_credentials(pki) or next((str(pki.directory / name) for name in nodes), ""):
         ctx.use_credentials(credentials)
     places = find_places(ctx, pki, file)
+    if places.are_plain:
+        ctx.use_credentials("")
+        places = find_places(ctx, pki, file)
     targets = [places.place(name) for name in names or places.found]
     with ThreadPoolExecutor() as pool:
         reasons = list(pool.map(lambda place: _copy(pki, place, files, places.user), targets))

@@ -106,7 +106,7 @@ class NodeMachine:
             known = [] if self.data_dir == UNKNOWN_DIR else [self.data_dir]
             candidates = list(dict.fromkeys((*known, DATA_DIR, f"{OPT_DATA_DIRS}/{self.name}")))
             enter = ssh.enter_data_dir(candidates, cluster, self.name)
-        script = f"{enter}; {ssh.unpack('' if is_default else target)}"
+        script = f"{enter}; {ssh.extract('' if is_default else target)}"
         receive = ssh.as_root(self.host, user, script, unattended=bool(cluster))
         return f"tar -C {quote_path(directory)} -cf - {names} | {receive}"
 
@@ -129,6 +129,8 @@ class NodeMachines:
     file: ClusterFile | None
     silent: str = ""
     """Why no node answered; "" if any did."""
+    are_plain: bool = False
+    """Whether the nodes did not answer because they use no TLS."""
     user: str = ""
     """The ssh login; "": ssh chooses it."""
 
@@ -232,7 +234,7 @@ def find_places(ctx: CommandContext, pki: "Pki", file: ClusterFile | None) -> No
                 places.found = _ask_who_refuses(ctx, cluster, file) or places.found
                 raise
     except CommandError as error:
-        places.silent = f"{error.what}: {error.why}"
+        places.silent, places.are_plain = f"{error.what}: {error.why}", error.code == "E_TLS_PLAIN"
     return places
 
 

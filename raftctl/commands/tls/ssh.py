@@ -38,8 +38,8 @@ def enter_data_dir(candidates: Sequence[str], cluster: str, node: str) -> str:
     return f'for d in {each}; do {owns} && break; d=; done; [ "$d" ] || {{ echo {missing} >&2; exit 1; }}; cd "$d"'
 
 
-def unpack(tls_dir: str) -> str:
-    """Return a script that unpacks standard input into `tls_dir`, for the owner of the working directory.
+def extract(tls_dir: str) -> str:
+    """Return a script that extracts standard input into `tls_dir`, for the owner of the working directory.
 
     The old files are replaced only when all new ones are on the disk. "" stands for the data directory's `tls`, which
     is created if it is missing.
