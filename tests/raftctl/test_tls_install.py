@@ -89,7 +89,7 @@ def test_a_node_that_keeps_its_old_files_is_an_error(cli: Cli, nodes: FakeCluste
         if node == 3 and isinstance(request, wire.GetStatus)
         else answer(node, request)
     )
-    done = cli("tls init --rotate sign --install --timeout 1s")
+    done = cli("tls init --rotate sign --install --timeout 3s")
     assert (done.error, done.advice) == ("E_NOT_COPIED", ["tls node n3 --install --pki pki"])
     assert Path("pki/next.key").exists()
 

@@ -49,11 +49,14 @@ def install(ctx: CommandContext, pki: "Pki", cluster_file: str, names: Sequence[
     if copied := [place.name for place in targets if place.name not in failed]:
         ctx.note(f"installed on {', '.join(copied)}; waiting for the reload")
     deadline, reload = Deadline(ctx.common["timeout"] or WAIT_S), Deadline(RELOAD_S)
+    in_use: list[str] = []
     while True:
         places = find_places(ctx, pki, file)
-        awaited = [places.place(name) for name in names or places.found if name not in failed]
+        awaited = [places.place(name) for name in names or places.found if name not in (*failed, *in_use)]
         plain = [place.name for place in awaited if place.mode == "off"]
         pending = {p.name: why for p in awaited if p.name not in plain and (why := _not_in_use(pki, p, files, reload))}
+        # A node that has confirmed the files need not answer again.
+        in_use += [place.name for place in awaited if place.name not in (*pending, *plain)]
         if not pending or not deadline.pause(POLL_S):
             break
     failed |= pending
@@ -61,8 +64,8 @@ def install(ctx: CommandContext, pki: "Pki", cluster_file: str, names: Sequence[
         failed |= dict.fromkeys(plain, "it runs without TLS, and admits everyone")
     elif plain:
         ctx.note(f"warning: TLS is off on {', '.join(plain)}; see MOVE A RUNNING CLUSTER TO TLS in raft-operations(7)")
-    if in_use := [place.name for place in awaited if place.name not in (*failed, *plain)]:
-        ctx.note(f"in use on {', '.join(in_use)}")
+    if in_use:
+        ctx.note(f"in use on {', '.join(sorted(in_use))}")
     if failed or not targets:
         raise UnknownOutcomeError(
             f"the new files may not be in use on {', '.join(failed) or 'the nodes'}",
