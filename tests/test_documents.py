@@ -260,6 +260,15 @@ def test_a_unit_writes_only_into_a_directory_that_systemd_makes(unit: str) -> No
     assert f" /var/lib/{settings['StateDirectory']}" in settings["ExecStart"]
 
 
+def test_no_example_shares_the_user_of_the_node() -> None:
+    """That user can read the node's key."""
+    folder = ROOT / "examples" / "clusters"
+    users = [re.findall(r"^User=(.*)", unit.read_text(), re.MULTILINE)[0] for unit in folder.glob("systemd/*.service")]
+    users.append((folder / "run-once.cron").read_text().splitlines()[-1].split()[5])
+    assert "raft" in users
+    assert len(set(users)) == len(users)
+
+
 def test_the_page_for_operators_lists_every_script() -> None:
     """Those beside it, and bootstrap.sh, which they use."""
     folder = ROOT / "examples" / "clusters"

@@ -1,6 +1,7 @@
 """examples/clusters: the scripts do what they promise, under paths with spaces, and once more when run again."""
 
 import contextlib
+import json
 import os
 import shutil
 import signal
@@ -309,6 +310,9 @@ def test_the_scripts_keep_the_data_where_the_cluster_file_says(machines: Machine
     ]
     assert raftctl_main.run(["snapshot", "save", backup, *options]) == 0
     machines.stop(["n1"])
+    machines.document["cluster"]["id"] = json.loads((data / "identity.json").read_text())["content"]["cluster_id"]
+    machines.write()
+    machines.start("restore.sh", backup, "n1").finish(2)
     machines.document["cluster"]["id"] = "new@20200101T000000Z"
     machines.write()
     said = machines.start("restore.sh", backup, "n1").finish()

@@ -32,14 +32,24 @@ def test_promtool_accepts_the_rules_and_the_configuration() -> None:
     subprocess.run([PROMTOOL, "check", "config", str(MONITORING / "prometheus.yml")], check=True, capture_output=True)
 
 
-def series(name: str, values: str) -> dict[str, str]:
-    return {"series": f'{name}{{cluster="c",job="raft"}}', "values": values}
+def series(name: str, values: str, label: str = "") -> dict[str, str]:
+    return {"series": f'{name}{{cluster="c",job="raft",{label}}}', "values": values}
 
 
 TIMINGS = [
     ("RaftNodeDown", 60, [series("up", "0x9")]),
     ("RaftAllNodesDown", 60, [series("up", "0x9")]),
     ("RaftNoLeader", 10, [series("raftnode_has_leader", "0x9")]),
+    (
+        "RaftToleratesNoFailure",
+        300,
+        [series("raftnode_role", "1x9", f'role="{role}"') for role in ("leader", "follower")]
+        + [series("raftnode_voters", "3x9")],
+    ),
+    ("RaftDiskFull", 60, [series("raftnode_storage_full", "0 1")]),
+    ("RaftDamagedFiles", 60, [series("raftnode_damaged_files", "0 1")]),
+    # rate() needs two samples.
+    ("RaftSlowDisk", 360, [series("raftnode_fsync_seconds_bucket", "0+9x9", f'le="{le}"') for le in (1, "+Inf")]),
     ("RaftMemberLags", 300, [series("raftnode_member_lag_entries", "10001x9")]),
     ("RaftDiskNearlyFull", 300, [series("raftnode_disk_free_bytes", "9x9"), series("raftnode_disk_bytes", "100x9")]),
     ("RaftClockDiffers", 300, [series("raftnode_clock_seconds", "6+60x9")]),

@@ -75,8 +75,21 @@ with open(sys.argv[1], "rb") as identity, open(sys.argv[2], encoding="utf-8-sig"
     sys.exit(json.load(identity)["content"]["cluster_id"] != tomllib.loads(cluster.read())["cluster"].get("id"))
 ' "$old/identity.json" "$cluster_file"
 }
+check_backup() {
+  say "checking $backup"
+  if [ "$(sed -n 2p <<<"$facts")" = voter ]; then
+    restore_node "$backup" "$cluster_file" "$name" "$data.new" --dry-run >/dev/null
+  else
+    # It joins the others, and gets its data from them.
+    raftctl snapshot verify "$backup" >/dev/null
+  fi
+}
 
-if [ -e "$old/identity.json" ] && ! is_restored; then
+if [ -e "$old/identity.json" ] && is_restored; then
+  # This fails if the cluster file still has the id of the backup's cluster.
+  check_backup
+  say "$name already has the id in $cluster_file, so its data stays; to restore again, set a new id"
+elif [ -e "$old/identity.json" ]; then
   stop="kill \"\$(cat $(quoted "$old/LOCK"))\""
   if [ -d /run/systemd/system ] && systemctl is-active --quiet raftnode; then stop="systemctl disable --now raftnode"; fi
   require flock mountpoint
@@ -85,13 +98,7 @@ if [ -e "$old/identity.json" ] && ! is_restored; then
   ! mountpoint --quiet "$old" ||
     fail "$old is a mount point, and cannot be moved aside" \
       "name a directory on that disk as data_dir in $cluster_file, such as $old/new, and move node.toml and tls there"
-  say "checking $backup"
-  if [ "$(sed -n 2p <<<"$facts")" = voter ]; then
-    restore_node "$backup" "$cluster_file" "$name" "$data.new" --dry-run >/dev/null
-  else
-    # It joins the others, and gets its data from them.
-    raftctl snapshot verify "$backup" >/dev/null
-  fi
+  check_backup
   # The new directory begins with the settings and the certificate.
   rm -rf "$data.new"
   install -d -m 700 "$data.new"
