@@ -5,7 +5,7 @@
 rule_files: [alerts.yml]
 scrape_configs:
   - job_name: raft
-    # Alerts fire up to one scrape interval later.
+    # A longer interval delays the alerts.
     scrape_interval: 5s
     static_configs:
       - targets: ["127.0.0.1:9701", "127.0.0.1:9702", "127.0.0.1:9703"]
