@@ -312,7 +312,7 @@ def test_the_scripts_keep_the_data_where_the_cluster_file_says(machines: Machine
     machines.stop(["n1"])
     machines.document["cluster"]["id"] = json.loads((data / "identity.json").read_text())["content"]["cluster_id"]
     machines.write()
-    machines.start("restore.sh", backup, "n1").finish(2)
+    assert "E_SAME_CLUSTER" in machines.start("restore.sh", backup, "n1").finish(6)
     machines.document["cluster"]["id"] = "new@20200101T000000Z"
     machines.write()
     said = machines.start("restore.sh", backup, "n1").finish()
