@@ -43,7 +43,7 @@ def certificate_problems(statuses: Iterable[NodeStatus], now: float | None = Non
     for until, names in authorities.items():
         code, verb = _expiry(until, today)
         fact = f"the CA certificate of {', '.join(names)} {verb} on {until[:10]}"
-        advice = "replace it: " + ROTATE + " (see REPLACE THE AUTHORITY in raft-operations(7))"
+        advice = "replace it: " + ROTATE + " (see ROTATE THE CA in raft-operations(7))"
         yield Problem(f"authority.{code}", "", fact, advice)
 
 

@@ -57,7 +57,7 @@ def test_a_revoked_client_is_out_after_the_printed_commands(cluster: Path, cli: 
     shell("\n".join(lines[1:4]))
     again = cli(lines[-1].partition("raftctl ")[2])
     verdict = [line for line in again.err.splitlines() if not line.startswith("waiting up to ")]
-    assert (again.code, verdict) == (0, ["it holds: every node has the new access.toml"])
+    assert (again.code, verdict) == (0, ["the revocation is in effect: every node has the new access.toml"])
     for endpoint in endpoints(cli):
         with pytest.raises(NotAllowed), Client(endpoint, credentials=cluster / "pki" / "eve") as client:
             client.get("greeting")

@@ -201,9 +201,9 @@ def test_revoke_says_which_nodes_do_not_have_the_file(cli: Cli, running: FakeClu
     words = ("tls revoke billing --timeout 600ms -f", str(tmp_path / "cluster.toml"))
     first = cli(*words)
     assert (first.code, first.out) == (0, "changed: true  billing is revoked\n")
-    assert "it does not hold yet on n1, n2, n3; copy the new access.toml there:" in first.err
+    assert "the revocation is not yet in effect on n1, n2, n3; copy the new access.toml there:" in first.err
     access |= dict.fromkeys((1, 3), AccessList.load(tmp_path / "pki" / "access.toml").digest)
-    again = first.err.partition("then see whether it holds: raftctl ")[2].strip()
+    again = first.err.partition("then check again: raftctl ")[2].strip()
     second = cli(again)
     assert (second.code, second.err.count("| ssh")) == (7, 1)
     assert "error: billing is revoked, but may still be admitted by n2  [E_NOT_COPIED, exit 7]\n" in second.err
@@ -211,12 +211,12 @@ def test_revoke_says_which_nodes_do_not_have_the_file(cli: Cli, running: FakeClu
     assert [node["has_file"] for node in cli(*words, "-o", "json").json["nodes"]] == [True, False, True]
     access[2] = access[1]
     holds = cli(again)
-    assert (holds.code, holds.err) == (0, "it holds: every node has the new access.toml\n")
+    assert (holds.code, holds.err) == (0, "the revocation is in effect: every node has the new access.toml\n")
     mode = "optional"
     assert "warning: callers without TLS are admitted by n1, n2, n3" in cli(again).err
     running.stop(3)
     silent = cli(again).err
-    assert "it is not known whether it holds on n3 " in silent
+    assert "it is not known whether the revocation is in effect on n3 " in silent
     assert "does not hold" not in silent
     assert "n3: no answer" in silent
     mode, access = "off", {}
@@ -264,11 +264,14 @@ def test_who_revokes_himself_is_warned_and_sees_it_hold(
     second = cli(*words)
     assert (second.code, "n9" in second.err) == (0, False), second.err
     assert "warning" not in second.err
-    assert "it holds: " in second.err
+    assert "the revocation is in effect: " in second.err
     if not other:
         write_file(tmp_path / "cluster.toml", ClusterNode(1, "n1", running.nodes[1].address, Path("data/n1")))
         by_file = cli("tls revoke admin -f", str(tmp_path / "cluster.toml"))
-        assert (by_file.code, by_file.err) == (0, "it holds: the nodes that were asked refuse admin: n1\n")
+        assert (by_file.code, by_file.err) == (
+            0,
+            "the revocation is in effect: the nodes that were asked refuse admin: n1\n",
+        )
 
 
 def embed(running: FakeCluster) -> None:

@@ -420,17 +420,17 @@ def _say_where_it_holds(
     if found and not admitting:
         refusing = ", ".join(name for name, place in found.items() if place.refuses)
         ctx.note(
-            f"it holds: the nodes that were asked refuse {which}: {refusing}"
+            f"the revocation is in effect: the nodes that were asked refuse {which}: {refusing}"
             if places.silent
-            else "it holds: every node has the new access.toml"
+            else "the revocation is in effect: every node has the new access.toml"
         )
         return None
     lacking = ", ".join(name for name in admitting if name not in silent)
-    said = [f"it does not hold yet on {lacking}"] if lacking else []
+    said = [f"the revocation is not yet in effect on {lacking}"] if lacking else []
     if silent or not found:
         why = "" if places.silent else " (no answer)"
-        said.append(f"it is not known whether it holds on {', '.join(silent) or 'the nodes'}{why}")
-    again = "then see whether it holds: " + check
+        said.append(f"it is not known whether the revocation is in effect on {', '.join(silent) or 'the nodes'}{why}")
+    again = "then check again: " + check
     is_error = is_repeated and ctx.names_endpoints
     ctx.note(
         f"{'; '.join(said)}; copy the new access.toml there:",
