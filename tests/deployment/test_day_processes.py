@@ -230,6 +230,8 @@ def test_a_package_leaves_a_running_node_and_its_data_alone(
     assert node.type(PROCESS) == before
 
     if not option:
-        node.type("sudo dpkg --purge raftctl; ! systemctl is-active raftnode; test ! -e /usr/lib/raftctl")
+        node.type("sudo dpkg --purge raftctl; test ! -e /usr/lib/raftctl; ! systemctl is-active raftnode")
+        # The node of this package cannot serve metrics.
+        node.type("sudo truncate --size 0 /var/lib/raftnode/node.toml")
         ops.type(f"{DEPLOY} --package {package}")
     assert ops.type("raftctl kv get greeting") == "hello\n"
