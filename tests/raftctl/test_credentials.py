@@ -40,7 +40,16 @@ from tests.support import irregular
 from tests.support.certificates import DAY, Authority, authority, trust
 from tests.support.fake_node import CLUSTER_ID, FakeCluster, FakeNode, make_status
 
-MODEST: Final = ("bundle create", "doctor", "tls init", "tls node", "tls renew", "tls revoke", "tls token")
+MODEST: Final = (
+    "bundle create",
+    "doctor",
+    "member can-stop",
+    "tls init",
+    "tls node",
+    "tls renew",
+    "tls revoke",
+    "tls token",
+)
 """These say what they could not see, and go on."""
 
 
@@ -99,6 +108,14 @@ def test_a_command_that_is_denied_something_ends_with_exit_9(
     got = cli(path, *_arguments(path, tmp_path, secured), "--credentials", str(alice), "--timeout", "2s")
     code = EXIT_NOT_RUN if path in ("lock", "elect") else 9
     assert asked == [] or path in MODEST or (got.code, "alice may not" in got.err) == (code, True)
+
+
+def test_can_stop_warns_if_it_may_not_read_the_settings(secured: FakeCluster, cli: Cli, alice: Path) -> None:
+    """Scripts with such a role still get the verdict on the quorum."""
+    denial = wire.Failed(0, wire.ErrorCode.DENIED, "alice may not")
+    secured.interfere = lambda _node, request: denial if isinstance(request, wire.GetDetails) else None
+    got = cli("member can-stop n2", "--credentials", str(alice))
+    assert (got.code, got.err) == (0, "warning: the settings of n2 were not checked: alice may not\n")
 
 
 def test_the_deadline_begins_when_the_credentials_are_loaded(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -313,7 +313,7 @@ def can_stop(ctx: CommandContext, member: Annotated[str, MEMBER]) -> None:
         if stop.votes and not stop.obstacles and view.leader is None:
             view = view_with_leader(cluster)
             stop = evaluate_stop(view, find_one_member(view, member))
-        stop = stop._replace(refused_files=_refused_files(cluster, stop.member))
+        stop = stop._replace(refused_files=_refused_files(ctx, cluster, stop.member))
     name = stop.member.name
     verdict = f"{name} {'can' if stop.allowed else 'cannot'} be stopped"
     data = {"member": name, "id": stop.member.id, **stop.record()}
@@ -323,13 +323,15 @@ def can_stop(ctx: CommandContext, member: Annotated[str, MEMBER]) -> None:
         raise RefusedError(verdict, stop.arithmetic, stop.next_step, code="E_REFUSED" if stop.obstacles else "E_QUORUM")
 
 
-def _refused_files(cluster: Cluster, member: Member) -> tuple[str, ...]:
+def _refused_files(ctx: CommandContext, cluster: Cluster, member: Member) -> tuple[str, ...]:
     """Return why a member rejected its settings or TLS files at the last reload, or would reject its settings now."""
     if member.status is None:
         return ()
     if member.status.reload_failures:
         return tuple(member.status.reload_failures)
-    reports, _, _ = ask_details(cluster, [member.address], cluster.deadline.capped(ROUND_S))
+    reports, failures, _ = ask_details(cluster, [member.address], cluster.deadline.capped(ROUND_S))
+    for reason in failures.values():
+        ctx.note(f"warning: the settings of {member.name} were not checked: {printable(reason)}")
     return tuple(problem for report in reports.values() if (problem := report.details.settings_problem))
 
 
