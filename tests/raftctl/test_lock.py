@@ -77,7 +77,7 @@ def test_an_empty_command_is_no_success(cluster: FakeCluster, cli: Cli) -> None:
         ("--ttl 20m", "a lock's TTL is at most 600s"),
         ("--ttl 6s --grace 2s", "60% of the TTL minus an election timeout: 1.6s"),
         ("--grace 17s", "60% of the TTL minus an election timeout: 16s"),
-        ("--slots 0", "whole number from 1 to 100"),
+        ("--slots 0", "an integer from 1 to 100"),
     ],
 )
 def test_wrong_times_are_refused_with_the_calculation(cluster: FakeCluster, cli: Cli, options: str, text: str) -> None:

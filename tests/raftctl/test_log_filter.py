@@ -123,7 +123,7 @@ def test_the_last_entries_that_match_are_searched_from_the_end(
         ("--term 7-5", "--term 5-7"),
         ("--term x", "use one term (--term 5)"),
         ("--term -3", "use one term (--term 5)"),
-        ("--session 0", "a whole number from 1"),
+        ("--session 0", "an integer from 1"),
         ("--key ''", "give a KEY"),
         ("--where kind=noop --key k", "--where kind=command"),
         ("--where kind=configuration --raw", "--where kind=command"),

@@ -24,7 +24,7 @@ def test_an_identity_survives_its_uri(identity: Identity) -> None:
         ("raft://prod/client", "is not raft://"),
         ("raft://prod/client/alice/extra", "is not raft://"),
         ("raft://prod/client/alice?role=reader#x", "is not raft://"),
-        ("raft://prod/server/n1", "is of a 'server'"),
+        ("raft://prod/server/n1", "names a 'server'"),
         ("raft:///node/n1", "must be 1 to 63"),
         ("raft://prod/node/7", "must be 1 to 63"),
         ("raft://prod/node/n1\n", "must be 1 to 63"),
