@@ -204,7 +204,10 @@ def test_a_node_that_lost_its_disk_comes_back_as_the_manual_says(tmp_path: Path)
     cluster_file, data = tmp_path / "prod" / "cluster.toml", tmp_path / "prod" / "data" / "n3"
     commands = re.compile(r"^ *(raft(?:ctl|node) .+)$", re.MULTILINE)
     section = OPERATIONS["membership"].partition("\n## Recover from a dead disk\n")[2].partition("\n## ")[0]
-    typed = commands.findall(section)
+    # Without deploy.sh, the section refers to the steps for a new node, whose example is n4.
+    assert "](#add-a-node-without-the-script)" in section
+    steps = OPERATIONS["membership"].partition("\n### Add a node without the script\n")[2].partition("\n## ")[0]
+    typed = commands.findall(section + steps.replace("n4", "n3").replace("10.0.0.14", "10.0.0.13"))
     assert [line.split()[1] for line in typed] == ["member", "join", "run", "member"]
     typed[2] += " >node.log 2>&1 &"
     (own,) = (line for line in commands.findall(OPERATIONS["tls"]) if "/var/lib/raftnode" in line)
