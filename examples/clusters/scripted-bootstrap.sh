@@ -198,17 +198,16 @@ else
   fi
 fi
 
-# 4. The data directory.
+# 4. The data directory. This script takes the next steps that the commands print, so it leaves those lines out.
 if [ -e "$data/identity.json" ]; then
   echo "changed: false  $name is in $data" >&2
 elif [ "$kind" != voter ] || [ $join = yes ]; then
   options=(--timeout "$timeout")
   if [ "$kind" = observer ]; then options+=(--observer); fi
-  # This script takes the next steps that the command prints.
   "$python" -P -m raftnode join --cluster "$voters" --name "$name" --address "$address" --data-dir "$data" "${options[@]}" 2>&1 |
     sed '/^start it: /d; /^if it replaces /d; /^otherwise, /d' >&2
 elif [ -n "$backup" ]; then
-  restore_node "$backup" "$prefix/cluster.toml" "$name" "$data" >&2
+  restore_node "$backup" "$prefix/cluster.toml" "$name" "$data" 2>&1 | sed '/^when every node is restored /d' >&2
 else
   "$python" -P -m raftnode format --cluster-file "$prefix/cluster.toml" --name "$name" --data-dir "$data"
 fi
