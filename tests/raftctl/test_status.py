@@ -317,8 +317,7 @@ def test_files_that_a_node_cannot_use_and_the_end_of_its_authority_degrade_the_c
     cluster.interfere = interfere
     reasons = [
         f"the CA certificate of n1, n2 expires on {soon[:10]}; replace it: raftctl tls init --rotate trust (see "
-        "REPLACE "
-        "THE AUTHORITY in raft-operations(7))",
+        "ROTATE THE CA in raft-operations(7))",
         *(f"n3 still uses its previous settings or TLS files: {failure}" for failure in failures[3]),
     ]
     assert cli("status -o json").json["reasons"] == reasons
