@@ -1,0 +1,44 @@
+"""The errors that a client of the gateway gets. Clients compare the texts, so these are etcd's."""
+
+import enum
+
+from raftnode.client import ClientError, ErrorCode, NotAllowed, OutcomeUnknown, Refused
+
+
+class Code(enum.IntEnum):
+    """gRPC's status codes."""
+
+    INVALID_ARGUMENT = 3
+    NOT_FOUND = 5
+    PERMISSION_DENIED = 7
+    RESOURCE_EXHAUSTED = 8
+    FAILED_PRECONDITION = 9
+    OUT_OF_RANGE = 11
+    UNIMPLEMENTED = 12
+    INTERNAL = 13
+    UNAVAILABLE = 14
+    UNAUTHENTICATED = 16
+
+
+class EtcdError(Exception):
+    """A call failed. `text` is the reason with etcd's prefix."""
+
+    def __init__(self, code: Code, reason: str) -> None:
+        self.code = code
+        self.text = f"etcdserver: {reason}"
+        super().__init__(self.text)
+
+
+def etcd_error(error: ClientError) -> EtcdError:
+    """Return the error that etcd has for a failed request to the cluster."""
+    if isinstance(error, OutcomeUnknown):
+        return EtcdError(Code.UNAVAILABLE, "request timed out")
+    if isinstance(error, NotAllowed):
+        return EtcdError(Code.PERMISSION_DENIED, "permission denied")
+    if not isinstance(error, Refused):
+        return EtcdError(Code.UNAVAILABLE, "no leader")
+    if error.code is ErrorCode.NO_SPACE:
+        return EtcdError(Code.RESOURCE_EXHAUSTED, "mvcc: database space exceeded")
+    if error.code is ErrorCode.TOO_LARGE:
+        return EtcdError(Code.INVALID_ARGUMENT, "request is too large")
+    return EtcdError(Code.FAILED_PRECONDITION, error.reason)
