@@ -16,7 +16,7 @@ def main() -> None:
 
 
 def _start() -> None:
-    if sys.argv[1:2] == ["run"]:
+    if sys.argv[1:2] in (["run"], ["gateway"]):
         # Do this first, because loading everything else takes a while.
         from raftnode.daemon.signals import take_signals
 

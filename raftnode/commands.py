@@ -177,6 +177,38 @@ def join(
         _say(f"otherwise, to give it an additional vote: {add}")
 
 
+@app.command()
+def gateway(
+    node: Annotated[str, typer.Option("--node", metavar="HOST:PORT", help="The node beside which the gateway runs.")],
+    listen: Annotated[
+        str | None,
+        typer.Option("--listen", metavar="HOST:PORT", help="Where to serve. Default: the node's host, port 2379."),
+    ] = None,
+    advertise: Annotated[
+        str | None,
+        typer.Option("--advertise", metavar="URL", help="Where clients reach the gateway. Default: from --listen."),
+    ] = None,
+    credentials: Annotated[
+        Path | None, _path("--credentials", "DIR", "The gateway's TLS files, for the nodes and for its clients.")
+    ] = None,
+    no_tls: Annotated[
+        bool, typer.Option("--no-tls", help="Serve plain text, also beyond loopback. Every client may do everything.")
+    ] = False,
+) -> None:
+    """Serve etcd's v3 API from the cluster until SIGTERM or SIGINT.
+
+    One port serves JSON and gRPC. gRPC needs the extra 'etcd'.
+
+    Example: raftnode gateway --node 127.0.0.1:7001
+    """
+    from raftnode.gateway.run import run_gateway
+
+    _parsed("--node", node, parse_member_address)
+    if listen is not None:
+        _parsed("--listen", listen, parse_address)
+    run_gateway(node, listen, advertise, credentials, no_tls=no_tls)
+
+
 @config_app.command("check")
 def config_check(
     config: Annotated[Path | None, _path("--config", "FILE", "Check this file.")] = None,

@@ -149,7 +149,12 @@ RULES = (
     ),
     Rule("raftnode.__main__", _own("main", "daemon", "cli_common", "config")),
     Rule("raftnode.main", _own("commands", "daemon", "cli_common", "config", "wire")),
-    Rule("raftnode.commands", _own("daemon", "provisioning", "cli_common", "config", "storage", "wire", "core")),
+    Rule("raftnode.gateway", _own("gateway", "client", "daemon", "cli_common", "config", "wire")),
+    Rule(
+        "raftnode.commands",
+        _own("daemon", "provisioning", "cli_common", "config", "storage", "wire", "core"),
+        lazily=_own("gateway"),
+    ),
     Rule(
         "raftctl",
         _own("wire", "cli_common", "config", "provisioning", "client", "storage", "machine", "metrics") | {"raftctl"},

@@ -42,6 +42,7 @@ REAL_NODE = "a real node"
 """Not a target: real_node.py feeds processes."""
 
 READERS = {
+    "raftnode.gateway.as_json:from_json": "etcd's requests in JSON",
     "raftnode.core.membership:decode_configuration": "stored configurations",
     "raftnode.machine.kv.machine:KvMachine.apply": "entries",
     "raftnode.machine.kv.machine:KvMachine.check": "entries",

@@ -13,6 +13,7 @@ from unittest.mock import patch
 
 from tests.fuzz.bundle_targets import bundle_targets
 from tests.fuzz.command_targets import command_targets
+from tests.fuzz.gateway_targets import gateway_targets
 from tests.fuzz.link_targets import SayingNode, link_targets
 from tests.fuzz.live import LiveReplica
 from tests.fuzz.machine_targets import machine_targets
@@ -34,5 +35,11 @@ def targets() -> Iterator[list[Target]]:
         LiveReplica() as live,
         SayingNode() as node,
     ):
-        rooms = (wire_targets(live), storage_targets(), command_targets(Path(directory)), link_targets(node))
+        rooms = (
+            wire_targets(live),
+            storage_targets(),
+            command_targets(Path(directory)),
+            link_targets(node),
+            gateway_targets(),
+        )
         yield [*chain(*rooms), *tls_targets(Path(directory)), *bundle_targets(Path(directory)), *machine_targets()]

@@ -57,16 +57,16 @@ class TlsFiles:
     @property
     def exist(self) -> bool:
         """Whether any file for TLS exists. If some files are missing, a node must not run without TLS by accident."""
-        return any(_stamp(self.directory / name) is not None for name in (CA_FILE, CERTIFICATE, KEY))
+        return any(stamp_of(self.directory / name) is not None for name in (CA_FILE, CERTIFICATE, KEY))
 
     @property
     def stamp(self) -> tuple[object, ...]:
         """A value that differs when a file was changed, replaced or removed."""
-        return tuple(_stamp(self.directory / name) for name in _FILES)
+        return tuple(stamp_of(self.directory / name) for name in _FILES)
 
     def load_credentials(self) -> Credentials:
         """Return the node's credentials after a successful test handshake. Raises UnusableFiles."""
-        if _stamp(self.directory / CERTIFICATE) is None:
+        if stamp_of(self.directory / CERTIFICATE) is None:
             raise self._unusable(f"there is no {self.directory / CERTIFICATE}")
         try:
             found = Credentials(self.directory)
@@ -148,7 +148,7 @@ def is_inherited(mode: str, wanted: str, addresses: Iterable[str]) -> bool:
     return mode == OFF and not wanted and bool(reachable_of(addresses))
 
 
-def _stamp(path: Path) -> tuple[int, ...] | str | None:
+def stamp_of(path: Path) -> tuple[int, ...] | str | None:
     """Return a value that changes with the file; None if there is no file."""
     try:
         found = os.stat(path)

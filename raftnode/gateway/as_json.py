@@ -1,0 +1,106 @@
+"""Messages in protobuf's JSON form, as etcd's own JSON gateway reads and writes it.
+
+Bytes are base64, integers are strings, enums are names, and zero values are left out. A request may also have numbers
+for integers and enums, camelCase names, and URL-safe or unpadded base64.
+"""
+
+import base64
+import json
+import re
+from collections.abc import Iterator
+from functools import cache
+from typing import Any, Final, TypeVar
+
+from raftnode.gateway.errors import Code, EtcdError
+from raftnode.gateway.limits import PartCounter, too_large
+from raftnode.gateway.messages import Message
+from raftnode.gateway.schema import Field, fields_of
+
+M = TypeVar("M", bound=Message)
+
+_DECODER: Final = json.JSONDecoder()
+_SPACE: Final = re.compile(r"\s*")
+_INTEGER: Final = re.compile(r"-?[0-9]{1,20}")
+
+
+def to_json(message: Message) -> dict[str, Any]:
+    """Return a message as values that a JSON encoder takes. msgspec writes bytes as base64."""
+    found = {}
+    for field in fields_of(type(message)):
+        if value := getattr(message, field.name):
+            found[field.name] = [_plain(field, item) for item in value] if field.is_list else _plain(field, value)
+    return found
+
+
+def _plain(field: Field, value: Any) -> Any:
+    if field.is_message:
+        return to_json(value)
+    if field.kind is int:
+        return str(value)
+    return value if field.kind in (bytes, bool, str) else field.kind(value).name
+
+
+def from_json(kind: type[M], body: bytes) -> Iterator[M]:
+    """Yield the messages of a body, in which they follow each other. An empty body is an empty message.
+
+    Raises EtcdError.
+    """
+    counter = PartCounter()
+    try:
+        text, at = body.decode("utf-8-sig").strip() or "{}", 0
+        while at < len(text):
+            given, at = _DECODER.raw_decode(text, at)
+            yield _message(kind, given, counter, 0)
+            if space := _SPACE.match(text, at):
+                at = space.end()
+    except RecursionError:
+        raise too_large() from None
+    except ValueError as error:
+        raise EtcdError(Code.INVALID_ARGUMENT, f"invalid JSON request: {error}") from None
+
+
+@cache
+def _by_name(kind: type[Message]) -> dict[str, Field]:
+    names = {field.name: field for field in fields_of(kind)}
+    return names | {re.sub("_(.)", lambda match: match[1].upper(), name): field for name, field in names.items()}
+
+
+def _message(kind: type[M], given: object, counter: PartCounter, depth: int) -> M:
+    counter.count(depth)
+    if not isinstance(given, dict):
+        raise ValueError(f"a {kind.__name__} must be an object")
+    fields, values = _by_name(kind), {}
+    for name, value in given.items():
+        if value is None or (field := fields.get(name)) is None:
+            continue
+        if not field.is_list:
+            values[field.name] = _value(field, value, counter, depth)
+        elif isinstance(value, list):
+            values[field.name] = [_value(field, item, counter, depth) for item in value]
+        else:
+            raise ValueError(f"{name} must be a list")
+    return kind(**values)
+
+
+def _value(field: Field, value: Any, counter: PartCounter, depth: int) -> Any:
+    kind, given = field.kind, type(value)
+    if field.is_message:
+        return _message(kind, value, counter, depth + 1)
+    counter.count(depth)
+    if kind is bytes:
+        try:
+            return base64.b64decode(value + "=" * (-len(value) % 4), b"-_", validate=True)
+        except (TypeError, ValueError):
+            raise ValueError(f"{field.name} must be base64") from None
+    if kind is int:
+        if (given is int or (given is str and _INTEGER.fullmatch(value))) and -(2**63) <= int(value) < 2**63:
+            return int(value)
+        raise ValueError(f"{field.name} must be an integer of 64 bits")
+    if kind in (bool, str):
+        if given is kind:
+            return value
+        raise ValueError(f"{field.name} must be {'true or false' if kind is bool else 'a string'}")
+    for member in kind:
+        if value in (member.name, member.value):
+            return member
+    raise ValueError(f"{field.name} must be one of {', '.join(kind.__members__)}")

@@ -1,0 +1,185 @@
+"""JSON over HTTP/1.1, as etcd's own JSON gateway serves it, and the paths /health, /version and /metrics."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from contextlib import aclosing, suppress
+from http import HTTPStatus
+from typing import Final
+
+import h11
+import msgspec
+
+from raftnode.gateway.as_json import from_json, to_json
+from raftnode.gateway.calls import CALLS, Call, Calls
+from raftnode.gateway.connection import Connection
+from raftnode.gateway.errors import Code, EtcdError
+from raftnode.gateway.limits import HEADER_BYTES_MAX, REQUEST_BYTES_MAX, too_large
+from raftnode.gateway.messages import Message
+from raftnode.gateway.service import VERSION, refusal
+
+LINGER_S: Final = 2.0
+"""How long to discard the rest of a refused request. Closing at once would reset the connection and lose the answer."""
+
+_JSON: Final = b"application/json"
+_VERSIONS: Final = ("v3", "v3beta", "v3alpha")
+_CALLS: Final = {f"/{v}/{path}": call for call in CALLS for path in call.paths.split() for v in _VERSIONS}
+_STATUS: Final = {
+    Code.NOT_FOUND: HTTPStatus.NOT_FOUND,
+    Code.PERMISSION_DENIED: HTTPStatus.FORBIDDEN,
+    Code.RESOURCE_EXHAUSTED: HTTPStatus.TOO_MANY_REQUESTS,
+    Code.UNIMPLEMENTED: HTTPStatus.NOT_IMPLEMENTED,
+    Code.INTERNAL: HTTPStatus.INTERNAL_SERVER_ERROR,
+    Code.UNAVAILABLE: HTTPStatus.SERVICE_UNAVAILABLE,
+    Code.UNAUTHENTICATED: HTTPStatus.UNAUTHORIZED,
+}
+"""Every other code is a bad request."""
+_REFUSED: Final = {
+    "cluster/member/add": "MemberAdd",
+    "cluster/member/remove": "MemberRemove",
+    "cluster/member/update": "MemberUpdate",
+    "cluster/member/promote": "MemberPromote",
+    "maintenance/transfer-leadership": "MoveLeader",
+    "maintenance/snapshot": "Snapshot",
+    "maintenance/hash": "Hash",
+    "maintenance/downgrade": "Downgrade",
+    "auth/user/": "UserList",
+    "auth/role/": "RoleList",
+    "auth/": "AuthEnable",
+    "lock/": "Lock",
+    "election/": "Campaign",
+}
+"""The beginnings of the paths that are not served, each with the gRPC name of a call that is refused alike."""
+
+
+class Http1:
+    """Serves one connection, a request at a time."""
+
+    def __init__(self, connection: Connection, calls: Calls, metrics: Callable[[], bytes]) -> None:
+        self._connection, self._calls, self._metrics = connection, calls, metrics
+        self._http = h11.Connection(h11.SERVER, max_incomplete_event_size=HEADER_BYTES_MAX)
+        self._is_head = False
+
+    async def serve(self, received: bytes) -> None:
+        """Answer requests until the connection ends. `received` has its first bytes."""
+        self._http.receive_data(received)
+        try:
+            while isinstance(request := await self._next_event(), h11.Request):
+                await self._serve_request(request)
+                await self._connection.drain()
+                if self._http.our_state is not h11.DONE or self._http.their_state is not h11.DONE:
+                    break
+                self._http.start_next_cycle()
+        except h11.RemoteProtocolError as error:
+            if self._http.our_state in (h11.IDLE, h11.SEND_RESPONSE):
+                self._fail(EtcdError(Code.INVALID_ARGUMENT, f"invalid HTTP request: {str(error)[:100]}"))
+        with suppress(TimeoutError):
+            async with asyncio.timeout(LINGER_S):
+                while self._http.their_state in (h11.SEND_BODY, h11.ERROR) and await self._connection.receive():
+                    pass
+
+    async def _next_event(self) -> object:
+        while (event := self._http.next_event()) is h11.NEED_DATA:
+            if self._http.they_are_waiting_for_100_continue:
+                self._send(h11.InformationalResponse(status_code=100, headers=[]))
+            self._http.receive_data(await self._connection.receive())
+        return event
+
+    async def _serve_request(self, request: h11.Request) -> None:
+        headers, body = dict(request.headers), bytearray()
+        token = str(headers.get(b"authorization", b""), "latin-1").removeprefix("Bearer ")
+        self._is_head = request.method == b"HEAD"
+        try:
+            if int(headers.get(b"content-length", 0)) > REQUEST_BYTES_MAX:
+                raise too_large()
+            self._connection.admit(token)
+            while isinstance(event := await self._next_event(), h11.Data):
+                if len(body) + len(event.data) > REQUEST_BYTES_MAX:
+                    raise too_large()
+                self._connection.hold(len(event.data))
+                body += event.data
+            await self._route(request.method, str(request.target, "latin-1").partition("?")[0], token, bytes(body))
+        except EtcdError as error:
+            self._fail(error)
+        finally:
+            self._connection.release(len(body))
+
+    async def _route(self, method: bytes, path: str, token: str, body: bytes) -> None:
+        if (call := _CALLS.get(path)) is None:
+            self._probe(path)
+        elif method != b"POST":
+            self._reply(HTTPStatus.METHOD_NOT_ALLOWED, b"Method Not Allowed\n", b"text/plain")
+        elif call.is_stream:
+            await self._stream_until_closed(call, token, list(from_json(call.request, body)))
+        else:
+            response = await self._calls.answer(call, self._connection, token, next(from_json(call.request, body)))
+            self._reply(HTTPStatus.OK, msgspec.json.encode(to_json(response)))
+
+    def _probe(self, path: str) -> None:
+        if path == "/version":
+            versions = {"etcdserver": VERSION, "etcdcluster": VERSION.rpartition(".")[0] + ".0"}
+            self._reply(HTTPStatus.OK, msgspec.json.encode(versions))
+        elif path == "/health":
+            reason = self._calls.service.health()
+            health = msgspec.json.encode({"health": "false" if reason else "true", "reason": reason})
+            self._reply(HTTPStatus.SERVICE_UNAVAILABLE if reason else HTTPStatus.OK, health)
+        elif path == "/metrics":
+            self._reply(HTTPStatus.OK, self._metrics(), b"text/plain; version=0.0.4; charset=utf-8")
+        else:
+            version, _, rest = path.lstrip("/").partition("/")
+            if version == "v2":
+                raise refusal("v2")
+            for beginning, name in _REFUSED.items():
+                if version in _VERSIONS and rest.startswith(beginning):
+                    raise refusal(name)
+            self._reply(HTTPStatus.NOT_FOUND, b"Not Found\n", b"text/plain")
+
+    async def _stream_until_closed(self, call: Call, token: str, requests: list[Message]) -> None:
+        """Stream the responses, and meanwhile read: otherwise an idle watch would outlive its client."""
+        streaming = asyncio.create_task(self._stream(call, token, requests))
+        reading = asyncio.create_task(self._read_ahead())
+        try:
+            await asyncio.wait((streaming, reading), return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            streaming.cancel()
+            reading.cancel()
+            results = await asyncio.gather(streaming, reading, return_exceptions=True)
+        for result in results:
+            if isinstance(result, Exception):
+                raise result
+
+    async def _read_ahead(self) -> None:
+        while len(self._http.trailing_data[0]) <= HEADER_BYTES_MAX and (data := await self._connection.receive()):
+            self._http.receive_data(data)
+
+    async def _stream(self, call: Call, token: str, requests: list[Message]) -> None:
+        async def each() -> AsyncIterator[Message]:
+            for request in requests:
+                yield request
+
+        async with aclosing(self._calls.stream(call, self._connection, token, each())) as responses:
+            async for response in responses:
+                if self._http.our_state is h11.SEND_RESPONSE:
+                    self._send(h11.Response(status_code=200, reason=b"OK", headers=[(b"Content-Type", _JSON)]))
+                # Clients expect exactly one message in each chunk.
+                self._send(h11.Data(msgspec.json.encode({"result": to_json(response)}) + b"\n"))
+                await self._connection.drain()
+        self._send(h11.EndOfMessage())
+
+    def _fail(self, error: EtcdError) -> None:
+        status = _STATUS.get(error.code, HTTPStatus.BAD_REQUEST)
+        if self._http.our_state is h11.SEND_BODY:
+            found = {"grpc_code": error.code, "http_code": status, "message": error.text, "http_status": status.phrase}
+            self._send(h11.Data(msgspec.json.encode({"error": found}) + b"\n"), h11.EndOfMessage())
+        else:
+            self._reply(status, msgspec.json.encode({"error": error.text, "code": error.code, "message": error.text}))
+
+    def _reply(self, status: HTTPStatus, body: bytes, content_type: bytes = _JSON) -> None:
+        headers = [(b"Content-Type", content_type), (b"Content-Length", b"%d" % len(body))]
+        if self._http.their_state is not h11.DONE:
+            headers.append((b"Connection", b"close"))
+        response = h11.Response(status_code=status, reason=status.phrase, headers=headers)
+        self._send(response, h11.Data(b"" if self._is_head else body), h11.EndOfMessage())
+        self._is_head = False
+
+    def _send(self, *events: h11.Event) -> None:
+        self._connection.write(b"".join(self._http.send(event) or b"" for event in events))

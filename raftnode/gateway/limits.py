@@ -1,0 +1,47 @@
+"""The limits on what arrives from the network. docs/reference/raftnode.md lists them."""
+
+from typing import Final
+
+from raftnode.gateway.errors import Code, EtcdError
+
+CONNECTIONS_MAX: Final = 4096
+STREAMS_MAX: Final = 256
+"""Calls in progress on one HTTP/2 connection."""
+CALLS_MAX: Final = 16_384
+"""Calls in progress on all connections."""
+HEADER_BYTES_MAX: Final = 16 << 10
+REQUEST_BYTES_MAX: Final = 3 << 20
+"""Enough for etcd's own limit of 1.5 MiB in base64."""
+HELD_BYTES_MAX: Final = 64 << 20
+"""The bytes of all requests that are arriving or being answered."""
+UNIDENTIFIED_BYTES_MAX: Final = 4 << 10
+"""The same for one connection that has shown no certificate or token."""
+UNIDENTIFIED_S: Final = 10.0
+"""How long such a connection stays open."""
+DEPTH_MAX: Final = 40
+"""Messages within messages. Each nested transaction takes two levels."""
+PARTS_MAX: Final = 8192
+"""The fields and list items of one request."""
+
+
+class PartCounter:
+    """Stops a decoder before a request of many tiny parts takes much time or memory."""
+
+    def __init__(self) -> None:
+        self._parts = 0
+
+    def count(self, depth: int) -> None:
+        """Count one part at this depth. Raises EtcdError."""
+        self._parts += 1
+        if self._parts > PARTS_MAX or depth > DEPTH_MAX:
+            raise too_large()
+
+
+def too_large() -> EtcdError:
+    """Return the error for a request beyond a limit of its own."""
+    return EtcdError(Code.INVALID_ARGUMENT, "request is too large")
+
+
+def too_many() -> EtcdError:
+    """Return the error for a request beyond a limit that all requests share."""
+    return EtcdError(Code.RESOURCE_EXHAUSTED, "too many requests")

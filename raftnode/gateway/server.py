@@ -1,0 +1,137 @@
+"""Accepts connections, hands each to HTTP/1.1 or HTTP/2 by its first bytes, and closes those that may not stay."""
+
+import asyncio
+import socket
+import time
+import traceback
+from collections.abc import Iterator
+from contextlib import suppress
+from importlib.util import find_spec
+from typing import Final
+
+from prometheus_client import generate_latest
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
+
+from raftnode.daemon.log import LogWriter, RepeatedLog
+from raftnode.daemon.network.connection_limit import connections_possible
+from raftnode.gateway import no_http2
+from raftnode.gateway.calls import Calls
+from raftnode.gateway.connection import Connection, HeldBytes
+from raftnode.gateway.http1 import Http1
+from raftnode.gateway.limits import CONNECTIONS_MAX
+from raftnode.gateway.service import Service
+from raftnode.gateway.tls import GatewayTls
+from raftnode.wire.tls import TlsError
+
+CHECK_S: Final = 1.0
+"""How often to check the TLS files and the callers of open connections."""
+DRAIN_S: Final = 5.0
+"""How long a stop waits for the calls in progress."""
+KEEPALIVE_S: Final = 15
+"""The silence before TCP probes a client, and between probes."""
+_HTTP2: Final = b"PRI "
+
+
+class Server:
+    """The gateway's connections."""
+
+    def __init__(self, service: Service, tls: GatewayTls | None, log: LogWriter) -> None:
+        self._calls, self._tls = Calls(service), tls
+        self._log = RepeatedLog(log, time.monotonic)
+        self._connections: dict[Connection, asyncio.Task[None]] = {}
+        self._held = HeldBytes()
+        self._refused = 0
+        self._connections_max = min(CONNECTIONS_MAX, connections_possible())
+        self.has_grpc = find_spec("h2") is not None
+
+    async def serve(self, listening: socket.socket) -> None:
+        """Serve until cancelled. Then finish the calls in progress, and close all connections."""
+        listener = await asyncio.start_server(self._accept, sock=listening, backlog=1024)
+        try:
+            while True:
+                await asyncio.sleep(CHECK_S)
+                self._check()
+        finally:
+            listener.close()
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._calls.drain(), DRAIN_S)
+            for task in self._connections.values():
+                task.cancel()
+            await asyncio.gather(*self._connections.values(), return_exceptions=True)
+
+    def _check(self) -> None:
+        if self._tls is not None:
+            self._tls.reload()
+        for connection, task in self._connections.items():
+            if reason := connection.reason_to_close():
+                self._log_closed(connection, "denied", reason)
+                task.cancel()
+
+    def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        connection = Connection(reader, writer, self._tls, self._held)
+        if len(self._connections) >= self._connections_max:
+            self._log_closed(connection, "limit", f"{self._connections_max} connections are open")
+            connection.close()
+            return
+        accepted = writer.get_extra_info("socket")
+        accepted.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE_S)
+        accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, KEEPALIVE_S)
+        task = self._connections[connection] = asyncio.create_task(self._serve_connection(connection))
+        task.add_done_callback(lambda _: self._forget(connection))
+
+    def _forget(self, connection: Connection) -> None:
+        connection.close()
+        del self._connections[connection]
+
+    async def _serve_connection(self, connection: Connection) -> None:
+        try:
+            await self._serve_protocol(connection)
+            await connection.finish()
+        except* TlsError as errors:
+            self._log_closed(connection, "tls", str(errors.exceptions[0]))
+        except* OSError as errors:
+            reason = str(errors.exceptions[0])
+            self._log.line("debug", "gateway.connection_lost", connection.remote, ("cause", "network"), reason=reason)
+        except* Exception:
+            trace = traceback.format_exc()
+            self._log.line("error", "gateway.failed", connection.remote, ("cause", "internal"), traceback=trace)
+
+    async def _serve_protocol(self, connection: Connection) -> None:
+        received = b""
+        while len(received) < len(_HTTP2):
+            if not (data := await connection.receive()):
+                return
+            received += data
+        if not received.startswith(_HTTP2):
+            await Http1(connection, self._calls, lambda: generate_latest(self)).serve(received)
+        elif self.has_grpc:
+            from raftnode.gateway.http2 import Http2
+
+            await Http2(connection, self._calls).serve(received)
+        else:
+            self._log.line("warn", "gateway.no_grpc", connection.remote, ("reason", no_http2.REASON))
+            await no_http2.refuse_calls(connection, received)
+
+    def _log_closed(self, connection: Connection, cause: str, reason: str) -> None:
+        self._refused += 1
+        self._log.line("warn", "gateway.connection_refused", connection.remote, ("cause", cause), reason=reason)
+
+    def collect(self) -> Iterator[Metric]:
+        """Yield the metrics, for Prometheus's library."""
+        service = self._calls.service
+        gauges = service.gauges() | {
+            "healthy": int(not service.health()),
+            "connections": len(self._connections),
+            "calls_in_progress": self._calls.in_progress,
+            "request_bytes": self._held.total,
+        }
+        for name, value in gauges.items():
+            yield GaugeMetricFamily(f"raftnode_gateway_{name}", f"The gateway's {name.replace('_', ' ')}.", value)
+        yield CounterMetricFamily(
+            "raftnode_gateway_connections_refused", "Connections refused or ended.", self._refused
+        )
+        calls = CounterMetricFamily("raftnode_gateway_calls", "Calls that have ended.", labels=("method", "code"))
+        for labels, count in sorted(self._calls.ended.items()):
+            calls.add_metric(labels, count)
+        yield calls

@@ -1,0 +1,64 @@
+"""The gateway's files for TLS. A node's `Security` decides who is admitted, so both follow the same rules."""
+
+from pathlib import Path
+from typing import Final
+
+from raftnode.config.access_file import ACCESS_FILE, AccessList
+from raftnode.config.settings import SettingsError
+from raftnode.daemon.log import LogWriter
+from raftnode.daemon.tls.files import UnusableFiles, stamp_of
+from raftnode.daemon.tls.security import Security
+from raftnode.wire.identity import CLIENT
+from raftnode.wire.tls import CA_FILE, Credentials, CredentialsError
+
+_FILES: Final = (CA_FILE, "client.crt", "client.key", ACCESS_FILE)
+
+
+class GatewayTls:
+    """The certificate that the gateway shows, and the authorities, tokens and revocations for its clients."""
+
+    def __init__(self, directory: Path, log: LogWriter) -> None:
+        """Load the files. Raises UnusableFiles."""
+        self._directory, self._log = directory, log
+        self._stamp = self._read_stamp()
+        credentials, access = self._load()
+        self.context = credentials.accepting
+        self.security = Security(credentials.certificate.identity.cluster)
+        self.security.credentials, self.security.access = credentials, access
+
+    def reload(self) -> None:
+        """Load the files again if they have changed. If they are unusable, the former ones stay in use."""
+        if (stamp := self._read_stamp()) == self._stamp:
+            return
+        self._stamp = stamp
+        try:
+            credentials, access = self._load()
+        except UnusableFiles as error:
+            self._log.line("error", "gateway.tls_not_reloaded", reason=str(error.__context__ or error))
+            return
+        trusted = set(credentials.accepting.get_ca_certs(binary_form=True))
+        if not trusted.issuperset(self.context.get_ca_certs(binary_form=True)):
+            self.security.trust += 1
+        self.context, self.security.credentials, self.security.access = credentials.accepting, credentials, access
+        self._log.line("info", "gateway.tls_reloaded", until=self.security.until)
+
+    def _read_stamp(self) -> list[object]:
+        return [stamp_of(self._directory / name) for name in _FILES]
+
+    def _load(self) -> tuple[Credentials, AccessList]:
+        try:
+            credentials = Credentials(self._directory)
+            if credentials.is_anonymous or credentials.certificate.identity.kind != CLIENT:
+                raise CredentialsError("it needs its own client.crt and client.key, and never uses a node's key")
+            access = AccessList.load(self._directory / ACCESS_FILE)
+        except (CredentialsError, SettingsError, OSError) as error:
+            raise UnusableFiles(
+                f"the gateway cannot use the files in {self._directory}",
+                str(error),
+                "give --credentials the gateway's own directory, with ca.crt, client.crt, client.key and access.toml",
+            ) from error
+        # etcd's clients send the host's name in the handshake, not the mark of an authority.
+        credentials.accepting.marks = ()
+        # HTTP/1.1 comes first, because a client that offers both wants JSON.
+        credentials.accepting.set_alpn_protocols(["http/1.1", "h2"])
+        return credentials, access

@@ -1,0 +1,77 @@
+"""etcd's messages in JSON and in protobuf."""
+
+import msgspec
+import pytest
+
+from raftnode.gateway import messages as m
+from raftnode.gateway.as_json import from_json, to_json
+from raftnode.gateway.as_protobuf import from_protobuf, to_protobuf
+from raftnode.gateway.errors import Code, EtcdError
+from raftnode.gateway.limits import DEPTH_MAX, PARTS_MAX
+from tests.gateway.samples import REQUESTS
+
+
+@pytest.mark.parametrize("message", REQUESTS)
+def test_a_message_survives_both_encodings(message: m.Message) -> None:
+    assert from_protobuf(type(message), bytes(to_protobuf(message))) == message
+    assert list(from_json(type(message), msgspec.json.encode(to_json(message)))) == [message]
+
+
+def test_json_has_strings_for_integers_names_for_enums_and_no_zeros() -> None:
+    response = m.WatchResponse(m.ResponseHeader(2**64 - 1), events=[m.Event(m.EventType.DELETE, m.KeyValue(b"a"))])
+    assert msgspec.json.encode(to_json(response)) == (
+        b'{"header":{"cluster_id":"18446744073709551615"},"events":[{"type":"DELETE","kv":{"key":"YQ=="}}]}'
+    )
+
+
+def test_json_may_have_every_form_that_protobuf_allows() -> None:
+    body = b'\xef\xbb\xbf{"key":"_w","rangeEnd":"/w==","limit":3,"sortOrder":2,"revision":null,"new":1}\r\n{}'
+    wanted = m.RangeRequest(b"\xff", b"\xff", 3, sort_order=m.SortOrder.DESCEND)
+    assert list(from_json(m.RangeRequest, body)) == [wanted, m.RangeRequest()]
+
+
+def test_protobuf_has_packed_lists_and_unknown_fields() -> None:
+    data = b"\x0a\x01a" + b"\x2a\x02\x00\x01" + b"\x7d1234" + b"\x78\x05"
+    assert from_protobuf(m.WatchCreateRequest, data) == m.WatchCreateRequest(b"a", filters=list(m.FilterType))
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        b"{",
+        b"[]",
+        b"\xff",
+        b'{"key":"a b"}',
+        b'{"key":1}',
+        b'{"limit":1.5}',
+        b'{"limit":"9223372036854775808"}',
+        b'{"keys_only":"yes"}',
+        b'{"sort_order":"UP"}',
+        pytest.param(b"[" * 100_000, id="deep"),
+    ],
+)
+def test_invalid_json_is_an_invalid_argument(body: bytes) -> None:
+    with pytest.raises(EtcdError) as refused:
+        list(from_json(m.RangeRequest, body))
+    assert refused.value.code is Code.INVALID_ARGUMENT
+
+
+@pytest.mark.parametrize(
+    "data", [b"\x0a\x05a", b"\x08\x01", b"\x18\x80", b"\x1a\x00", b"\x28\x09", b"\x0b", b"\x0d1234"]
+)
+def test_invalid_protobuf_is_an_invalid_argument(data: bytes) -> None:
+    with pytest.raises(EtcdError) as refused:
+        from_protobuf(m.RangeRequest, data)
+    assert refused.value.code is Code.INVALID_ARGUMENT
+
+
+def _nested(depth: int) -> m.TxnRequest:
+    return m.TxnRequest(success=[m.RequestOp(request_txn=_nested(depth - 1))] if depth else [])
+
+
+@pytest.mark.parametrize("txn", [_nested(DEPTH_MAX), m.TxnRequest([m.Compare()] * (PARTS_MAX + 1))])
+def test_a_request_that_is_too_deep_or_has_too_many_parts_is_refused(txn: m.TxnRequest) -> None:
+    with pytest.raises(EtcdError, match="request is too large"):
+        from_protobuf(m.TxnRequest, bytes(to_protobuf(txn)))
+    with pytest.raises(EtcdError, match="request is too large"):
+        list(from_json(m.TxnRequest, msgspec.json.encode(to_json(txn))))
