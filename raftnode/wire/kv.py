@@ -4,6 +4,7 @@ Keys and values are bytes. A revision is the log index of the entry that made th
 over the whole store and are the same on every node. Revision 0 stands for "the key does not exist".
 """
 
+from bisect import bisect_left
 from collections.abc import Callable
 from typing import Final, final
 
@@ -26,6 +27,8 @@ DESCRIBED_MAX: Final = 3
 
 LATER_LEVEL: Final = 2
 """The feature level that the commands in Level2Command need."""
+RANGE_LEVEL: Final = 3
+"""The feature level that a Transact with a RangeIs needs."""
 
 TTL_MS_MAX: Final = 100 * 365 * 24 * 3600 * 1000
 SHORT_TTL_MS_MAX: Final = 10 * 60 * 1000
@@ -37,6 +40,8 @@ CHANGED_KEY_BYTES_MAX: Final = 1024 * 1024
 """The most keys, and bytes of keys, that an Expire, a DeletePrefix or a Renew looks at. It leaves the rest as it is."""
 OPERATIONS_MAX: Final = 128
 """The most conditions, and the most operations on each side, of a Transact."""
+RANGE_KEYS_MAX: Final = 1000
+"""The highest sum of the counts in the RangeIs conditions of a Transact."""
 TRANSACT_BYTES_MAX: Final = VALUE_BYTES_MAX + 2 * KEY_BYTES_MAX
 """The most bytes of a whole Transact."""
 TRANSACT_READ_BYTES_MAX: Final = 64 * 1024
@@ -157,7 +162,36 @@ class CreateRevisionIs(msgspec.Struct, frozen=True, array_like=True, gc=False, t
     revision: int
 
 
-Condition = ValueIs | ModRevisionIs | CreateRevisionIs
+@final
+class RangeIs(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=4):
+    """There are `count` keys from `key` up to but not including `end`, and none was written after `revision`.
+
+    So a range that had `count` keys at that revision still has the same keys and values. An empty `end` is no limit.
+    """
+
+    key: bytes
+    end: bytes
+    count: int
+    revision: int
+
+
+Condition = ValueIs | ModRevisionIs | CreateRevisionIs | RangeIs
+
+
+def prefix_end(prefix: bytes) -> bytes:
+    """Return the end of the range of all keys that begin with `prefix`; empty if it has no limit."""
+    stem = prefix.rstrip(b"\xff")
+    return stem[:-1] + bytes([stem[-1] + 1]) if stem else b""
+
+
+def range_prefix(key: bytes, end: bytes) -> bytes:
+    """Return the longest prefix of `key` that all keys from `key` up to `end` have. An empty `end` is no limit."""
+
+    def is_too_long(length: int) -> bool:
+        limit = prefix_end(key[:length])
+        return bool(limit) and not b"" < end <= limit
+
+    return key[: bisect_left(range(len(key) + 1), True, key=is_too_long) - 1]
 
 
 @final
@@ -399,6 +433,12 @@ def decode_query(data: bytes) -> KvQuery:
 def decode_result(data: bytes) -> KvResult:
     """Return the result in `data`. Raises SerializationError."""
     return decode_as(_results, data, "a key-value result")
+
+
+def level_of(command: KvCommand) -> int:
+    """Return the feature level that `command` needs, which is not a BasicCommand."""
+    has_range = isinstance(command, Transact) and RangeIs in map(type, command.when)
+    return RANGE_LEVEL if has_range else LATER_LEVEL
 
 
 def written_keys(command: KvCommand) -> tuple[bytes, ...]:

@@ -23,11 +23,12 @@ LATER = [
         kv.Expire([(b"k", 1), (b"l", 2)]),
         kv.DeletePrefix(b"k"),
         kv.Transact([kv.ValueIs(b"k", None)], [kv.Put(b"k", b"1"), kv.GetKey(b"l")], [kv.Increment(b"k")]),
+        kv.Transact([kv.RangeIs(b"k", b"l", 1, 5)], [kv.Delete(b"k")]),
         kv.Renew([(b"k", 1)]),
         kv.Clock(60_000),
     )
 ]
-"""The commands of feature level 2."""
+"""The commands of feature levels 2 and 3."""
 CLUSTER_TOML = b"""[cluster]
 name = "demo"
 id = "5f0c"

@@ -49,6 +49,7 @@ def test_prefixes_hold_for_every_key_of_a_transaction_a_deletion_and_a_renewal()
     own = kv.Put(b"app/a", b"")
     operations = [kv.GetKey(b"x"), kv.Put(b"x", b""), kv.Delete(b"x"), kv.Increment(b"x"), kv.PutExpiring(b"x", b"", 0)]
     conditions = [kv.ValueIs(b"x", None), kv.ModRevisionIs(b"x", 0), kv.CreateRevisionIs(b"x", 0)]
+    conditions += [kv.RangeIs(b"app/", end, 0, 0) for end in (b"", b"app0\0", b"x")]
     for command in (
         *(kv.Transact([], [own, operation]) for operation in operations),
         *(kv.Transact([], [own], [operation]) for operation in operations),

@@ -16,6 +16,7 @@ from raftnode.wire.kv import (
     GetKey,
     KvCommand,
     PutExpiring,
+    RangeIs,
     Transact,
     decode_result,
     encode,
@@ -112,6 +113,26 @@ def test_an_older_member_prevents_it_and_the_refusal_names_it() -> None:
     cluster.settle()
     assert isinstance(client.ask(leader, lock(client)), Written)
     assert cluster.replica(leader).node.last_log_index > before
+
+
+def test_only_a_condition_on_a_range_raises_level_3_and_a_member_of_level_2_prevents_it() -> None:
+    cluster = Cluster()
+    client = cluster.client()
+    leader = cluster.leader()
+    old, _ = cluster.followers(leader)
+    ranged = Transact([RangeIs(b"a", b"b", 0, 0)], [GetKey(b"a")])
+    assert isinstance(client.ask(leader, write(client, Transact([], [GetKey(b"a")]))), Written)
+    restart(cluster, old, 2)
+    cluster.settle()
+    before = cluster.replica(leader).node.last_log_index
+    assert failed(client.ask(leader, write(client, ranged))).reason_code == Refusal.OLD_MEMBER
+    assert cluster.replica(leader).node.last_log_index == before
+    assert {stored_level(cluster, node) for node in cluster.nodes} == {2}
+    restart(cluster, old, 3)
+    cluster.settle()
+    assert isinstance(client.ask(leader, write(client, ranged)), Written)
+    cluster.settle()
+    assert {stored_level(cluster, node) for node in cluster.nodes} == {3}
 
 
 def test_a_node_of_the_older_version_refuses_the_command_as_unknown() -> None:

@@ -54,6 +54,7 @@ from raftnode.wire.kv import (
     Put,
     PutExpiring,
     PutResult,
+    RangeIs,
     Renew,
     Transact,
     TtlsResult,
@@ -62,6 +63,8 @@ from raftnode.wire.kv import (
     decode_query,
     describe_command,
     encode,
+    level_of,
+    range_prefix,
     read_command,
 )
 from raftnode.wire.slots import slot_keys
@@ -160,8 +163,8 @@ class KvMachine:
         assert isinstance(parsed, PutExpiring | DeletePrefix | Transact), "the basic commands are read before"
         check_limits(parsed, len(command))
         check_least_ttl(parsed, self.ttl_ms_min)
-        if self.level < LATER_LEVEL:
-            raise LevelNeeded(LATER_LEVEL, self._result_bytes(parsed))
+        if self.level < (level := level_of(parsed)):
+            raise LevelNeeded(level, self._result_bytes(parsed))
         return self._result_bytes(parsed)
 
     def _result_bytes(self, parsed: PutExpiring | DeletePrefix | Transact) -> int:
@@ -216,11 +219,11 @@ class KvMachine:
 
     def _apply_level2(self, index: int, data: bytes) -> bytes:
         """Apply a command that needs a feature level above 1."""
-        if self.level < LATER_LEVEL:
-            return _NOT_A_COMMAND
         try:
             command = decode_command(data)
         except SerializationError:
+            return _NOT_A_COMMAND
+        if self.level < level_of(command):
             return _NOT_A_COMMAND
         match command:
             case Clock(ms=ms):
@@ -334,7 +337,7 @@ class KvMachine:
         return KvWatch(self._history, parsed, wake)
 
     def command_keys(self, command: bytes) -> tuple[bytes, ...]:
-        """Return the keys of `command`, or the prefix of a DeletePrefix. Raises CommandRefused."""
+        """Return the keys of `command`, or the prefix of a DeletePrefix or a range. Raises CommandRefused."""
         match _decoded(command):
             case Transact([CreateRevisionIs(slot, 0), CreateRevisionIs(lock)], [PutExpiring(key)], []) if (
                 key == slot and slot in slot_keys(lock, 2)
@@ -342,7 +345,8 @@ class KvMachine:
                 # Whoever may take the slot KEY/1 or KEY/2 must be able to check that KEY is not held.
                 return (slot,)
             case Transact(when=when, then=then, otherwise=otherwise):
-                return tuple(part.key for part in (*when, *then, *otherwise))
+                parts = (*when, *then, *otherwise)
+                return tuple(range_prefix(p.key, p.end) if type(p) is RangeIs else p.key for p in parts)
             case DeletePrefix(prefix=prefix):
                 return (prefix,)
             case Expire(keys=keys) | Renew(keys=keys):

@@ -139,6 +139,16 @@ class Pages:
                 self._starts.append(name_of(key_of(packed)))
             page.append(packed)
 
+    def between(self, start: bytes, end: bytes) -> Iterator[bytes]:
+        """Give the records of the keys from `start` up to `end` (empty: no limit), in order. It copies no key."""
+        first, last = name_of(start), name_of(end)
+        for number in range(bisect_right(self._starts, first), len(self._pages)):
+            page = self._pages[number]
+            stop = bisect_left(page, last) if end else len(page)
+            yield from page[bisect_left(page, first) : stop]
+            if stop < len(page):
+                return
+
     def items_from(self, start: bytes) -> Iterator[tuple[bytes, bytes]]:
         """Give the keys from `start` on with their records, in order. Nothing may change until the last is read."""
         name = name_of(start)

@@ -5,7 +5,7 @@ completely changes nothing, and a command can be evaluated without being applied
 """
 
 from collections.abc import Iterable, Iterator
-from itertools import takewhile
+from itertools import islice, takewhile
 from typing import Final, NamedTuple
 
 from raftnode.machine.kv.effects import effect_of, key_over_limit, over_limit
@@ -17,6 +17,7 @@ from raftnode.wire.kv import (
     CHANGED_KEY_BYTES_MAX,
     CHANGED_KEYS_MAX,
     OPERATIONS_MAX,
+    RANGE_KEYS_MAX,
     TRANSACT_BYTES_MAX,
     TRANSACT_READ_BYTES_MAX,
     TTL_MS_MAX,
@@ -38,6 +39,7 @@ from raftnode.wire.kv import (
     Operation,
     PutExpiring,
     PutResult,
+    RangeIs,
     Transact,
     Transacted,
     ValueIs,
@@ -92,6 +94,7 @@ def check_limits(command: Level2Command, size: int) -> None:
             for condition in when:
                 if reason := key_over_limit(condition.key):
                     raise CommandRefused(f"a condition of the transaction: {reason}", too_large=bool(condition.key))
+            _check_counts([condition.count for condition in when if type(condition) is RangeIs])
             _check_side(then)
             _check_side(otherwise)
 
@@ -105,6 +108,14 @@ def check_least_ttl(command: Level2Command, least_ms: int) -> None:
                 f"raft.election_timeout_max ({least_ms / 3000:g} s)",
                 least_ttl_ms=least_ms,
             )
+
+
+def _check_counts(counts: list[int]) -> None:
+    if min(counts, default=0) < 0:
+        raise CommandRefused(f"a condition of the transaction: the count is {min(counts)}; the least is 0")
+    if sum(counts) > RANGE_KEYS_MAX:
+        message = f"the ranges of the transaction have {sum(counts)} keys; the limit is {RANGE_KEYS_MAX}"
+        raise CommandRefused(message, too_large=True)
 
 
 def _check_side(operations: list[Operation]) -> None:
@@ -167,7 +178,7 @@ def _deletion(keys: Iterator[bytes], limit: int, state: State, index: int) -> Pl
 
 def _transaction(command: Transact, state: State, index: int) -> Plan:
     records = state.records
-    held = all(_holds(condition, records.get(condition.key)) for condition in command.when)
+    held = all(_holds(condition, records) for condition in command.when)
     operations = command.then if held else command.otherwise
     if (size := read_bytes(operations, records)) > TRANSACT_READ_BYTES_MAX:
         return Plan([], BadCommand(f"the transaction reads {size} bytes; the limit is {TRANSACT_READ_BYTES_MAX}"))
@@ -199,7 +210,11 @@ def _transaction(command: Transact, state: State, index: int) -> Plan:
     return Plan(changes, Transacted(revision, held, results))
 
 
-def _holds(condition: Condition, packed: bytes | None) -> bool:
+def _holds(condition: Condition, records: Pages) -> bool:
+    if type(condition) is RangeIs:
+        found = list(islice(records.between(condition.key, condition.end), condition.count + 1))
+        return len(found) == condition.count and all(mod_revision(each) <= condition.revision for each in found)
+    packed = records.get(condition.key)
     if isinstance(condition, ValueIs):
         return condition.value == (None if packed is None else unpack(packed).value)
     if isinstance(condition, ModRevisionIs):
