@@ -1,0 +1,87 @@
+"""Ranges of keys, who may use them, and the gateway's own keys.
+
+The keys and values of clients are stored as they are. The gateway's own keys begin with OWN, and no client sees them:
+
+    lease/ID     the lease's TTL in seconds, and its owner. The lease ends when this key expires.
+    of/ID/KEY    a mark: KEY is attached while both have the same mod_revision, so a later write detaches it
+    member/ID    the URL of the gateway beside this node
+    compacted    the revision of the last Compact
+"""
+
+from typing import Final, NamedTuple, Self
+
+from raftnode.gateway.caller import Caller
+from raftnode.gateway.errors import Code, EtcdError
+from raftnode.wire.identity import Right
+from raftnode.wire.kv import prefix_end, range_prefix
+
+OWN: Final = b"\0etcd/"
+LEASE: Final = OWN + b"lease/"
+MARK: Final = OWN + b"of/"
+MEMBER: Final = OWN + b"member/"
+COMPACTED: Final = OWN + b"compacted"
+
+
+def lease_key(lease: int) -> bytes:
+    """Return the key that stands for a lease."""
+    return LEASE + b"%d" % lease
+
+
+def mark_key(lease: int, key: bytes) -> bytes:
+    """Return the key that attaches `key` to a lease."""
+    return MARK + b"%d/" % lease + key
+
+
+def member_key(member: int) -> bytes:
+    """Return the key with the URL of a member's gateway."""
+    return MEMBER + b"%d" % member
+
+
+class Span(NamedTuple):
+    """The keys from `start` up to but not including `end`. An empty `end` is no limit."""
+
+    start: bytes
+    end: bytes
+
+    @classmethod
+    def of(cls, key: bytes, range_end: bytes = b"") -> Self:
+        """Return the keys that a request names. In etcd, no `range_end` means one key, and a zero byte no limit."""
+        if not key:
+            raise EtcdError(Code.INVALID_ARGUMENT, "key is not provided")
+        return cls(key, b"" if range_end == b"\0" else range_end or key + b"\0")
+
+    @property
+    def is_single(self) -> bool:
+        """Whether it has only the key `start`."""
+        return self.end == self.start + b"\0"
+
+    @property
+    def prefix(self) -> bytes:
+        """The longest prefix that all its keys have."""
+        return self.start if self.is_single else range_prefix(self.start, self.end)
+
+    def has(self, key: bytes) -> bool:
+        """Return whether `key` is one of its keys."""
+        return self.start <= key and (not self.end or key < self.end)
+
+    def without_own(self) -> list["Span"]:
+        """Return its parts before and after the gateway's own keys."""
+        parts = Span(self.start, min(self.end or OWN, OWN)), Span(max(self.start, prefix_end(OWN)), self.end)
+        return [part for part in parts if part.has(part.start)]
+
+
+def denied() -> EtcdError:
+    """Return the error for a request that the caller may not make."""
+    return EtcdError(Code.PERMISSION_DENIED, "permission denied")
+
+
+def require(caller: Caller, right: Right, span: Span | None = None) -> None:
+    """Raise EtcdError unless the caller has one of these rights, and `span` lies within one of its prefixes."""
+    if not caller.rights & right:
+        raise denied()
+    if span is None:
+        return
+    if caller.prefixes and not span.prefix.startswith(caller.prefixes):
+        raise denied()
+    if right is Right.WRITE and span.start.startswith(OWN):
+        raise denied()

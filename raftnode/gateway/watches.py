@@ -1,0 +1,270 @@
+"""Watches. A watcher is a position in the mirror's log, so a slow client takes no memory of its own.
+
+A change wakes only the watchers that it concerns. Their stream reads the log when its client has room for more. A
+watcher that falls behind the log is canceled as compacted.
+"""
+
+import asyncio
+import time
+from collections import Counter, deque
+from collections.abc import AsyncGenerator, Callable
+from contextlib import suppress
+from itertools import count
+from typing import Final
+
+from raftnode.gateway import messages as etcd
+from raftnode.gateway.caller import Caller
+from raftnode.gateway.errors import Code, EtcdError
+from raftnode.gateway.keys import Span, require
+from raftnode.gateway.mirror import UNKNOWN, Change, Mirror
+from raftnode.wire.identity import Right
+
+WATCHERS_MAX: Final = 20_000
+WATCHED_KEY_BYTES_MAX: Final = 4096
+PROGRESS_S: Final = 5.0
+REPLIES_MAX: Final = 64
+"""A stream reads no further requests while this many replies wait for its client."""
+SCANNED_MAX: Final = 1000
+RESPONSE_BYTES: Final = 256 * 1024
+"""A response ends with the revision at which it has scanned this many changes, or has this many bytes."""
+INDEXED_BYTES_MAX: Final = 128
+NO_WATCH: Final = -1
+
+
+class Watcher:
+    """A watch. While it is among its stream's `behind`, it has been sent the changes up to revision `after`."""
+
+    def __init__(self, stream: "Stream", number: int, request: etcd.WatchCreateRequest, span: Span, after: int) -> None:
+        self.stream = stream
+        self.number = number
+        self.span = span
+        self.after = after
+        self.wants_previous = request.prev_kv
+        self.wants_progress = request.progress_notify
+        self.wants_puts = etcd.FilterType.NOPUT not in request.filters
+        self.wants_deletions = etcd.FilterType.NODELETE not in request.filters
+
+    def wants(self, change: Change) -> bool:
+        """Return whether the watch asks for this change."""
+        return self.span.has(change.new.key) and (self.wants_puts if change.new.version else self.wants_deletions)
+
+    def wake(self, after: int) -> None:
+        """Let the stream read the log. No change up to revision `after` is missing, unless it is behind already."""
+        if self not in self.stream.behind:
+            self.after = max(self.after, after)
+            self.stream.behind[self] = None
+            self.stream.has_work.set()
+
+
+class Watches:
+    """All watchers of a mirror, by their key or by the prefix of their range."""
+
+    def __init__(self, mirror: Mirror, header: Callable[[int], etcd.ResponseHeader]) -> None:
+        self.mirror = mirror
+        self.header = header
+        self.streams: set[Stream] = set()
+        self.count = 0
+        self._by_key: dict[bytes, set[Watcher]] = {}
+        self._by_prefix: dict[bytes, set[Watcher]] = {}
+        self._lengths: Counter[int] = Counter()
+
+    def add(self, watcher: Watcher) -> None:
+        """Wake this watcher from now on."""
+        table, key = self._place(watcher.span)
+        table.setdefault(key, set()).add(watcher)
+        self.count += 1
+        if table is self._by_prefix:
+            self._lengths[len(key)] += 1
+
+    def remove(self, watcher: Watcher) -> None:
+        """Undo `add()`."""
+        table, key = self._place(watcher.span)
+        table[key].remove(watcher)
+        if not table[key]:
+            del table[key]
+        self.count -= 1
+        if table is self._by_prefix:
+            self._lengths -= Counter([len(key)])
+
+    def _place(self, span: Span) -> tuple[dict[bytes, set[Watcher]], bytes]:
+        return (self._by_key, span.start) if span.is_single else (self._by_prefix, span.prefix[:INDEXED_BYTES_MAX])
+
+    def notify(self, changes: list[Change]) -> None:
+        """Wake the watchers of changes that the mirror has just applied."""
+        for change in changes if self.count else ():
+            key = change.new.key
+            for watchers in (self._by_key.get(key), *(self._by_prefix.get(key[:length]) for length in self._lengths)):
+                for watcher in watchers or ():
+                    if watcher.wants(change):
+                        watcher.wake(change.revision - 1)
+
+    def continue_in(self, mirror: Mirror) -> None:
+        """Move the watchers to a newer mirror of the same store."""
+        for stream in self.streams:
+            for watcher in stream.watchers.values():
+                watcher.wake(self.mirror.revision)
+        self.mirror = mirror
+
+    def fail_all(self, error: EtcdError) -> None:
+        """End every stream with this error."""
+        for stream in self.streams:
+            stream.fail(error)
+
+
+class Stream:
+    """The watches of one call."""
+
+    def __init__(self, watches: Watches, caller: Caller) -> None:
+        self.watchers: dict[int, Watcher] = {}
+        self.behind: dict[Watcher, None] = {}
+        """The watchers that have changes to read, in the order of their turns."""
+        self.has_work = asyncio.Event()
+        self.has_room = asyncio.Event()
+        self.has_room.set()
+        self._watches = watches
+        self._caller = caller
+        self._numbers = count()
+        self._replies: deque[etcd.WatchResponse] = deque()
+        self._owes_progress = False
+        self._progress_at = time.monotonic() + PROGRESS_S
+        self._error: BaseException | None = None
+        watches.streams.add(self)
+
+    def close(self) -> None:
+        """End all its watches."""
+        self._watches.streams.remove(self)
+        for watcher in self.watchers.values():
+            self._watches.remove(watcher)
+
+    def fail(self, error: BaseException) -> None:
+        """Let `responses()` raise this error."""
+        self._error = error
+        self.has_work.set()
+
+    # Requests.
+
+    def create(self, request: etcd.WatchCreateRequest) -> None:
+        """Begin a watch, or reply why not. The mirror must be current."""
+        mirror, span = self._watches.mirror, Span.of(request.key or b"\0", request.range_end)
+        if reason := self._refusal(request, span):
+            self._reply(watch_id=NO_WATCH, created=True, canceled=True, cancel_reason=reason)
+            return
+        number = request.watch_id or next(free for free in self._numbers if free not in self.watchers)
+        after = request.start_revision - 1 if request.start_revision else mirror.revision
+        watcher = self.watchers[number] = Watcher(self, number, request, span, after)
+        self._watches.add(watcher)
+        self._reply(watch_id=number, created=True)
+        if request.start_revision and request.start_revision < mirror.compacted:
+            self.cancel(number, mirror.compacted)
+        elif after < mirror.revision:
+            watcher.wake(after)
+
+    def _refusal(self, request: etcd.WatchCreateRequest, span: Span) -> str:
+        try:
+            require(self._caller, Right.READ, span)
+            if self._watches.count >= WATCHERS_MAX:
+                raise EtcdError(Code.RESOURCE_EXHAUSTED, f"this gateway has {WATCHERS_MAX} watches already")
+            if max(len(request.key), len(request.range_end)) > WATCHED_KEY_BYTES_MAX:
+                raise EtcdError(Code.INVALID_ARGUMENT, f"the key of a watch has at most {WATCHED_KEY_BYTES_MAX} bytes")
+        except EtcdError as error:
+            return error.text
+        if not span.has(span.start):
+            return "mvcc: watcher range is empty"
+        if request.watch_id and request.watch_id in self.watchers:
+            return "mvcc: duplicate watch ID provided on the WatchStream"
+        return ""
+
+    def cancel(self, number: int, compact_revision: int = 0) -> None:
+        """End a watch, if it exists."""
+        if (watcher := self.watchers.pop(number, None)) is not None:
+            self._watches.remove(watcher)
+            self.behind.pop(watcher, None)
+            self._reply(watch_id=number, canceled=True, compact_revision=compact_revision)
+
+    def request_progress(self) -> None:
+        """Send the mirror's revision as soon as all watches have reached it."""
+        self._owes_progress = True
+        self.has_work.set()
+
+    def _reply(
+        self,
+        *,
+        watch_id: int,
+        created: bool = False,
+        canceled: bool = False,
+        compact_revision: int = 0,
+        cancel_reason: str = "",
+    ) -> None:
+        header = self._watches.header(self._watches.mirror.revision)
+        self._replies.append(etcd.WatchResponse(header, watch_id, created, canceled, compact_revision, cancel_reason))
+        self.has_work.set()
+        if len(self._replies) >= REPLIES_MAX:
+            self.has_room.clear()
+
+    # Responses.
+
+    async def responses(self) -> AsyncGenerator[etcd.WatchResponse, None]:
+        """Yield the replies, the events and the progress notifications."""
+        while self._error is None:
+            if self._replies:
+                yield self._replies.popleft()
+            elif self.behind:
+                if (response := self._read(next(iter(self.behind)))) is not None:
+                    yield response
+                if self.behind:
+                    # A long backlog must not keep other clients waiting.
+                    await asyncio.sleep(0)
+            elif (response := self._progress()) is not None:
+                yield response
+            else:
+                await self._wait()
+            if not self._replies:
+                self.has_room.set()
+        raise self._error
+
+    async def _wait(self) -> None:
+        self.has_work.clear()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(self._progress_at - time.monotonic()):
+                await self.has_work.wait()
+
+    def _progress(self) -> etcd.WatchResponse | None:
+        """Return a notification that is due. No watcher is behind, so each has been sent all its changes."""
+        revision = self._watches.mirror.revision
+        # A client resumes after the revision of a notification, so a watch that begins later must get none.
+        if self._owes_progress and all(watcher.after <= revision for watcher in self.watchers.values()):
+            self._owes_progress = False
+            return etcd.WatchResponse(self._watches.header(revision), NO_WATCH)
+        if time.monotonic() >= self._progress_at:
+            self._progress_at = time.monotonic() + PROGRESS_S
+            for watcher in self.watchers.values():
+                if watcher.wants_progress and watcher.after <= revision:
+                    self._reply(watch_id=watcher.number)
+        return self._replies.popleft() if self._replies else None
+
+    def _read(self, watcher: Watcher) -> etcd.WatchResponse | None:
+        """Return a watcher's next events, of whole revisions, and give the turn to the next watcher."""
+        mirror = self._watches.mirror
+        del self.behind[watcher]
+        if watcher.after < mirror.watchable_after:
+            self.cancel(watcher.number, max(mirror.readable_from + 1, mirror.compacted))
+            return None
+        events: list[etcd.Event] = []
+        size = 0
+        for scanned, change in enumerate(mirror.changes_after(watcher.after)):
+            if change.revision > watcher.after and (scanned >= SCANNED_MAX or size >= RESPONSE_BYTES):
+                self.behind[watcher] = None
+                break
+            watcher.after = change.revision
+            if not watcher.wants(change):
+                continue
+            old = change.old if watcher.wants_previous else None
+            if change.new.version == UNKNOWN or (old is not None and old.version == UNKNOWN):
+                self.cancel(watcher.number, max(mirror.readable_from + 1, mirror.compacted))
+                return None
+            kind = etcd.EventType.PUT if change.new.version else etcd.EventType.DELETE
+            events.append(etcd.Event(kind, change.new, old))
+            size += change.size
+        if not events:
+            return None
+        return etcd.WatchResponse(self._watches.header(watcher.after), watcher.number, events=events)
