@@ -1,0 +1,170 @@
+"""Services on scripted nodes with a real key-value machine, and short forms of etcd's requests."""
+
+import asyncio
+import functools
+import inspect
+from collections.abc import AsyncIterator, Callable
+from contextlib import AsyncExitStack, aclosing
+from typing import Any
+
+import pytest
+
+from raftnode.client import AsyncClient
+from raftnode.gateway import messages as etcd
+from raftnode.gateway.caller import ANONYMOUS, Caller
+from raftnode.gateway.errors import EtcdError
+from raftnode.gateway.service import Service
+from raftnode.wire import client as wire
+from raftnode.wire import kv
+from tests.support.fake_node import FakeCluster
+
+WAIT_S = 30
+
+
+class Gateways:
+    """A cluster, and the services that a test starts on it."""
+
+    def __init__(self, cluster: FakeCluster, stack: AsyncExitStack) -> None:
+        self.cluster = cluster
+        self.stack = stack
+        self.events: list[str] = []
+
+    async def start(self, node: int = 1) -> Service:
+        address = self.cluster.nodes[node].address
+        service = Service(
+            lambda: AsyncClient(address), address, f"http://g{node}", lambda _, event, **__: self.events.append(event)
+        )
+        return await self.stack.enter_async_context(service)
+
+    def write(self, command: kv.KvCommand) -> int:
+        """Write as a client of the nodes would, and return the entry's index."""
+        with self.cluster.machine.lock:
+            index = self.cluster.append(kv.encode(command), "")
+            self.cluster.machine.apply(index, kv.encode(command))
+        return index
+
+    def before_next_write(self, command: kv.KvCommand) -> None:
+        """Let another client's write overtake the next write of a gateway."""
+        waiting = [command]
+
+        def interfere(_: int, request: Any) -> None:
+            if isinstance(request, wire.Write) and waiting:
+                self.write(waiting.pop())
+
+        self.cluster.interfere = interfere
+
+    async def watch(self, service: Service, caller: Caller = ANONYMOUS, **fields: Any) -> "Watching":
+        """Open a stream with one watch, and read the reply to its creation."""
+        watching = Watching(service, caller)
+        await self.stack.enter_async_context(aclosing(watching.responses))
+        watching.created = await watching.create(**fields)
+        return watching
+
+
+class Watching:
+    """A stream of watches."""
+
+    created: etcd.WatchResponse
+
+    def __init__(self, service: Service, caller: Caller) -> None:
+        self.requests: asyncio.Queue[etcd.WatchRequest] = asyncio.Queue()
+        self.responses = service.watch(caller, self._requests())
+
+    async def _requests(self) -> AsyncIterator[etcd.WatchRequest]:
+        while True:
+            yield await self.requests.get()
+
+    async def ask(self, **fields: Any) -> etcd.WatchResponse:
+        self.requests.put_nowait(etcd.WatchRequest(**fields))
+        return await self.next()
+
+    async def create(self, **fields: Any) -> etcd.WatchResponse:
+        return await self.ask(create_request=etcd.WatchCreateRequest(**fields))
+
+    async def next(self) -> etcd.WatchResponse:
+        async with asyncio.timeout(WAIT_S):
+            return await anext(self.responses)
+
+    async def events(self, count: int) -> list[etcd.Event]:
+        found: list[etcd.Event] = []
+        while len(found) < count:
+            response = await self.next()
+            assert not response.canceled
+            found += response.events
+        return found
+
+
+def with_gateways(test: Callable[..., Any]) -> Callable[..., None]:
+    """Run an async test, whose first argument is a `Gateways` of three nodes."""
+
+    async def run(**arguments: Any) -> None:
+        with FakeCluster(level=kv.RANGE_LEVEL) as cluster:
+            async with AsyncExitStack() as stack:
+                await test(Gateways(cluster, stack), **arguments)
+
+    @functools.wraps(test)
+    def wrapper(**arguments: Any) -> None:
+        asyncio.run(run(**arguments))
+
+    wrapper.__signature__ = inspect.Signature(list(inspect.signature(test).parameters.values())[1:])
+    return wrapper
+
+
+async def until(condition: Callable[[], object]) -> None:
+    async with asyncio.timeout(WAIT_S):
+        while not condition():
+            await asyncio.sleep(0.005)
+
+
+async def error_of(call: Any) -> str:
+    """Return the text with which a call fails, without etcd's prefix."""
+    with pytest.raises(EtcdError) as failed:
+        await call
+    return failed.value.text.removeprefix("etcdserver: ")
+
+
+def under(prefix: bytes) -> dict[str, bytes]:
+    return {"key": prefix, "range_end": kv.prefix_end(prefix)}
+
+
+EVERYTHING = {"key": b"\0", "range_end": b"\0"}
+
+
+async def put(service: Service, key: bytes, value: bytes = b"", **fields: Any) -> int:
+    """Write a key, and return the revision."""
+    return (await service.put(ANONYMOUS, etcd.PutRequest(key, value, **fields))).header.revision
+
+
+async def read(service: Service, **fields: Any) -> list[etcd.KeyValue]:
+    return (await service.range(ANONYMOUS, etcd.RangeRequest(**(fields or EVERYTHING)))).kvs
+
+
+async def keys(service: Service, **fields: Any) -> list[bytes]:
+    return [item.key for item in await read(service, **fields)]
+
+
+async def grant(service: Service, lease: int = 0, caller: Caller = ANONYMOUS) -> int:
+    return (await service.lease_grant(caller, etcd.LeaseGrantRequest(60, lease))).ID
+
+
+async def keep_alive(service: Service, caller: Caller, request: etcd.LeaseKeepAliveRequest) -> int:
+    """Renew a lease, and return the TTL."""
+
+    async def requests() -> AsyncIterator[etcd.LeaseKeepAliveRequest]:
+        yield request
+
+    (response,) = [response async for response in service.lease_keep_alive(caller, requests())]
+    return response.TTL
+
+
+_FIELDS = {
+    etcd.RangeRequest: "request_range",
+    etcd.PutRequest: "request_put",
+    etcd.DeleteRangeRequest: "request_delete_range",
+    etcd.TxnRequest: "request_txn",
+}
+
+
+def txn(when: Any = (), then: Any = (), otherwise: Any = ()) -> etcd.TxnRequest:
+    branches = ([etcd.RequestOp(**{_FIELDS[type(each)]: each}) for each in branch] for branch in (then, otherwise))
+    return etcd.TxnRequest(list(when), *branches)

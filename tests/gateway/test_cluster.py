@@ -1,0 +1,88 @@
+"""Members, status and health: a gateway that is cut off says so, and never serves the copy of a former cluster."""
+
+import re
+from typing import Any
+
+import pytest
+
+from raftnode.gateway import refusals, store
+from raftnode.gateway import service as service_module
+from raftnode.gateway.caller import ANONYMOUS
+from raftnode.gateway.errors import Code, EtcdError
+from raftnode.gateway.messages import AlarmAction, AlarmRequest, MemberListRequest, StatusRequest
+from raftnode.wire import kv
+from tests.gateway.services import Gateways, error_of, keys, put, until, with_gateways
+from tests.support.fake_node import FakeCluster, FakeNode
+from tests.support.paths import ROOT
+
+
+@with_gateways
+async def test_members_have_the_urls_of_their_gateways(gateways: Gateways) -> None:
+    await gateways.start(1)
+    service = await gateways.start(2)
+    found = await service.member_list(ANONYMOUS, MemberListRequest())
+    expected = [(1, "n1", ["http://g1"]), (2, "n2", ["http://g2"]), (3, "n3", [])]
+    assert [(member.ID, member.name, member.clientURLs) for member in found.members] == expected
+    status = await service.status(ANONYMOUS, StatusRequest())
+    assert (status.header.member_id, status.leader, status.raftTerm, status.errors) == (2, 1, 7, [])
+    assert "does not support Alarm" in await error_of(service.alarm(ANONYMOUS, AlarmRequest(AlarmAction.ACTIVATE)))
+
+
+@with_gateways
+async def test_without_a_leader_it_is_unhealthy_and_ends_its_watches(
+    gateways: Gateways, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(service_module, "CHECK_S", 0.02)
+    service = await gateways.start()
+    watching = await gateways.watch(service, key=b"a")
+    assert service.health() == ""
+    with monkeypatch.context() as patch:
+        patch.setattr(service_module, "SILENCE_S", 0.1)
+        patch.setattr(store, "TIMEOUT_S", 0.1)
+        gateways.cluster.leader = 0
+        assert await error_of(watching.next()) == "no leader"
+        assert await error_of(keys(service, key=b"a", serializable=True)) == "no leader"
+        assert "no leader has answered" in service.health()
+        assert await error_of(gateways.watch(service, key=b"a")) == "no leader"
+    gateways.cluster.leader = 2
+    await until(lambda: gateways.events[-1] == "gateway.healthy")
+    assert await keys(service) == []
+
+
+@pytest.mark.parametrize("cluster_id", ["restored", "c0ffee"], ids=["restored", "formatted again with its id"])
+@with_gateways
+async def test_it_never_serves_the_keys_of_a_former_cluster(
+    gateways: Gateways, monkeypatch: pytest.MonkeyPatch, cluster_id: str
+) -> None:
+    monkeypatch.setattr(service_module, "CHECK_S", 0.02)
+    service = await gateways.start()
+    await put(service, b"old")
+    watching = await gateways.watch(service, key=b"\0", range_end=b"\0")
+    monkeypatch.setattr(store, "TIMEOUT_S", 0.5)
+    host, port = gateways.cluster.nodes[1].address.split(":")
+    for node in gateways.cluster.nodes:
+        gateways.cluster.stop(node)
+    new = gateways.stack.enter_context(FakeCluster(1, cluster_id=cluster_id))
+    for _ in range(10):
+        Gateways(new, gateways.stack).write(kv.Put(b"new", b""))
+    gateways.stack.enter_context(FakeNode(new.nodes[1].handler, cluster_id=cluster_id, listen=(host, int(port))))
+    answers: list[Any] = []
+    while [b"new"] not in answers:
+        try:
+            answers.append(await keys(service, key=b"\0", range_end=b"\0", serializable=True))
+        except EtcdError as error:
+            answers.append(error.code)
+            await until(lambda: "gateway.reloaded" in gateways.events)
+    assert all(answer is Code.UNAVAILABLE for answer in answers[:-1])
+    assert await error_of(watching.next()) == "no leader"
+
+
+@pytest.mark.parametrize(
+    "method", ["MemberAdd", "MemberRemove", "MemberUpdate", "MemberPromote", "MoveLeader", "Snapshot", "HashKV", "Lock"]
+)
+def test_a_refusal_names_the_method_and_a_command_that_exists(method: str) -> None:
+    error = refusals.refusal(method)
+    assert error.code is Code.UNIMPLEMENTED
+    assert method in error.text
+    (command,) = re.findall(r"use (raftctl[ a-z]+)", error.text)
+    assert f"# {command}\n" in (ROOT / "docs/reference/raftctl.md").read_text()

@@ -1,0 +1,210 @@
+"""Ranges, transactions and deletions, also when another client's write overtakes the gateway's."""
+
+import asyncio
+from typing import Any
+
+import pytest
+
+from raftnode.gateway import evaluation
+from raftnode.gateway.caller import ANONYMOUS
+from raftnode.gateway.keys import COMPACTED, LEASE, MARK
+from raftnode.gateway.messages import (
+    CompactionRequest,
+    Compare,
+    CompareResult,
+    CompareTarget,
+    DeleteRangeRequest,
+    KeyValue,
+    PutRequest,
+    RangeRequest,
+    RequestOp,
+    SortOrder,
+    SortTarget,
+    TxnRequest,
+)
+from raftnode.wire import client as wire
+from raftnode.wire import kv
+from raftnode.wire.codes import Refusal
+from tests.gateway.services import EVERYTHING, Gateways, error_of, keys, put, read, txn, under, with_gateways
+
+COMPACTED_TEXT = "mvcc: required revision has been compacted"
+
+
+@with_gateways
+async def test_a_range_sorts_filters_and_limits_and_counts_all_its_keys(gateways: Gateways) -> None:
+    one, two = await gateways.start(1), await gateways.start(2)
+    a, b, _ = [await put(one, key, value) for key, value in ((b"a", b"2"), (b"b", b"3"), (b"c", b"1"))]
+    again = await put(one, b"a", b"2")
+    assert await read(two, key=b"a", serializable=True) == [KeyValue(b"a", a, again, 2, b"2")]
+    assert await keys(two) == [b"a", b"b", b"c"], "without the gateway's own keys"
+    assert await keys(two, key=b"a", range_end=b"c") == [b"a", b"b"]
+    assert await keys(two, key=b"c", range_end=b"a") == []
+    assert await keys(two, **EVERYTHING, sort_target=SortTarget.VALUE) == [b"c", b"a", b"b"]
+    assert await keys(two, **EVERYTHING, max_create_revision=b, min_mod_revision=b + 1) == [b"a"]
+    request = RangeRequest(**EVERYTHING, limit=1, keys_only=True, sort_order=SortOrder.DESCEND)
+    found = await two.range(ANONYMOUS, request)
+    assert ([(item.key, item.value) for item in found.kvs], found.more, found.count) == ([(b"c", b"")], True, 3)
+
+
+@with_gateways
+async def test_a_past_revision_can_be_read_until_it_is_compacted(gateways: Gateways) -> None:
+    one, two = await gateways.start(1), await gateways.start(2)
+    first = await put(one, b"a", b"1")
+    second = await put(one, b"a", b"2")
+    await one.delete_range(ANONYMOUS, DeleteRangeRequest(b"a"))
+    last = await put(one, b"b")
+    assert await read(two, **EVERYTHING, revision=first) == [KeyValue(b"a", first, first, 1, b"1")]
+    assert "future revision" in await error_of(read(two, key=b"a", revision=last + 1))
+    await one.compact(ANONYMOUS, CompactionRequest(second))
+    assert await error_of(read(two, key=b"a", revision=first)) == COMPACTED_TEXT
+    assert await error_of(two.compact(ANONYMOUS, CompactionRequest(second))) == COMPACTED_TEXT
+    assert await keys(two, key=b"a", revision=second) == [b"a"]
+    assert await error_of(read(await gateways.start(3), key=b"a", revision=second)) == COMPACTED_TEXT
+
+
+@with_gateways
+async def test_comparisons_see_the_state_before_a_txn_and_reads_see_its_writes(gateways: Gateways) -> None:
+    service = await gateways.start()
+    inner = txn([Compare(key=b"a", version=0)], [PutRequest(b"b"), RangeRequest(**EVERYTHING)])
+    done = await service.txn(ANONYMOUS, txn([], [RangeRequest(b"a"), PutRequest(b"a", b"1"), inner]))
+    revision, nested = done.header.revision, done.responses[2].response_txn
+    assert done.responses[0].response_range.kvs == []
+    assert nested.succeeded
+    expected = [KeyValue(b"a", revision, revision, 1, b"1"), KeyValue(b"b", revision, revision, 1)]
+    assert nested.responses[1].response_range.kvs == expected == await read(service)
+
+
+@pytest.mark.parametrize(
+    ("compare", "rival"),
+    [
+        (Compare(key=b"p/new", target=CompareTarget.CREATE), kv.Put(b"p/new", b"")),
+        (Compare(key=b"p/a", target=CompareTarget.VALUE, value=b"1"), kv.Put(b"p/a", b"2")),
+        (Compare(CompareResult.GREATER, CompareTarget.CREATE, b"p/a"), kv.Delete(b"p/a")),
+        (Compare(**under(b"q/")), kv.Put(b"q/new", b"")),
+        (Compare(**under(b"p/"), version=1), kv.Put(b"p/a", b"1")),
+        (Compare(**under(b"p/"), version=1), kv.Delete(b"p/a")),
+        (Compare(**EVERYTHING, version=1), kv.Put(b"p/a", b"1")),
+    ],
+)
+@with_gateways
+async def test_a_txn_notices_a_write_that_overtakes_it(gateways: Gateways, compare: Compare, rival: Any) -> None:
+    service = await gateways.start()
+    await put(service, b"p/a", b"1")
+    assert (await service.txn(ANONYMOUS, txn([compare]))).succeeded
+    gateways.before_next_write(rival)
+    done = await service.txn(ANONYMOUS, txn([compare], [PutRequest(b"r", b"then")], [PutRequest(b"r", b"else")]))
+    assert not done.succeeded
+    assert [(item.value, item.version) for item in await read(service, key=b"r")] == [(b"else", 1)]
+
+
+@with_gateways
+async def test_the_response_shows_the_state_at_the_write_not_at_the_plan(gateways: Gateways) -> None:
+    service = await gateways.start()
+    gateways.before_next_write(kv.Put(b"a", b"rival"))
+    assert (await service.put(ANONYMOUS, PutRequest(b"a", b"1", prev_kv=True))).prev_kv.value == b"rival"
+    gateways.before_next_write(kv.Put(b"b", b""))
+    done = await service.delete_range(ANONYMOUS, DeleteRangeRequest(b"a", b"c", prev_kv=True))
+    assert [item.key for item in done.prev_kvs] == [b"a", b"b"]
+    assert await keys(service) == []
+
+
+@with_gateways
+async def test_of_three_gateways_one_writes_into_an_empty_range(gateways: Gateways) -> None:
+    services = [await gateways.start(node) for node in (1, 2, 3)]
+    requests = [txn([Compare(**under(b"p/"))], [PutRequest(b"p/%d" % number)]) for number in range(3)]
+    done = await asyncio.gather(
+        *(each.txn(ANONYMOUS, request) for each, request in zip(services, requests, strict=True))
+    )
+    assert sum(each.succeeded for each in done) == len(await keys(services[0])) == 1
+
+
+@pytest.mark.parametrize(("span", "count"), [(under(b"p/"), 1100), (EVERYTHING, 300)])
+@with_gateways
+async def test_a_large_prefix_is_deleted_in_steps(gateways: Gateways, span: dict[str, bytes], count: int) -> None:
+    service = await gateways.start()
+    names = [b"p/%04d" % number for number in range(count)]
+    for name in names:
+        gateways.write(kv.Put(name, b""))
+    assert "too many operations" in await error_of(service.delete_range(ANONYMOUS, DeleteRangeRequest(b"a", b"z")))
+    done = await service.delete_range(ANONYMOUS, DeleteRangeRequest(**span, prev_kv=True))
+    assert (done.deleted, [item.key for item in done.prev_kvs]) == (count, names)
+    assert len(gateways.cluster.machine) == 1, "the gateway's URL stays"
+
+
+def nested(depth: int) -> TxnRequest:
+    return txn([], [nested(depth - 1)] if depth else [])
+
+
+@pytest.mark.parametrize(
+    ("request_", "text"),
+    [
+        (txn([], [], [PutRequest(b"")]), "key is not provided"),
+        (txn([], [PutRequest(b"a", b"1", ignore_value=True)]), "value is provided"),
+        (txn([], [PutRequest(b"a", lease=1, ignore_lease=True)]), "lease is provided"),
+        (txn([], [PutRequest(b"b"), PutRequest(b"a", ignore_value=True)]), "key not found"),
+        (txn([], [PutRequest(b"b"), PutRequest(b"a", lease=7)]), "requested lease not found"),
+        (txn([], [], [PutRequest(b"a"), PutRequest(b"a")]), "duplicate key"),
+        (txn([], [DeleteRangeRequest(b"a", b"c"), txn([], [PutRequest(b"b")])]), "duplicate key"),
+        (txn([], [txn([], [PutRequest(b"b")]), txn([], [DeleteRangeRequest(b"b")])]), "duplicate key"),
+        (txn([], [RangeRequest(b"a")] * 129), "too many operations"),
+        (txn([], [txn([], [RangeRequest(b"a")] * 60)] * 60), "too many operations"),
+        (nested(130), "too many operations"),
+        (TxnRequest(success=[RequestOp()]), "exactly one request"),
+    ],
+)
+@with_gateways
+async def test_an_invalid_txn_writes_nothing(gateways: Gateways, request_: TxnRequest, text: str) -> None:
+    service = await gateways.start()
+    assert text in await error_of(service.txn(ANONYMOUS, request_))
+    assert await keys(service) == []
+
+
+@with_gateways
+async def test_a_large_comparison_and_a_large_response_are_refused(
+    gateways: Gateways, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    service = await gateways.start()
+    for number in range(kv.RANGE_KEYS_MAX + 1):
+        gateways.write(kv.Put(b"p/%d" % number, b""))
+    request = txn([Compare(**under(b"p/"), version=1)], [PutRequest(b"a")])
+    assert "at most 1000 keys" in await error_of(service.txn(ANONYMOUS, request))
+    monkeypatch.setattr(evaluation, "RESPONSE_BYTES_MAX", 10_000)
+    assert "response is too large" in await error_of(read(service))
+
+
+@with_gateways
+async def test_only_a_write_that_depends_on_a_range_needs_level_3(gateways: Gateways) -> None:
+    def refuse(_: int, request: Any) -> wire.Failed | None:
+        if isinstance(request, wire.Write) and kv.level_of(kv.decode_command(request.command)) == kv.RANGE_LEVEL:
+            return wire.Failed(0, wire.ErrorCode.REFUSED, "older", reason_code=Refusal.OLD_MEMBER)
+        return None
+
+    gateways.cluster.interfere = refuse
+    service = await gateways.start()
+    await service.txn(ANONYMOUS, txn([Compare(key=b"a")], [PutRequest(b"a"), RangeRequest(**EVERYTHING)]))
+    assert not (await service.txn(ANONYMOUS, txn([Compare(**EVERYTHING)], [], [RangeRequest(b"a")]))).succeeded
+    assert "0.3.0 on all members" in await error_of(service.delete_range(ANONYMOUS, DeleteRangeRequest(b"a", b"c")))
+    assert (await service.delete_range(ANONYMOUS, DeleteRangeRequest(**under(b"a")))).deleted == 1
+
+
+@with_gateways
+async def test_a_failure_after_the_write_does_not_say_that_nothing_happened(gateways: Gateways) -> None:
+    service = await gateways.start()
+
+    def fail_reads(_: int, request: Any) -> wire.Failed | None:
+        if not isinstance(request, wire.Read | wire.Watch):
+            return None
+        return wire.Failed(0, wire.ErrorCode.NO_SPACE, "any error that means that nothing was done")
+
+    gateways.cluster.interfere = fail_reads
+    assert await error_of(put(service, b"a", prev_kv=True)) == "request timed out"
+    assert gateways.cluster.machine.record(b"a") is not None
+
+
+@with_gateways
+async def test_foreign_keys_among_the_gateways_own_are_ignored(gateways: Gateways) -> None:
+    before = await gateways.start(1)
+    for key in (LEASE + b"x", LEASE + b"1", MARK + b"1", MARK + b"0/a", COMPACTED):
+        gateways.write(kv.Put(key, b"\xff"))
+    await put(before, b"a")
+    assert await keys(before) == await keys(await gateways.start(2)) == [b"a"]

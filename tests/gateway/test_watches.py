@@ -1,0 +1,150 @@
+"""A watch gets every change in order, or is canceled as compacted."""
+
+import asyncio
+
+import pytest
+
+from raftnode.gateway import mirror, watches
+from raftnode.gateway.caller import ANONYMOUS
+from raftnode.gateway.messages import (
+    CompactionRequest,
+    Event,
+    EventType,
+    FilterType,
+    KeyValue,
+    WatchCancelRequest,
+    WatchCreateRequest,
+    WatchProgressRequest,
+)
+from raftnode.wire import kv
+from tests.gateway.services import EVERYTHING, Gateways, grant, put, read, under, with_gateways
+
+
+@with_gateways
+async def test_events_have_whole_keys_and_follow_the_filters(gateways: Gateways) -> None:
+    one, two = await gateways.start(1), await gateways.start(2)
+    await put(one, b"p/before")
+    whole = await gateways.watch(two, **under(b"p/"), prev_kv=True)
+    deletions = await gateways.watch(two, key=b"p/a", filters=[FilterType.NOPUT])
+    lease = await grant(one)
+    first = await put(one, b"p/a", b"1", lease=lease)
+    await put(one, b"q")
+    second = await put(one, b"p/a", b"2")
+    gone = KeyValue(b"p/a", mod_revision=gateways.write(kv.Delete(b"p/a")))
+    old, new = KeyValue(b"p/a", first, first, 1, b"1", lease), KeyValue(b"p/a", first, second, 2, b"2")
+    assert await whole.events(3) == [Event(kv=old), Event(kv=new, prev_kv=old), Event(EventType.DELETE, gone, new)]
+    assert await deletions.events(1) == [Event(EventType.DELETE, gone)]
+
+
+@with_gateways
+async def test_a_backlog_comes_in_whole_revisions_and_before_the_progress(
+    gateways: Gateways, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(watches, "SCANNED_MAX", 3)
+    service = await gateways.start()
+    revisions = [gateways.write(kv.Transact([], [kv.Put(b"a", b""), kv.Put(b"b", b"")])) for _ in range(6)]
+    watching = await gateways.watch(service, **EVERYTHING, start_revision=revisions[0])
+    responses = [await watching.ask(progress_request=WatchProgressRequest())]
+    responses += [await watching.next() for _ in range(3)]
+    assert [len(each.events) for each in responses] == [4, 4, 4, 0]
+    assert [event.kv.mod_revision for each in responses for event in each.events] == sorted(revisions * 2)
+    assert (responses[-1].watch_id, responses[-1].header.revision) == (-1, revisions[-1])
+
+
+@with_gateways
+async def test_a_future_watch_gets_nothing_before_its_revision(
+    gateways: Gateways, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(watches, "PROGRESS_S", 0.01)
+    service = await gateways.start()
+    now = await put(service, b"a")
+    watching = await gateways.watch(service, key=b"a", start_revision=now + 2, progress_notify=True)
+    await watching.create(key=b"b", progress_notify=True)
+    assert [(each.watch_id, each.header.revision) for each in [await watching.next() for _ in "12"]] == [(1, now)] * 2
+    await put(service, b"a")
+    await put(service, b"a")
+    assert [event.kv.mod_revision for event in await watching.events(1)] == [now + 2]
+
+
+@with_gateways
+async def test_a_slow_watcher_is_canceled_when_the_mirror_discards_its_changes(
+    gateways: Gateways, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(mirror, "CHANGES_KEPT", 4)
+    service = await gateways.start()
+    slow, idle = await gateways.watch(service, key=b"a"), await gateways.watch(service, key=b"b")
+    for _ in range(12):
+        await put(service, b"a", prev_kv=True)
+    canceled = await slow.next()
+    assert (canceled.canceled, canceled.events) == (True, [])
+    assert await read(service, key=b"a", revision=canceled.compact_revision)
+    revision = await put(service, b"b")
+    assert [event.kv.mod_revision for event in await idle.events(1)] == [revision]
+
+
+@with_gateways
+async def test_a_watch_before_a_compaction_is_canceled(gateways: Gateways) -> None:
+    service = await gateways.start()
+    first, second = await put(service, b"a"), await put(service, b"a")
+    await service.compact(ANONYMOUS, CompactionRequest(second))
+    watching = await gateways.watch(service, key=b"a", start_revision=first)
+    assert (watching.created.created, (await watching.next()).compact_revision) == (True, second)
+
+
+@with_gateways
+async def test_a_new_gateway_replays_what_the_history_of_the_node_proves(gateways: Gateways) -> None:
+    old = await gateways.start(1)
+    seen = await gateways.watch(old, key=b"a", prev_kv=True)
+    start = await put(old, b"a", b"1", lease=await grant(old))
+    await put(old, b"a", b"2")
+    await put(old, b"gone")
+    deleted = gateways.write(kv.Delete(b"gone"))
+    new = await gateways.start(2)
+    replayed = await gateways.watch(new, key=b"a", prev_kv=True, start_revision=start)
+    assert await replayed.events(2) == await seen.events(2)
+    assert len(await (await gateways.watch(new, key=b"gone", start_revision=deleted)).events(1)) == 1
+    for fields in ({"start_revision": start}, {"start_revision": deleted, "prev_kv": True}):
+        response = await (await gateways.watch(new, key=b"gone", **fields)).next()
+        assert (response.canceled, response.events) == (True, [])
+        assert response.compact_revision > deleted
+
+
+@with_gateways
+async def test_changes_that_the_nodes_have_lost_cancel_the_watches(gateways: Gateways) -> None:
+    service, machine = await gateways.start(), gateways.cluster.machine
+    watching = await gateways.watch(service, key=b"a")
+    with machine.lock:
+        revision = gateways.write(kv.Put(b"a", b"1"))
+        machine.restore(list(machine.snapshot()))
+    assert (await watching.next()).compact_revision == revision + 1
+    assert await read(service) == [KeyValue(b"a", revision, revision, 1, b"1")]
+
+
+@with_gateways
+async def test_ids_refusals_and_cancellation(gateways: Gateways, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(watches, "WATCHERS_MAX", 3)
+    service = await gateways.start()
+    watching = await gateways.watch(service, key=b"a", watch_id=1)
+    assert "duplicate watch ID" in (await watching.create(key=b"a", watch_id=1)).cancel_reason
+    assert "range is empty" in (await watching.create(key=b"b", range_end=b"a")).cancel_reason
+    assert "at most 4096 bytes" in (await watching.create(key=bytes(5000))).cancel_reason
+    assert [(await watching.create(**under(b"p"))).watch_id for _ in range(3)] == [0, 2, -1]
+    assert (await watching.ask(cancel_request=WatchCancelRequest(0))).canceled
+    await put(service, b"p")
+    assert (await watching.next()).watch_id == 2
+    await watching.responses.aclose()
+    assert service.gauges()["watchers"] == 0
+
+
+@with_gateways
+async def test_a_write_does_not_look_at_idle_watchers(gateways: Gateways, monkeypatch: pytest.MonkeyPatch) -> None:
+    service = await gateways.start()
+    stream = watches.Stream(service._store.watches, ANONYMOUS)
+    for number in range(500):
+        stream.create(WatchCreateRequest(b"p/%d" % number))
+        stream.create(WatchCreateRequest(**under(b"p/%d/" % number)))
+    asked: list[watches.Watcher] = []
+    monkeypatch.setattr(watches.Watcher, "wants", lambda watcher, _: asked.append(watcher))
+    await asyncio.gather(put(service, b"p/other"), put(service, b"p/7/a"))
+    await read(service)
+    assert [watcher.span.start for watcher in asked] == [b"p/7/"]
