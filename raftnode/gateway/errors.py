@@ -2,7 +2,7 @@
 
 import enum
 
-from raftnode.client import ClientError, ErrorCode, NotAllowed, OutcomeUnknown, Refused
+from raftnode.client import ClientError, ErrorCode, NotAllowed, OutcomeUnknown, Refused, WrongCluster
 
 
 class Code(enum.IntEnum):
@@ -35,7 +35,8 @@ def etcd_error(error: ClientError) -> EtcdError:
         return EtcdError(Code.UNAVAILABLE, "request timed out")
     if isinstance(error, NotAllowed):
         return EtcdError(Code.PERMISSION_DENIED, "permission denied")
-    if not isinstance(error, Refused):
+    # After a restore, the gateway soon connects to the new cluster.
+    if not isinstance(error, Refused) or isinstance(error, WrongCluster):
         return EtcdError(Code.UNAVAILABLE, "no leader")
     if error.code is ErrorCode.NO_SPACE:
         return EtcdError(Code.RESOURCE_EXHAUSTED, "mvcc: database space exceeded")
