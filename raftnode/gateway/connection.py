@@ -1,39 +1,66 @@
 """One client's connection: its bytes with or without TLS, its callers, and its share of the memory for requests."""
 
+from __future__ import annotations
+
 import asyncio
 import time
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 
 from raftnode.gateway.caller import ANONYMOUS, Caller
 from raftnode.gateway.errors import Code, EtcdError
-from raftnode.gateway.limits import HELD_BYTES_MAX, UNIDENTIFIED_BYTES_MAX, UNIDENTIFIED_S, too_many
+from raftnode.gateway.limits import HELD_BYTES_MAX, SMALL_BYTES, STALLED_S, UNIDENTIFIED_S, UNSENT_BYTES_MAX, too_many
 from raftnode.gateway.tls import GatewayTls
 from raftnode.wire import identity
 from raftnode.wire.tls import TlsError, TlsStream
 
 
-class HeldBytes:
-    """The bytes of requests that all connections hold."""
+class Memory:
+    """The bytes of requests and responses that all connections hold."""
 
-    total = 0
+    def __init__(self) -> None:
+        self.requests = 0
+        self.responses = 0
+        self._unsent: dict[Connection, int] = {}
+        """The connections whose responses wait for their clients, the longest waiting first."""
+
+    def add_response(self, connection: Connection, size: int) -> None:
+        """Count a response. If there is no room, close the connections that have waited longest.
+
+        An error instead of the response would be wrong, because the call has taken effect.
+        """
+        while self._unsent and self.responses + size > UNSENT_BYTES_MAX:
+            slowest = next(iter(self._unsent))
+            self.responses -= self._unsent.pop(slowest)
+            slowest.evict()
+        self._unsent[connection] = self._unsent.get(connection, 0) + size
+        self.responses += size
+
+    def remove_response(self, connection: Connection, size: int) -> None:
+        """Stop counting a response."""
+        unsent = self._unsent.pop(connection, 0)
+        self.responses -= min(size, unsent)
+        if unsent > size:
+            self._unsent[connection] = unsent - size
 
 
 class Connection:
     """An accepted connection. Reading and writing raise OSError or TlsError."""
 
     def __init__(
-        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, tls: GatewayTls | None, held: HeldBytes
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, tls: GatewayTls | None, memory: Memory
     ) -> None:
         host, port, *_ = writer.get_extra_info("peername") or ("", 0)
         self.remote = f"{host}:{port}"
-        self._reader, self._writer, self._all_held = reader, writer, held
+        self._reader, self._writer, self._memory = reader, writer, memory
         self._stream = TlsStream(tls.context) if tls else None
         self._security = tls.security if tls else None
         self._trust = tls.security.trust if tls else 0
         self._callers: dict[str, tuple[identity.Caller, Caller]] = {}
         """The callers so far, with their proofs, by token. The certificate's owner has the token ""."""
         self._is_identified = False
-        self._opened = time.monotonic()
+        self._opened = self._held_at = time.monotonic()
+        self.is_evicted = False
         self._held = 0
 
     async def receive(self) -> bytes:
@@ -64,6 +91,20 @@ class Connection:
     async def drain(self) -> None:
         """Wait until the client has taken most of what was written."""
         await self._writer.drain()
+
+    @contextmanager
+    def sending(self, size: int) -> Iterator[None]:
+        """Count a response while it waits for the client."""
+        self._memory.add_response(self, size)
+        try:
+            yield
+        finally:
+            self._memory.remove_response(self, size)
+
+    def evict(self) -> None:
+        """Close the connection, because others need the memory of its responses."""
+        self.is_evicted = True
+        self.close()
 
     async def finish(self) -> None:
         """Wait until the system has taken everything that was written."""
@@ -114,6 +155,9 @@ class Connection:
         """Return why the connection may not stay open, or "" if it may."""
         if not self._is_identified and time.monotonic() > self._opened + UNIDENTIFIED_S:
             return f"the client did not identify itself within {UNIDENTIFIED_S:g} s"
+        is_stalled = self._held > SMALL_BYTES and time.monotonic() > self._held_at + STALLED_S
+        if is_stalled and self._memory.requests > HELD_BYTES_MAX // 2:
+            return f"its request has not advanced for {STALLED_S:g} s, and others need the memory"
         if self._security is not None:
             try:
                 for proof, _ in self._callers.values():
@@ -124,14 +168,16 @@ class Connection:
 
     def hold(self, size: int) -> None:
         """Count bytes of a request until `release()`. Raises EtcdError if there is no room."""
-        if self._all_held.total + size > HELD_BYTES_MAX:
-            raise too_many()
-        if not self._is_identified and self._held + size > UNIDENTIFIED_BYTES_MAX:
-            raise EtcdError(Code.INVALID_ARGUMENT, "user name is empty")
+        if self._held + size > SMALL_BYTES:
+            if not self._is_identified:
+                raise EtcdError(Code.INVALID_ARGUMENT, "user name is empty")
+            if self._memory.requests + size > HELD_BYTES_MAX:
+                raise too_many()
+        self._held_at = time.monotonic()
         self._held += size
-        self._all_held.total += size
+        self._memory.requests += size
 
     def release(self, size: int) -> None:
         """Stop counting bytes that `hold()` has counted."""
         self._held -= size
-        self._all_held.total -= size
+        self._memory.requests -= size

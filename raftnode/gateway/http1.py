@@ -112,7 +112,10 @@ class Http1:
             await self._stream_until_closed(call, token, list(from_json(call.request, body)))
         else:
             response = await self._calls.answer(call, self._connection, token, next(from_json(call.request, body)))
-            self._reply(HTTPStatus.OK, msgspec.json.encode(to_json(response)))
+            data = msgspec.json.encode(to_json(response))
+            with self._connection.sending(len(data)):
+                self._reply(HTTPStatus.OK, data)
+                await self._connection.drain()
 
     def _probe(self, path: str) -> None:
         if path == "/version":
@@ -161,8 +164,10 @@ class Http1:
                 if self._http.our_state is h11.SEND_RESPONSE:
                     self._send(h11.Response(status_code=200, reason=b"OK", headers=[(b"Content-Type", _JSON)]))
                 # Clients expect exactly one message in each chunk.
-                self._send(h11.Data(msgspec.json.encode({"result": to_json(response)}) + b"\n"))
-                await self._connection.drain()
+                data = msgspec.json.encode({"result": to_json(response)}) + b"\n"
+                with self._connection.sending(len(data)):
+                    self._send(h11.Data(data))
+                    await self._connection.drain()
         self._send(h11.EndOfMessage())
 
     def _fail(self, error: EtcdError) -> None:

@@ -181,16 +181,17 @@ class Http2:
             stream.has_headers = True
         data = to_protobuf(response)
         rest = memoryview(len(data).to_bytes(_PREFIX_BYTES) + data)
-        while rest:
-            size = min(self._h2.local_flow_control_window(stream.id), self._h2.max_outbound_frame_size)
-            if size > 0:
-                self._h2.send_data(stream.id, bytes(rest[:size]))
-                rest = rest[size:]
-                self._flush_soon()
-                await self._connection.drain()
-            else:
-                self._window_grew.clear()
-                await self._window_grew.wait()
+        with self._connection.sending(len(rest)):
+            while rest:
+                size = min(self._h2.local_flow_control_window(stream.id), self._h2.max_outbound_frame_size)
+                if size > 0:
+                    self._h2.send_data(stream.id, bytes(rest[:size]))
+                    rest = rest[size:]
+                    self._flush_soon()
+                    await self._connection.drain()
+                else:
+                    self._window_grew.clear()
+                    await self._window_grew.wait()
 
     def _flush_soon(self) -> None:
         """Write the frames of all calls of this loop iteration at once."""

@@ -14,10 +14,14 @@ REQUEST_BYTES_MAX: Final = 3 << 20
 """Enough for etcd's own limit of 1.5 MiB in base64."""
 HELD_BYTES_MAX: Final = 64 << 20
 """The bytes of all requests that are arriving or being answered."""
-UNIDENTIFIED_BYTES_MAX: Final = 4 << 10
-"""The same for one connection that has shown no certificate or token."""
+SMALL_BYTES: Final = 4 << 10
+"""A connection always has room for this much, so leases are renewed. An unidentified one has room for no more."""
+STALLED_S: Final = 30.0
+"""How long a larger request may stand still while memory is short."""
+UNSENT_BYTES_MAX: Final = 256 << 20
+"""The bytes of all responses that wait for their clients. A single response may be larger."""
 UNIDENTIFIED_S: Final = 10.0
-"""How long such a connection stays open."""
+"""How long a connection stays open without a certificate or a token."""
 DEPTH_MAX: Final = 40
 """Messages within messages. Each nested transaction takes two levels."""
 PARTS_MAX: Final = 8192

@@ -36,7 +36,7 @@ class Response(Message):
 # Keys.
 
 
-class KeyValue(Message, frozen=True):
+class KeyValue(Message):
     key: Annotated[bytes, 1] = b""
     create_revision: Annotated[int, 2] = 0
     mod_revision: Annotated[int, 3] = 0

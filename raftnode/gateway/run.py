@@ -1,29 +1,28 @@
 """`raftnode gateway`: checks the options, waits for the cluster, and serves until a signal stops the process."""
 
 import asyncio
-import socket
 import time
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack, closing, suppress
 from pathlib import Path
-from typing import Any, Final, TextIO, cast
+from typing import Final, TextIO, cast
 
-from raftnode.cli_common.errors import UsageError
+from raftnode.cli_common.errors import CommandError, NotAllowedError, UsageError
 from raftnode.cli_common.journal import is_journal
 from raftnode.cli_common.streams import occupy_standard_descriptors
-from raftnode.client import AsyncClient, ClientError, Refused
+from raftnode.client import AsyncClient, ClientError, NotAllowed
 from raftnode.daemon import signals
 from raftnode.daemon.log import LogWriter, RepeatedLog, background_stderr
 from raftnode.daemon.loop import new_event_loop
 from raftnode.daemon.network.connection_limit import prepare_open_files
+from raftnode.daemon.network.listener import Listener, listen_addresses, listen_problem
 from raftnode.daemon.notify import Supervisor
+from raftnode.daemon.tls.files import reachable_of
 from raftnode.gateway.server import Server
 from raftnode.gateway.service import Service
 from raftnode.gateway.tls import GatewayTls
-from raftnode.wire.address import is_loopback, parse_address
+from raftnode.wire.address import parse_address
 
 PORT: Final = 2379
-REQUEST_S: Final = 5.0
-"""How long a request to the cluster may take."""
 RETRY_S: Final = 0.5
 
 
@@ -33,55 +32,43 @@ def run_gateway(
     """Serve until a signal stops the process. Raises CommandError if the gateway cannot start."""
     occupy_standard_descriptors()
     prepare_open_files()
-    listen = listen or f"{node.rpartition(':')[0]}:{PORT}"
-    with background_stderr() as stderr:
+    listener = Listener(listen or f"{node.rpartition(':')[0]}:{PORT}")
+    with background_stderr() as stderr, closing(listener), asyncio.Runner(loop_factory=new_event_loop) as runner:
         log = LogWriter("gateway", wall_clock=time.time, stream=cast(TextIO, stderr), is_journal=is_journal())
         tls = None if no_tls or credentials is None else GatewayTls(credentials, log)
-        family, address = _resolve(listen, may_be_reached=no_tls or tls is not None)
-        url = _advertised(advertise, listen, address[0], "https" if tls else "http")
-        with socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP) as listening:
-            _bind(listening, address, listen)
-            service = Service(
-                lambda: AsyncClient(node, credentials=credentials, timeout=REQUEST_S), node, url, log.line
-            )
-            with asyncio.Runner(loop_factory=new_event_loop) as runner, suppress(asyncio.CancelledError):
-                runner.run(_serve(service, Server(service, tls, log), listening, url, log))
+        hosts = runner.run(_hosts(listener.address, may_be_reached=no_tls or tls is not None))
+        url = _advertised(advertise, listener.address, hosts, "https" if tls else "http")
+        service = Service(lambda: AsyncClient(node, credentials=credentials), node, url, log.line)
+        with suppress(asyncio.CancelledError):
+            runner.run(_serve(service, Server(service, tls, log), listener, url, log))
         log.line("info", "gateway.stopped")
 
 
-def _resolve(listen: str, *, may_be_reached: bool) -> tuple[socket.AddressFamily, tuple[Any, ...]]:
+async def _hosts(listen: str, *, may_be_reached: bool) -> list[str]:
+    """Return the IP addresses to listen at. Raises CommandError."""
     try:
-        family, _, _, _, address = socket.getaddrinfo(*parse_address(listen), type=socket.SOCK_STREAM)[0]
+        hosts = await listen_addresses(listen)
     except OSError as error:
         raise _cannot_listen(listen, error) from None
-    if not may_be_reached and not is_loopback(str(address[0])):
+    if not may_be_reached and reachable_of(hosts):
         raise UsageError(
             f"refusing to listen at {listen} without TLS",
             "anyone who can connect could read and change all data",
             "give the gateway's certificate with --credentials DIR; or, on a network that you trust, add --no-tls",
             code="E_TLS_MISSING",
         )
-    return family, address
+    return hosts
 
 
-def _bind(listening: socket.socket, address: tuple[Any, ...], listen: str) -> None:
-    """Take the address. The socket listens only later, so clients go to other gateways during the start."""
-    listening.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    try:
-        listening.bind(address)
-    except OSError as error:
-        raise _cannot_listen(listen, error) from None
+def _cannot_listen(listen: str, error: OSError) -> CommandError:
+    problem = listen_problem(listen, error)
+    problem.next_step = "give --listen a free address of this machine; see which are in use with: ss -ltnp"
+    return problem
 
 
-def _cannot_listen(listen: str, error: OSError) -> UsageError:
-    return UsageError(
-        f"cannot listen at {listen}", error.strerror or str(error), "choose another address with --listen"
-    )
-
-
-def _advertised(given: str | None, listen: str, host: str, scheme: str) -> str:
+def _advertised(given: str | None, listen: str, hosts: list[str], scheme: str) -> str:
     """Return the URL that clients get in the list of members."""
-    if given is None and host not in ("0.0.0.0", "::"):
+    if given is None and {"0.0.0.0", "::"}.isdisjoint(hosts):
         return f"{scheme}://{listen}"
     if given is not None and given.startswith(("http://", "https://")):
         with suppress(ValueError):
@@ -94,7 +81,7 @@ def _advertised(given: str | None, listen: str, host: str, scheme: str) -> str:
     )
 
 
-async def _serve(service: Service, server: Server, listening: socket.socket, url: str, log: LogWriter) -> None:
+async def _serve(service: Service, server: Server, listener: Listener, url: str, log: LogWriter) -> None:
     supervisor, main = Supervisor(log), asyncio.current_task()
     assert main is not None
 
@@ -107,13 +94,18 @@ async def _serve(service: Service, server: Server, listening: socket.socket, url
             main.cancel()
 
     signals.hand_over(asyncio.get_running_loop(), on_signal)
+    try:
+        # The port opens only after the service has started. Until then, clients go to other gateways.
+        await listener.bind(server.protocol)
+    except OSError as error:
+        raise _cannot_listen(listener.address, error) from None
     async with AsyncExitStack() as stack:
         await _enter(service, stack, log)
-        listening.listen()
+        await listener.serve()
         log.line("info", "gateway.serving", url=url, grpc=server.has_grpc)
         informing = asyncio.create_task(supervisor.keep_informed(lambda: service.health() or f"serving at {url}"))
         stack.callback(informing.cancel)
-        await server.serve(listening)
+        await server.serve(listener)
 
 
 async def _enter(service: Service, stack: AsyncExitStack, log: LogWriter) -> None:
@@ -123,9 +115,9 @@ async def _enter(service: Service, stack: AsyncExitStack, log: LogWriter) -> Non
         try:
             await stack.enter_async_context(service)
             return
-        except Refused as error:
+        except NotAllowed as error:
             advice = "check --node, and that --credentials has a certificate with the role writer for all keys"
-            raise UsageError("the cluster refuses the gateway", error.reason, advice) from None
+            raise NotAllowedError("the cluster refuses the gateway", error.reason, advice) from None
         except ClientError as error:
             repeated.line("warn", "gateway.waiting", "", ("cause", type(error).__name__), reason=str(error))
         await asyncio.sleep(RETRY_S)

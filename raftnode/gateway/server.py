@@ -14,9 +14,10 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 
 from raftnode.daemon.log import LogWriter, RepeatedLog
 from raftnode.daemon.network.connection_limit import connections_possible
+from raftnode.daemon.network.listener import Listener
 from raftnode.gateway import no_http2
 from raftnode.gateway.calls import Calls
-from raftnode.gateway.connection import Connection, HeldBytes
+from raftnode.gateway.connection import Connection, Memory
 from raftnode.gateway.http1 import Http1
 from raftnode.gateway.limits import CONNECTIONS_MAX
 from raftnode.gateway.service import Service
@@ -39,14 +40,17 @@ class Server:
         self._calls, self._tls = Calls(service), tls
         self._log = RepeatedLog(log, time.monotonic)
         self._connections: dict[Connection, asyncio.Task[None]] = {}
-        self._held = HeldBytes()
+        self._memory = Memory()
         self._refused = 0
         self._connections_max = min(CONNECTIONS_MAX, connections_possible())
         self.has_grpc = find_spec("h2") is not None
 
-    async def serve(self, listening: socket.socket) -> None:
+    def protocol(self) -> asyncio.Protocol:
+        """Return the protocol for a new connection."""
+        return asyncio.StreamReaderProtocol(asyncio.StreamReader(), self._accept)
+
+    async def serve(self, listener: Listener) -> None:
         """Serve until cancelled. Then finish the calls in progress, and close all connections."""
-        listener = await asyncio.start_server(self._accept, sock=listening, backlog=1024)
         try:
             while True:
                 await asyncio.sleep(CHECK_S)
@@ -64,11 +68,11 @@ class Server:
             self._tls.reload()
         for connection, task in self._connections.items():
             if reason := connection.reason_to_close():
-                self._log_closed(connection, "denied", reason)
+                self._log_closed(connection, "ended", reason)
                 task.cancel()
 
     def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        connection = Connection(reader, writer, self._tls, self._held)
+        connection = Connection(reader, writer, self._tls, self._memory)
         if len(self._connections) >= self._connections_max:
             self._log_closed(connection, "limit", f"{self._connections_max} connections are open")
             connection.close()
@@ -81,6 +85,8 @@ class Server:
         task.add_done_callback(lambda _: self._forget(connection))
 
     def _forget(self, connection: Connection) -> None:
+        if connection.is_evicted:
+            self._log_closed(connection, "slow", "the client does not read its responses, and others need the memory")
         connection.close()
         del self._connections[connection]
 
@@ -124,7 +130,8 @@ class Server:
             "healthy": int(not service.health()),
             "connections": len(self._connections),
             "calls_in_progress": self._calls.in_progress,
-            "request_bytes": self._held.total,
+            "request_bytes": self._memory.requests,
+            "response_bytes": self._memory.responses,
         }
         for name, value in gauges.items():
             yield GaugeMetricFamily(f"raftnode_gateway_{name}", f"The gateway's {name.replace('_', ' ')}.", value)

@@ -1,0 +1,185 @@
+"""Real clients use a real gateway through JSON and gRPC: calls, errors, limits, and the life of the process."""
+
+import asyncio
+import base64
+import json
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+from etcd3gw.client import Etcd3Client
+from grpclib import GRPCError, Status
+
+from raftnode.gateway import messages as m
+from raftnode.gateway.limits import HEADER_BYTES_MAX, HELD_BYTES_MAX, REQUEST_BYTES_MAX, SMALL_BYTES
+from raftnode.testing.cluster import running_node
+from tests.gateway.processes import WAIT_S, Gateway, running_gateway, streaming, unary, wait_until
+from tests.support.paths import ROOT
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    with running_node(tmp_path_factory.mktemp("node")) as address:
+        yield address
+
+
+@pytest.fixture(scope="module")
+def gateway(node: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Gateway]:
+    with running_gateway(tmp_path_factory.mktemp("gateway"), node) as running:
+        yield running
+
+
+def _head(length: int) -> bytes:
+    return b"POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n" % length
+
+
+def test_a_json_client_uses_keys_leases_and_transactions(gateway: Gateway) -> None:
+    client = Etcd3Client("127.0.0.1", gateway.port, timeout=WAIT_S, api_path="/v3/")
+    with client.session:
+        client.session.trust_env = False
+        lease = client.lease(60)
+        assert client.create("json/a", "1", lease=lease)
+        assert not client.create("json/a", "2")
+        assert client.replace("json/a", "1", "3")
+        client.put("json/b", "4", lease=lease)
+        assert [value for value, _ in client.get_prefix("json/")] == [b"3", b"4"]
+        assert lease.refresh() == 60
+        lease.revoke()
+        assert client.get("json/b") == []
+        assert client.members()[0]["clientURLs"] == [f"http://127.0.0.1:{gateway.port}"]
+
+
+def test_a_grpc_client_watches_values_larger_than_its_window(gateway: Gateway) -> None:
+    async def run() -> None:
+        async with gateway.channel() as channel, streaming(channel, "Watch/Watch", m.WatchResponse).open() as watch:
+            await watch.send_message(m.WatchRequest(m.WatchCreateRequest(b"grpc")))
+            assert (await watch.recv_message()).created
+            values = [bytes([number]) * 900_000 for number in range(6)]
+            # On another connection, because the unread events fill the window of this one.
+            async with gateway.channel() as other:
+                for value in values:
+                    await unary(other, "KV/Put", m.PutResponse)(m.PutRequest(b"grpc", value))
+            seen: list[bytes] = []
+            while len(seen) < len(values):
+                seen += [event.kv.value for event in (await watch.recv_message()).events]
+            assert seen == values
+            await watch.cancel()
+            await asyncio.to_thread(wait_until, lambda: gateway.metric("watchers") == 0)
+
+    asyncio.run(run())
+    assert gateway.metric("request_bytes") == 0
+
+
+@pytest.mark.parametrize(
+    ("name", "message", "status"),
+    [
+        ("KV/Put", m.PutRequest(), Status.INVALID_ARGUMENT),
+        ("KV/Put", b"\x0a\x7f", Status.INVALID_ARGUMENT),
+        ("KV/Put", m.PutRequest(b"a", bytes(REQUEST_BYTES_MAX)), Status.INVALID_ARGUMENT),
+        ("KV/Put", m.PutRequest(b"a", lease=1), Status.NOT_FOUND),
+        ("Auth/Authenticate", m.AuthenticateRequest("a", "b"), Status.FAILED_PRECONDITION),
+        ("Cluster/MemberAdd", b"", Status.UNIMPLEMENTED),
+    ],
+)
+def test_a_failed_grpc_call_leaves_its_connection_usable(
+    gateway: Gateway, name: str, message: object, status: Status
+) -> None:
+    async def run() -> None:
+        async with gateway.channel() as channel:
+            with pytest.raises(GRPCError) as failed:
+                await unary(channel, name, m.PutResponse)(message)
+            assert failed.value.status is status
+            assert (await unary(channel, "Maintenance/Status", m.StatusResponse)(m.StatusRequest())).leader == 1
+
+    asyncio.run(run())
+
+
+def test_json_errors_have_the_form_of_etcd(gateway: Gateway) -> None:
+    text = "etcdserver: key is not provided"
+    assert gateway.post("/v3/kv/put", {}) == (400, {"error": text, "code": 3, "message": text})
+    assert gateway.post("/v3/kv/put", {"key": "YQ==", "lease": 1})[0] == 404
+    assert gateway.post("/v3/cluster/member/add", {})[0] == gateway.post("/v2/keys/a", {})[0] == 501
+    assert gateway.post("/health", {}) == (200, {"health": "true", "reason": ""})
+    assert gateway.post("/version", {})[1]["etcdcluster"] == "3.5.0"
+
+
+def test_a_json_watch_ends_with_its_connection(gateway: Gateway) -> None:
+    with gateway.watch("dw==") as watch:
+        gateway.post("/v3/kv/put", {"key": "dw==", "value": "MQ=="})
+        assert json.loads(watch.readline())["result"]["events"][0]["kv"]["value"] == "MQ=="
+        assert gateway.metric("watchers") == 1
+    wait_until(lambda: gateway.metric("watchers") == gateway.metric("calls_in_progress") == 0)
+
+
+@pytest.mark.parametrize(
+    "sent",
+    [_head(REQUEST_BYTES_MAX + 1), b"GET /" + b"a" * HEADER_BYTES_MAX, b"\x16\x03\x01\x02\x00"],
+    ids=["body", "header", "tls"],
+)
+def test_invalid_or_large_http_is_refused_before_its_end(gateway: Gateway, sent: bytes) -> None:
+    with gateway.socket() as connection:
+        connection.sendall(sent)
+        assert connection.recv(12) == b"HTTP/1.1 400"
+
+
+def test_a_client_that_sends_all_of_a_large_body_gets_the_refusal(gateway: Gateway) -> None:
+    status, body = gateway.post("/v3/kv/put", {"key": "YQ==", "value": "a" * 2 * REQUEST_BYTES_MAX})
+    assert (status, body["message"]) == (400, "etcdserver: request is too large")
+
+
+def test_unfinished_requests_share_a_bounded_memory(gateway: Gateway) -> None:
+    size, put = 2 << 20, {"key": "YQ==", "value": base64.b64encode(bytes(SMALL_BYTES)).decode()}
+    with ExitStack() as stack:
+        for _ in range(HELD_BYTES_MAX // size):
+            stack.enter_context(gateway.socket()).sendall(_head(size + 1) + bytes(size))
+        wait_until(lambda: gateway.metric("request_bytes") == HELD_BYTES_MAX)
+        assert gateway.post("/v3/kv/put", put)[0] == 429
+        assert gateway.post("/v3/kv/put", {"key": "YQ=="})[0] == 200
+    wait_until(lambda: gateway.metric("request_bytes") == 0)
+    assert gateway.post("/v3/kv/put", put)[0] == 200
+
+
+def test_without_the_extra_grpc_is_refused_by_name(node: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def run() -> None:
+        async with gateway.channel() as channel:
+            for _ in range(2):
+                with pytest.raises(GRPCError, match=r"UNIMPLEMENTED.*\[etcd\]"):
+                    await unary(channel, "KV/Put", m.PutResponse)(m.PutRequest(b"a"))
+
+    monkeypatch.setenv("PYTHONPATH", str(ROOT))
+    with running_gateway(tmp_path, node, program=["tests.gateway.without_h2"]) as gateway:
+        asyncio.run(run())
+        assert gateway.post("/v3/kv/put", {"key": "YQ=="})[0] == 200
+        assert "[etcd]" in gateway.log.read_text()
+
+
+def test_it_notifies_systemd_and_stops_in_order(node: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+        systemd.bind("")
+        systemd.settimeout(WAIT_S)
+        monkeypatch.setenv("NOTIFY_SOCKET", "@" + systemd.getsockname()[1:].decode())
+        with running_gateway(tmp_path, node) as gateway, gateway.watch("YQ=="):
+            assert b"READY=1" in systemd.recv(1000)
+            gateway.process.terminate()
+            wait_until(lambda: b"STOPPING=1" in systemd.recv(1000))
+            assert gateway.process.wait(WAIT_S) == 0
+            assert "gateway.stopped" in gateway.log.read_text()
+
+
+@pytest.mark.parametrize(
+    ("options", "named"),
+    [
+        (["--listen", "0.0.0.0:2379"], "--no-tls"),
+        (["--advertise", "example"], "--advertise"),
+        (["--credentials", "missing"], "missing"),
+    ],
+)
+def test_wrong_options_are_usage_errors(node: str, tmp_path: Path, options: list[str], named: str) -> None:
+    command = [sys.executable, "-m", "raftnode", "gateway", "--node", node, *options]
+    done = subprocess.run(command, capture_output=True, text=True, cwd=tmp_path, timeout=WAIT_S)
+    assert done.returncode == 2
+    assert named in done.stderr
