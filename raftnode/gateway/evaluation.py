@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from raftnode.gateway import messages as etcd
 from raftnode.gateway.checks import duplicate_key, too_many_operations
 from raftnode.gateway.errors import Code, EtcdError
-from raftnode.gateway.keys import Span, lease_key, mark_key
+from raftnode.gateway.keys import COMPACTED, Span, lease_key, mark_key
 from raftnode.gateway.messages import CompareTarget, KeyValue
 from raftnode.gateway.mirror import Mirror, overlaid, written
 from raftnode.wire import kv
@@ -99,7 +99,10 @@ class Evaluation:
     def delete_range(self, request: etcd.DeleteRangeRequest) -> etcd.DeleteRangeResponse:
         """Evaluate a deletion."""
         span = Span.of(request.key, request.range_end)
-        self._depend_on(span, self._mirror.scan(span, self._at))
+        before = self._mirror.scan(span, self._at)
+        # The deletion of one key is right whatever happens to that key first, so other writers cannot delay it.
+        if not (span.is_single and before):
+            self._depend_on(span, before)
         found = self._scan(span)
         for item in found:
             if item.key in self.writes:
@@ -108,11 +111,12 @@ class Evaluation:
         return etcd.DeleteRangeResponse(self._header(), len(found), self._counted(found) if request.prev_kv else [])
 
     def range(self, request: etcd.RangeRequest) -> etcd.RangeResponse:
-        """Evaluate a read. It needs no condition, because no write depends on it."""
+        """Evaluate a read. Its keys need no condition, because no write depends on them."""
         span, mirror = Span.of(request.key, request.range_end), self._mirror
         if request.revision > 0:
             compacted = mirror.compacted if self._is_plan else 0
             check_revision(request.revision, max(mirror.readable_from, compacted), self._at)
+            self._conditions[kv.ModRevisionIs(COMPACTED, mirror.compacted_at)] = None
             found = mirror.scan(span, request.revision)
         else:
             found = self._scan(span)

@@ -97,6 +97,11 @@ class Store:
     async def call(self, request: Request[T]) -> T:
         """Send a request, and return the answer if it comes from the store that the mirror has copied."""
         answer = await self.client.call(request, timeout=TIMEOUT_S)
+        await self._verify()
+        return answer
+
+    async def _verify(self) -> None:
+        """Raise NotDone unless the answers so far came from the store that the mirror has copied."""
         # A cluster that is formatted again may get its former id. Its nodes restart, so the client connects again.
         while not self.is_replaced and (connections := self.client.counters["connections"]) != self._connections:
             item = await self.client.get(member_key(self.member), timeout=TIMEOUT_S)
@@ -104,7 +109,6 @@ class Store:
             self._connections = connections
         if self.is_replaced:
             raise NotDone("the cluster's data was replaced")
-        return answer
 
     async def _read(self, query: kv.KvQuery, expected: type[T]) -> T:
         return expect((await self.call(Read(0, kv.encode(query)))).result, expected)
@@ -212,8 +216,7 @@ class Store:
 
     async def reach(self, revision: int) -> None:
         """Return when the mirror has this revision, which a write has returned."""
-        if self.mirror.revision < revision:
-            await self.sync()
+        await (self.sync() if self.mirror.revision < revision else self._verify())
 
     async def write(self, command: kv.Transact) -> kv.Transacted:
         """Apply a transaction exactly once."""

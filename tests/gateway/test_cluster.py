@@ -1,5 +1,6 @@
 """Members, status and health: a gateway that is cut off says so, and never serves the copy of a former cluster."""
 
+import asyncio
 import re
 from typing import Any
 
@@ -49,6 +50,30 @@ async def test_without_a_leader_it_is_unhealthy_and_ends_its_watches(
     assert await keys(service) == []
 
 
+def replace_cluster(gateways: Gateways, cluster_id: str) -> None:
+    """Let another cluster, with the key "new" at revision 10, answer at the address of the first node."""
+    host, port = gateways.cluster.nodes[1].address.split(":")
+    for node in gateways.cluster.nodes:
+        gateways.cluster.stop(node)
+    new = gateways.stack.enter_context(FakeCluster(1, cluster_id=cluster_id))
+    for _ in range(10):
+        Gateways(new, gateways.stack).write(kv.Put(b"new", b""))
+    gateways.stack.enter_context(FakeNode(new.nodes[1].handler, cluster_id=cluster_id, listen=(host, int(port))))
+
+
+@with_gateways
+async def test_a_write_to_a_new_cluster_gets_no_response_from_the_old_copy(
+    gateways: Gateways, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(service_module, "CHECK_S", 1000.0)
+    monkeypatch.setattr(store.Store, "follow", lambda _: asyncio.Event().wait())
+    service = await gateways.start()
+    for _ in range(20):
+        await put(service, b"old", prev_kv=True)
+    replace_cluster(gateways, gateways.cluster.cluster_id)
+    assert await error_of(put(service, b"old", prev_kv=True)) == "request timed out"
+
+
 @pytest.mark.parametrize("cluster_id", ["restored", "c0ffee"], ids=["restored", "formatted again with its id"])
 @with_gateways
 async def test_it_never_serves_the_keys_of_a_former_cluster(
@@ -59,13 +84,7 @@ async def test_it_never_serves_the_keys_of_a_former_cluster(
     await put(service, b"old")
     watching = await gateways.watch(service, key=b"\0", range_end=b"\0")
     monkeypatch.setattr(store, "TIMEOUT_S", 0.5)
-    host, port = gateways.cluster.nodes[1].address.split(":")
-    for node in gateways.cluster.nodes:
-        gateways.cluster.stop(node)
-    new = gateways.stack.enter_context(FakeCluster(1, cluster_id=cluster_id))
-    for _ in range(10):
-        Gateways(new, gateways.stack).write(kv.Put(b"new", b""))
-    gateways.stack.enter_context(FakeNode(new.nodes[1].handler, cluster_id=cluster_id, listen=(host, int(port))))
+    replace_cluster(gateways, cluster_id)
     answers: list[Any] = []
     while [b"new"] not in answers:
         try:

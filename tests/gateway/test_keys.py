@@ -106,6 +106,19 @@ async def test_the_response_shows_the_state_at_the_write_not_at_the_plan(gateway
     done = await service.delete_range(ANONYMOUS, DeleteRangeRequest(b"a", b"c", prev_kv=True))
     assert [item.key for item in done.prev_kvs] == [b"a", b"b"]
     assert await keys(service) == []
+    await put(service, b"a", prev_kv=True)
+    gateways.before_next_write(kv.Delete(b"a"))
+    assert (await service.delete_range(ANONYMOUS, DeleteRangeRequest(b"a"))).deleted == 0
+
+
+@with_gateways
+async def test_a_txn_notices_a_compaction_that_overtakes_it(gateways: Gateways) -> None:
+    service = await gateways.start()
+    first, second = await put(service, b"a"), await put(service, b"a", prev_kv=True)
+    gateways.before_next_write(kv.Put(COMPACTED, b"%d" % second))
+    request = txn([], [PutRequest(b"b"), RangeRequest(b"a", revision=first)])
+    assert await error_of(service.txn(ANONYMOUS, request)) == COMPACTED_TEXT
+    assert await keys(service) == [b"a"]
 
 
 @with_gateways
