@@ -4,12 +4,13 @@ import operator
 from collections.abc import Callable, Iterator
 from typing import Final
 
+from msgspec import msgpack
 from msgspec.structs import replace
 
 from raftnode.gateway import messages as etcd
 from raftnode.gateway.checks import duplicate_key, too_many_operations
 from raftnode.gateway.errors import Code, EtcdError
-from raftnode.gateway.keys import COMPACTED, Span, lease_key, mark_key
+from raftnode.gateway.keys import COMPACTED, TRANSIENT, Span, lease_key, mark_key
 from raftnode.gateway.messages import CompareTarget, KeyValue
 from raftnode.gateway.mirror import Mirror, overlaid, written
 from raftnode.wire import kv
@@ -58,6 +59,7 @@ class Evaluation:
             self._at, self._new = done.revision - changed, done.revision
             check_revision(self._at, mirror.readable_from, mirror.revision)
         self.writes: dict[bytes, KeyValue | None] = {}
+        self._transient: list[tuple[bytes, bytes, int]] = []
         self._conditions: dict[kv.Condition, None] = {}
         self._response_bytes = 0
 
@@ -68,6 +70,8 @@ class Evaluation:
             then.append(kv.Delete(key) if new is None else kv.Put(key, new.value))
             if new is not None and new.lease:
                 then.append(kv.Put(mark_key(new.lease, key), b""))
+        if self._transient:
+            then.append(kv.Put(TRANSIENT, msgpack.encode(self._transient)))
         when = list(self._conditions)
         if max(len(when), len(then)) > kv.OPERATIONS_MAX:
             raise too_many_operations()
@@ -106,7 +110,7 @@ class Evaluation:
         found = self._scan(span)
         for item in found:
             if item.key in self.writes:
-                raise duplicate_key()
+                self._transient.append((item.key, item.value, item.lease))
             self.writes[item.key] = None
         return etcd.DeleteRangeResponse(self._header(), len(found), self._counted(found) if request.prev_kv else [])
 

@@ -6,6 +6,7 @@ The keys and values of clients are stored as they are. The gateway's own keys be
     of/ID/KEY    a mark: KEY is attached while both have the same mod_revision, so a later write detaches it
     member/ID    the URL of the gateway beside this node
     compacted    the revision of the last Compact
+    transient    the puts whose keys their own transaction has deleted again. etcd shows watches both events.
 """
 
 from typing import Final, NamedTuple, Self
@@ -20,6 +21,7 @@ LEASE: Final = OWN + b"lease/"
 MARK: Final = OWN + b"of/"
 MEMBER: Final = OWN + b"member/"
 COMPACTED: Final = OWN + b"compacted"
+TRANSIENT: Final = OWN + b"transient"
 
 
 def lease_key(lease: int) -> bytes:

@@ -15,7 +15,9 @@ from itertools import groupby
 from operator import attrgetter
 from typing import Final, NamedTuple
 
-from raftnode.gateway.keys import COMPACTED, LEASE, MARK, MEMBER, OWN, Span
+import msgspec
+
+from raftnode.gateway.keys import COMPACTED, LEASE, MARK, MEMBER, OWN, TRANSIENT, Span
 from raftnode.gateway.messages import KeyValue
 from raftnode.wire import kv
 
@@ -30,6 +32,7 @@ _MARK: Final = re.compile(MARK + _ID + rb"/(.+)", re.DOTALL)
 _MEMBER: Final = re.compile(MEMBER + _ID)
 _NUMBER: Final = re.compile(rb"[0-9]{1,18}")
 
+_read_transient: Final = msgspec.msgpack.Decoder(list[tuple[bytes, bytes, int]]).decode
 _revision_of: Final = attrgetter("revision")
 
 
@@ -62,6 +65,8 @@ class Mirror:
         self.revision = self.readable_from = self.watchable_after = revision
         self.compacted = self.compacted_at = 0
         """The revision that the last Compact named, and the revision at which it was stored."""
+        self.transient_at = 0
+        """The mod_revision of the key TRANSIENT."""
         self.leases: dict[int, Lease] = {}
         self.marks: dict[int, dict[bytes, int]] = {}
         """For each lease, the keys that were put with it, and the revisions of their marks."""
@@ -85,7 +90,8 @@ class Mirror:
     def add_history(self, changes: list[kv.Change], after: int) -> None:
         """Begin the log of a new mirror with all changes after revision `after`, up to its own revision."""
         attached = _attached(changes)
-        changes = [change for change in changes if not change.key.startswith(OWN)]
+        after = max((each.revision for each in changes if each.key == TRANSIENT and each.value), default=after)
+        changes = [change for change in changes if change.revision > after and not change.key.startswith(OWN)]
         later: dict[bytes, int] = {}
         versions: list[KeyValue] = []
         for change in reversed(changes):
@@ -116,6 +122,7 @@ class Mirror:
                 continue
             changes = list(group)
             attached = _attached(changes)
+            self._log_transient(changes)
             for change in changes:
                 if change.key.startswith(OWN):
                     self._apply_own(change.key, change.value, revision)
@@ -123,6 +130,22 @@ class Mirror:
                     self._apply_key(change.key, change.value, revision, attached.get((change.key, revision), 0))
         self.revision = max(self.revision, result.through)
         return self._log[begin:]
+
+    def _log_transient(self, changes: list[kv.Change]) -> None:
+        """Log the puts that their own revision undoes. The store has a deletion only if the key existed before."""
+        if (record := next((each for each in changes if each.key == TRANSIENT), None)) is None or not record.value:
+            return
+        try:
+            puts = _read_transient(record.value)
+        except msgspec.DecodeError:
+            return
+        revision, deleted = record.revision, {each.key for each in changes if each.value is None}
+        for key, value, lease in puts:
+            old = self.keys.get(key)
+            if old is None or key in deleted:
+                self._append(Change(revision, written(old, key, value, revision, lease), old))
+            if old is None:
+                self._append(Change(revision, KeyValue(key, 0, revision), None))
 
     def _apply_key(self, key: bytes, value: bytes | None, revision: int, lease: int) -> None:
         old = self.keys.get(key)
@@ -154,6 +177,8 @@ class Mirror:
                 self.ended.add(int(found[1]))
         elif found := _MEMBER.fullmatch(key):
             self.urls[int(found[1])] = (value or b"").decode(errors="replace")
+        elif key == TRANSIENT:
+            self.transient_at = 0 if value is None else revision
         elif key == COMPACTED:
             self.compacted = int(value) if value and _NUMBER.fullmatch(value) else 0
             self.compacted_at = 0 if value is None else revision

@@ -16,7 +16,7 @@ from raftnode.client.keys.reading import expect
 from raftnode.client.keys.transactions import Condition, Operation
 from raftnode.gateway.errors import Code, EtcdError
 from raftnode.gateway.evaluation import Evaluation, LeaseNotFound
-from raftnode.gateway.keys import mark_key, member_key
+from raftnode.gateway.keys import TRANSIENT, mark_key, member_key
 from raftnode.gateway.messages import ResponseHeader
 from raftnode.gateway.mirror import Mirror
 from raftnode.gateway.watches import Watches
@@ -245,8 +245,10 @@ class Store:
             await asyncio.gather(*map(self.reap, list(self.mirror.ended)[: kv.OPERATIONS_MAX]))
 
     async def sweep(self) -> None:
-        """Delete the marks that no longer attach a key."""
+        """Delete the marks that no longer attach a key, and the transient puts, which only the history needs."""
         stale = [(mark_key(lease, key), revision) for lease, key, revision in self.mirror.stale_marks()]
+        if self.mirror.transient_at:
+            stale.append((TRANSIENT, self.mirror.transient_at))
         while stale and (count := await self._delete_unchanged(stale)):
             del stale[:count]
 

@@ -55,7 +55,7 @@ def replace_cluster(gateways: Gateways, cluster_id: str) -> None:
     host, port = gateways.cluster.nodes[1].address.split(":")
     for node in gateways.cluster.nodes:
         gateways.cluster.stop(node)
-    new = gateways.stack.enter_context(FakeCluster(1, cluster_id=cluster_id))
+    new = gateways.stack.enter_context(FakeCluster(1, cluster_id=cluster_id, level=kv.RANGE_LEVEL))
     for _ in range(10):
         Gateways(new, gateways.stack).write(kv.Put(b"new", b""))
     gateways.stack.enter_context(FakeNode(new.nodes[1].handler, cluster_id=cluster_id, listen=(host, int(port))))

@@ -7,7 +7,7 @@ import pytest
 
 from raftnode.gateway import evaluation
 from raftnode.gateway.caller import ANONYMOUS
-from raftnode.gateway.keys import COMPACTED, LEASE, MARK
+from raftnode.gateway.keys import COMPACTED, LEASE, MARK, TRANSIENT
 from raftnode.gateway.messages import (
     CompactionRequest,
     Compare,
@@ -158,7 +158,6 @@ def nested(depth: int) -> TxnRequest:
         (txn([], [PutRequest(b"b"), PutRequest(b"a", lease=7)]), "requested lease not found"),
         (txn([], [], [PutRequest(b"a"), PutRequest(b"a")]), "duplicate key"),
         (txn([], [DeleteRangeRequest(b"a", b"c"), txn([], [PutRequest(b"b")])]), "duplicate key"),
-        (txn([], [txn([], [PutRequest(b"b")]), txn([], [DeleteRangeRequest(b"b")])]), "duplicate key"),
         (txn([], [RangeRequest(b"a")] * 129), "too many operations"),
         (txn([], [txn([], [RangeRequest(b"a")] * 60)] * 60), "too many operations"),
         (nested(130), "too many operations"),
@@ -217,7 +216,7 @@ async def test_a_failure_after_the_write_does_not_say_that_nothing_happened(gate
 @with_gateways
 async def test_foreign_keys_among_the_gateways_own_are_ignored(gateways: Gateways) -> None:
     before = await gateways.start(1)
-    for key in (LEASE + b"x", LEASE + b"1", MARK + b"1", MARK + b"0/a", COMPACTED):
+    for key in (LEASE + b"x", LEASE + b"1", MARK + b"1", MARK + b"0/a", COMPACTED, TRANSIENT):
         gateways.write(kv.Put(key, b"\xff"))
     await put(before, b"a")
     assert await keys(before) == await keys(await gateways.start(2)) == [b"a"]

@@ -8,16 +8,18 @@ from raftnode.gateway import mirror, watches
 from raftnode.gateway.caller import ANONYMOUS
 from raftnode.gateway.messages import (
     CompactionRequest,
+    DeleteRangeRequest,
     Event,
     EventType,
     FilterType,
     KeyValue,
+    PutRequest,
     WatchCancelRequest,
     WatchCreateRequest,
     WatchProgressRequest,
 )
 from raftnode.wire import kv
-from tests.gateway.services import EVERYTHING, Gateways, grant, put, read, under, with_gateways
+from tests.gateway.services import EVERYTHING, Gateways, grant, put, read, txn, under, with_gateways
 
 
 @with_gateways
@@ -34,6 +36,26 @@ async def test_events_have_whole_keys_and_follow_the_filters(gateways: Gateways)
     old, new = KeyValue(b"p/a", first, first, 1, b"1", lease), KeyValue(b"p/a", first, second, 2, b"2")
     assert await whole.events(3) == [Event(kv=old), Event(kv=new, prev_kv=old), Event(EventType.DELETE, gone, new)]
     assert await deletions.events(1) == [Event(EventType.DELETE, gone)]
+
+
+@with_gateways
+async def test_a_put_that_its_own_txn_deletes_has_both_events(gateways: Gateways) -> None:
+    """etcd accepts this only for two nested transactions."""
+    one, two = await gateways.start(1), await gateways.start(2)
+    before = await put(one, b"a")
+    watching = await gateways.watch(two, **EVERYTHING)
+    puts, deletion = [PutRequest(b"a", b"1"), PutRequest(b"b", b"2")], DeleteRangeRequest(b"a", b"c")
+    done = await one.txn(ANONYMOUS, txn([], [txn([], puts), txn([], [deletion])]))
+    at = done.header.revision
+    assert sorted(await watching.events(4), key=lambda event: event.kv.key) == [
+        Event(kv=KeyValue(b"a", before, at, 2, b"1")),
+        Event(EventType.DELETE, KeyValue(b"a", 0, at)),
+        Event(kv=KeyValue(b"b", at, at, 1, b"2")),
+        Event(EventType.DELETE, KeyValue(b"b", 0, at)),
+    ]
+    assert await read(two) == []
+    assert await read(two, **EVERYTHING, revision=before) == [KeyValue(b"a", before, before, 1)]
+    assert (await (await gateways.watch(await gateways.start(3), key=b"b", start_revision=at)).next()).canceled
 
 
 @with_gateways
