@@ -1,4 +1,3 @@
-# ruff: noqa: N815
 """The messages of etcd's v3 API, with etcd's names. The number in each annotation is the field's protobuf number.
 
 As in protobuf, an absent number, text or list is zero or empty, and an absent message is None. Fields that the gateway
