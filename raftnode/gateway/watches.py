@@ -5,7 +5,6 @@ watcher that falls behind the log is canceled as compacted.
 """
 
 import asyncio
-import time
 from collections import Counter, deque
 from collections.abc import AsyncGenerator, Callable
 from contextlib import suppress
@@ -29,6 +28,10 @@ RESPONSE_BYTES: Final = 256 * 1024
 """A response ends with the revision at which it has scanned this many changes, or has this many bytes."""
 INDEXED_BYTES_MAX: Final = 128
 NO_WATCH: Final = -1
+
+
+def _now() -> float:
+    return asyncio.get_running_loop().time()
 
 
 class Watcher:
@@ -126,7 +129,8 @@ class Stream:
         self._numbers = count()
         self._replies: deque[etcd.WatchResponse] = deque()
         self._owes_progress = False
-        self._progress_at = time.monotonic() + PROGRESS_S
+        self._progress_at: float | None = None
+        """When notifications are due. None: no watch has asked for them, so an idle stream has no timer."""
         self._error: BaseException | None = None
         watches.streams.add(self)
 
@@ -154,6 +158,8 @@ class Stream:
         watcher = self.watchers[number] = Watcher(self, number, request, span, after)
         self._watches.add(watcher)
         self._reply(watch_id=number, created=True)
+        if watcher.wants_progress and self._progress_at is None:
+            self._progress_at = _now() + PROGRESS_S
         if request.start_revision and request.start_revision < mirror.compacted:
             self.cancel(number, mirror.compacted)
         elif after < mirror.revision:
@@ -225,7 +231,7 @@ class Stream:
     async def _wait(self) -> None:
         self.has_work.clear()
         with suppress(TimeoutError):
-            async with asyncio.timeout(self._progress_at - time.monotonic()):
+            async with asyncio.timeout_at(self._progress_at):
                 await self.has_work.wait()
 
     def _progress(self) -> etcd.WatchResponse | None:
@@ -235,8 +241,8 @@ class Stream:
         if self._owes_progress and all(watcher.after <= revision for watcher in self.watchers.values()):
             self._owes_progress = False
             return etcd.WatchResponse(self._watches.header(revision), NO_WATCH)
-        if time.monotonic() >= self._progress_at:
-            self._progress_at = time.monotonic() + PROGRESS_S
+        if self._progress_at is not None and _now() >= self._progress_at:
+            self._progress_at = _now() + PROGRESS_S
             for watcher in self.watchers.values():
                 if watcher.wants_progress and watcher.after <= revision:
                     self._reply(watch_id=watcher.number)
