@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing, suppress
+from functools import lru_cache
 from http import HTTPStatus
 from typing import Final
 
@@ -21,6 +22,7 @@ LINGER_S: Final = 2.0
 """How long to discard the rest of a refused request. Closing at once would reset the connection and lose the answer."""
 
 _JSON: Final = b"application/json"
+_END: Final = h11.EndOfMessage()
 _VERSIONS: Final = ("v3", "v3beta", "v3alpha")
 _CALLS: Final = {f"/{v}/{path}": call for call in CALLS for path in call.paths.split() for v in _VERSIONS}
 _STATUS: Final = {
@@ -168,23 +170,29 @@ class Http1:
                 with self._connection.sending(len(data)):
                     self._send(h11.Data(data))
                     await self._connection.drain()
-        self._send(h11.EndOfMessage())
+        self._send(_END)
 
     def _fail(self, error: EtcdError) -> None:
         status = _STATUS.get(error.code, HTTPStatus.BAD_REQUEST)
         if self._http.our_state is h11.SEND_BODY:
             found = {"grpc_code": error.code, "http_code": status, "message": error.text, "http_status": status.phrase}
-            self._send(h11.Data(msgspec.json.encode({"error": found}) + b"\n"), h11.EndOfMessage())
+            self._send(h11.Data(msgspec.json.encode({"error": found}) + b"\n"), _END)
         else:
             self._reply(status, msgspec.json.encode({"error": error.text, "code": error.code, "message": error.text}))
 
     def _reply(self, status: HTTPStatus, body: bytes, content_type: bytes = _JSON) -> None:
-        headers = [(b"Content-Type", content_type), (b"Content-Length", b"%d" % len(body))]
-        if self._http.their_state is not h11.DONE:
-            headers.append((b"Connection", b"close"))
-        response = h11.Response(status_code=status, reason=status.phrase, headers=headers)
-        self._send(response, h11.Data(b"" if self._is_head else body), h11.EndOfMessage())
+        response = _response(status, content_type, len(body), self._http.their_state is not h11.DONE)
+        self._send(response, h11.Data(b"" if self._is_head else body), _END)
         self._is_head = False
 
     def _send(self, *events: h11.Event) -> None:
         self._connection.write(b"".join(self._http.send(event) or b"" for event in events))
+
+
+@lru_cache(maxsize=1024)
+def _response(status: HTTPStatus, content_type: bytes, length: int, is_last: bool) -> h11.Response:
+    """Return the head of a response. It is cached because h11 checks each header again."""
+    headers = [(b"Content-Type", content_type), (b"Content-Length", b"%d" % length)]
+    if is_last:
+        headers.append((b"Connection", b"close"))
+    return h11.Response(status_code=status, reason=status.phrase, headers=headers)

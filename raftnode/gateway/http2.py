@@ -95,8 +95,14 @@ class Http2:
 
     def __init__(self, connection: Connection, calls: Calls) -> None:
         self._connection, self._calls = connection, calls
-        # The gateway's own headers are known to be valid, and checking them costs much of a call's time.
-        config = H2Configuration(client_side=False, validate_outbound_headers=False, normalize_outbound_headers=False)
+        # Checking headers is slow. The gateway's own are valid, and it only looks up a client's path and token.
+        config = H2Configuration(
+            client_side=False,
+            validate_inbound_headers=False,
+            normalize_inbound_headers=False,
+            validate_outbound_headers=False,
+            normalize_outbound_headers=False,
+        )
         self._h2 = H2Connection(config)
         limits = {
             SettingCodes.MAX_CONCURRENT_STREAMS: STREAMS_MAX,

@@ -185,6 +185,7 @@ NO_READERS = {
     "raftctl.commands.kv.values:decode_text": "reads a word of the command line",
     "raftctl.completion.offer:_keys_below.page": "makes text of keys, whatever bytes they have",
     "raftctl.view.keys:nearest_key": "makes text of keys, whatever bytes they have",
+    "raftnode.gateway.mirror:Mirror._apply_own": "makes text of a URL, whatever bytes it has",
     "raftctl.cli.options:confirm": "reads a person's yes or no",
     "raftctl.output.screen:Screen.key": "reads the keys that a person presses",
     "raftnode.embedded.node:Node.apply": "hands a result to Adapter.decode",
