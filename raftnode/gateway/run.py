@@ -45,14 +45,14 @@ def run_gateway(
 
 
 async def _hosts(listen: str, *, may_be_reached: bool) -> list[str]:
-    """Return the IP addresses to listen at. Raises CommandError."""
+    """Return the IP addresses to listen on. Raises CommandError."""
     try:
         hosts = await listen_addresses(listen)
     except OSError as error:
         raise _cannot_listen(listen, error) from None
     if not may_be_reached and reachable_of(hosts):
         raise UsageError(
-            f"refusing to listen at {listen} without TLS",
+            f"refusing to listen on {listen} without TLS",
             "anyone who can connect could read and change all data",
             "give the gateway's certificate with --credentials DIR; or, on a network that you trust, add --no-tls",
             code="E_TLS_MISSING",

@@ -15,7 +15,7 @@ _FILES: Final = (CA_FILE, "client.crt", "client.key", ACCESS_FILE)
 
 
 class GatewayTls:
-    """The certificate that the gateway shows, and the authorities, tokens and revocations for its clients."""
+    """The certificate that the gateway shows, and the CAs, tokens and revocations for its clients."""
 
     def __init__(self, directory: Path, log: LogWriter) -> None:
         """Load the files. Raises UnusableFiles."""
@@ -57,7 +57,7 @@ class GatewayTls:
                 str(error),
                 "give --credentials the gateway's own directory, with ca.crt, client.crt, client.key and access.toml",
             ) from error
-        # etcd's clients send the host's name in the handshake, not the mark of an authority.
+        # etcd's clients send the host's name in the handshake, not the mark of a CA.
         credentials.accepting.marks = ()
         # HTTP/1.1 comes first, because a client that offers both wants JSON.
         credentials.accepting.set_alpn_protocols(["http/1.1", "h2"])
