@@ -171,15 +171,17 @@ def test_it_notifies_systemd_and_stops_in_order(node: str, tmp_path: Path, monke
 
 
 @pytest.mark.parametrize(
-    ("options", "named"),
+    ("host", "options", "named"),
     [
-        (["--listen", "0.0.0.0:2379"], "--no-tls"),
-        (["--advertise", "example"], "--advertise"),
-        (["--credentials", "missing"], "missing"),
+        ("0.0.0.0", [], "--no-tls"),
+        ("127.0.0.1", ["--advertise", "example"], "--advertise"),
+        ("127.0.0.1", ["--credentials", "missing"], "missing"),
     ],
 )
-def test_wrong_options_are_usage_errors(node: str, tmp_path: Path, options: list[str], named: str) -> None:
-    command = [sys.executable, "-m", "raftnode", "gateway", "--node", node, *options]
+def test_wrong_options_are_usage_errors(node: str, tmp_path: Path, host: str, options: list[str], named: str) -> None:
+    # The node has this port, so a gateway that skips a check cannot listen either.
+    listen = f"{host}:{node.rpartition(':')[2]}"
+    command = [sys.executable, "-m", "raftnode", "gateway", "--node", node, "--listen", listen, *options]
     done = subprocess.run(command, capture_output=True, text=True, cwd=tmp_path, timeout=WAIT_S)
     assert done.returncode == 2
     assert named in done.stderr
