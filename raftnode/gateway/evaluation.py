@@ -67,9 +67,13 @@ class Evaluation:
         """Return the command that does the writes if nothing that decided them has changed. Raises EtcdError."""
         then: list[kv.Operation] = []
         for key, new in self.writes.items():
-            then.append(kv.Delete(key) if new is None else kv.Put(key, new.value))
-            if new is not None and new.lease:
-                then.append(kv.Put(mark_key(new.lease, key), b""))
+            if new is None:
+                then.append(kv.Delete(key))
+            elif new.lease:
+                # A TTL that a client of the nodes gave the key would end it before its lease.
+                then += kv.PutExpiring(key, new.value, ttl_ms=0), kv.Put(mark_key(new.lease, key), b"")
+            else:
+                then.append(kv.Put(key, new.value))
         if self._transient:
             then.append(kv.Put(TRANSIENT, msgpack.encode(self._transient)))
         when = list(self._conditions)

@@ -105,3 +105,11 @@ async def test_a_ttl_is_raised_to_the_least_of_the_leader(gateways: Gateways) ->
     granted = await service.lease_grant(ANONYMOUS, LeaseGrantRequest(1))
     assert (granted.TTL, gateways.cluster.ttl_ms(lease_key(granted.ID))) == (5, 5000)
     assert await error_of(service.lease_grant(ANONYMOUS, LeaseGrantRequest(10**10))) == "too large lease TTL"
+
+
+@with_gateways
+async def test_a_put_with_a_lease_removes_the_ttl_that_a_client_of_the_nodes_gave_the_key(gateways: Gateways) -> None:
+    service = await gateways.start()
+    gateways.write(kv.PutExpiring(b"a", b"", 6000))
+    await put(service, b"a", lease=await grant(service))
+    assert gateways.cluster.machine.times.find(b"a")[0] == 0
