@@ -42,10 +42,10 @@ def running_cluster(path: Path, size: int = 3, settings: Settings | None = None)
 
 @contextlib.contextmanager
 def proxied_cluster(
-    path: Path, seed: int = 0, settings: Settings | None = None
+    path: Path, seed: int = 0, settings: Settings | None = None, kind: type[proxy.FaultyProxy] = proxy.FaultyProxy
 ) -> Iterator[tuple[processes.ProcessCluster, proxy.ProxyNetwork]]:
     """Give a cluster with a leader, whose connections go through proxies."""
-    with proxy.proxied_cluster(path, seed=seed, settings=settings) as (cluster, network):
+    with proxy.proxied_cluster(path, seed=seed, settings=settings, kind=kind) as (cluster, network):
         yield cluster, network
         network.faults.heal()
         assert_members_equal(cluster)

@@ -154,11 +154,15 @@ class ProxyNetwork:
 
 @contextlib.contextmanager
 def proxied_cluster(
-    path: Path, size: int = 3, seed: int = 0, settings: dict[str, dict[str, object]] | None = None
+    path: Path,
+    size: int = 3,
+    seed: int = 0,
+    settings: dict[str, dict[str, object]] | None = None,
+    kind: type[FaultyProxy] = FaultyProxy,
 ) -> Iterator[tuple[ProcessCluster, ProxyNetwork]]:
     """Give a cluster with a leader whose nodes and clients meet only through proxies."""
     ports = free_ports(size)
-    network = ProxyNetwork(dict(enumerate(ports, 1)), seed)
+    network = ProxyNetwork(dict(enumerate(ports, 1)), seed, kind)
     try:
         addresses = [f"127.0.0.1:{network.proxies[node].port}" for node in range(1, size + 1)]
         listen = [f"127.0.0.1:{port}" for port in ports]

@@ -116,6 +116,9 @@ FILE_STORIES = counted(3, 30)
 FAULT_ROUNDS = counted(1, 3)
 """With how many seeds the tests of real programs (tests/faults) inject their faults."""
 
+GATEWAY_FAULT_CYCLES = scaled(1, 4)
+"""How often each kind of fault happens in one round of tests/gateway/test_faults_processes.py."""
+
 KILLS = scaled(5, 30)
 """How many times one round of tests/faults/test_kill_processes.py kills nodes."""
 

@@ -1,0 +1,98 @@
+"""Watchers of the gateways, and the comparison of their events with the history that the nodes keep."""
+
+import http.client
+import json
+from contextlib import closing
+from typing import NamedTuple
+
+from raftnode.client import Client
+from raftnode.client.keys.reading import expect
+from raftnode.gateway.messages import WatchCreateRequest, WatchRequest
+from raftnode.wire import kv
+from raftnode.wire.client import Read
+from tests.gateway.processes import WAIT_S
+from tests.gateway.services import under
+from tests.gateway.workload import THINK_S, Failed, Json, Workload, result_of, send, text
+
+
+class Event(NamedTuple):
+    """A change. A deletion has no value, and its version is 0."""
+
+    revision: int
+    key: str
+    value: str | None
+    version: int
+    previous: str | None
+
+
+def stored_events(client: Client, prefix: str) -> list[Event]:
+    """Return all changes of the keys with a prefix, from the leader."""
+    events: list[Event] = []
+    latest: dict[str, Event] = {}
+    after = 0
+    while True:
+        query = kv.encode(kv.Changes(prefix.encode(), after))
+        found = expect(client.call(Read(0, query)).result, kv.ChangesResult)
+        assert not found.lost_before, "the run is too long for the nodes' history"
+        if found.through == after:
+            return events
+        for change in found.changes:
+            key, value = change.key.decode(), None if change.value is None else change.value.decode()
+            old = latest.get(key, Event(0, key, None, 0, None))
+            latest[key] = Event(change.revision, key, value, 0 if value is None else old.version + 1, old.value)
+            events.append(latest[key])
+        after = found.through
+
+
+class Watcher:
+    """Watches all keys of a workload through one gateway. If its stream ends, it resumes as etcd's clients do."""
+
+    def __init__(self, workload: Workload, node: int, start: int) -> None:
+        self.node = node
+        self.next_revision = start
+        self.events: list[Event] = []
+        self.compacted: list[range] = []
+        """The revisions that it has skipped, because the gateway said that they are compacted."""
+        self.streams = 0
+        self._workload = workload
+
+    def run(self) -> None:
+        """Watch until the workload stops, and a response arrives after that."""
+        while not self._workload.stopping.wait(THINK_S):
+            try:
+                self._watch()
+            except (Failed, OSError, http.client.HTTPException):
+                continue
+
+    def _watch(self) -> None:
+        workload = self._workload
+        request = WatchCreateRequest(**under(workload.prefix.encode()), start_revision=self.next_revision, prev_kv=True)
+        connection = http.client.HTTPConnection("127.0.0.1", workload.ports[self.node], timeout=WAIT_S)
+        with closing(connection), send(connection, WatchRequest(request)) as stream:
+            while (line := stream.readline()).endswith(b"\n") and not workload.stopping.is_set():
+                response = result_of(json.loads(line))
+                self.streams += "created" in response
+                if "canceled" in response:
+                    self.compacted.append(range(self.next_revision, int(response["compact_revision"])))
+                    self.next_revision = self.compacted[-1].stop
+                    return
+                if events := [_event(each) for each in response.get("events", [])]:
+                    self.events += events
+                    self.next_revision = events[-1].revision + 1
+
+    def problem(self, stored: list[Event]) -> str:
+        """Return the first difference between its events and the stored ones; empty if there is none."""
+        passed = [each for each in stored if each.revision < self.next_revision]
+        wanted = [each for each in passed if not any(each.revision in skipped for skipped in self.compacted)]
+        for got, expected in zip([*self.events, None], [*wanted, None], strict=False):
+            if got != expected:
+                return f"the watcher at gateway {self.node} got {got} instead of {expected}"
+        return ""
+
+
+def _event(event: Json) -> Event:
+    new, old = event["kv"], event.get("prev_kv")
+    value = None if event.get("type") == "DELETE" else text(new, "value")
+    return Event(
+        int(new["mod_revision"]), text(new, "key"), value, int(new.get("version", 0)), old and text(old, "value")
+    )
