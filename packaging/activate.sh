@@ -1,6 +1,6 @@
 #!/bin/sh
-# Makes the programs in packages/ beside this script the current ones, and creates the user raft. It runs after each
-# installation.
+# Makes the programs in packages/ beside this script the current ones, and creates the services' users. It runs after
+# each installation.
 #
 # Python loads some modules long after its start, so an upgrade must not replace the files of a running node. Therefore
 # each installation gets its own virtual environment, made of hard links, and the link `current` points to the newest one.
@@ -14,6 +14,9 @@ root=$(cd "$(dirname "$0")" && pwd)
 
 id raft >/dev/null 2>&1 ||
   useradd --system --user-group --home-dir /var/lib/raftnode --no-create-home --shell /usr/sbin/nologin raft
+id raft-gateway >/dev/null 2>&1 ||
+  useradd --system --user-group --home-dir /nonexistent --no-create-home --shell /usr/sbin/nologin raft-gateway
+[ -d /etc/raftnode-gateway ] || install -d -m 700 -o raft-gateway -g raft-gateway /etc/raftnode-gateway
 
 new=$(mktemp -d "$root/env.XXXXXX")
 chmod 755 "$new"

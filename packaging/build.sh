@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds a Debian package from this checkout, and prints its path. The package has the programs with their dependencies,
-# the unit, the manual pages and the completions. Building needs PyPI; installing does not:
+# the units, the manual pages and the completions. Building needs PyPI; installing does not:
 #
 #   packaging/build.sh
 #   sudo apt install ./dist/raftctl_*.deb
@@ -21,7 +21,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 checkout=$(dirname "$here")
 . "$checkout/examples/clusters/common.bash"
 
-extras=speed,tls
+extras=speed,tls,etcd
 sources=(pyproject.toml README.md CHANGELOG.md CONTRIBUTING.md LICENSE docs examples man packaging raftnode raftctl)
 
 python=$(PATH=/usr/bin:$PATH system_python) || exit
@@ -86,7 +86,7 @@ fetch_wheels() {
 add_files() { # the prefix, the directory of units, zsh's directory
   local shell
   install -D -m 755 "$here/activate.sh" "$1/lib/raftctl/activate"
-  install -D -m 644 "$checkout/examples/clusters/systemd/raftnode.service" "$2/raftnode.service"
+  install -D -m 644 -t "$2" "$checkout"/examples/clusters/systemd/raftnode{,-gateway}.service
   for shell in bash:bash-completion/completions/raftctl "zsh:zsh/$3/_raftctl" fish:fish/vendor_completions.d/raftctl.fish; do
     "$python" -c 'import runpy, sys; print(runpy.run_path(sys.argv[1])["SCRIPTS"][sys.argv[2]], end="")' \
       "$checkout/raftctl/completion/shells.py" "${shell%%:*}" | install -D -m 644 /dev/stdin "$1/share/${shell#*:}"

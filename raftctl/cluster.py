@@ -44,6 +44,7 @@ class Cluster:
         warn: Callable[[str], object] = note,
     ) -> None:
         self.deadline = deadline
+        self.uses_tls = trust is not None
         self._endpoints = endpoints
         self._recording = recording
         self._network = recording or BlockingNetwork(ClusterGuard(cluster_id, trust=trust))

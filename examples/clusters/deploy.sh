@@ -14,6 +14,7 @@
 #
 #   --package PATH     install this result of packaging/build.sh (default: build one from the checkout, which needs PyPI)
 #   --upgrade          also install it on the machines that already have a node; then run rolling-restart.sh
+#   --gateway          also run an etcd gateway beside each node, on port 2379
 #   --user LOGIN       log in as this user (default: as ssh chooses; ports and jump hosts go into ~/.ssh/config)
 #   --check            check the machines, and change nothing
 #   --timeout SECONDS  how long to wait for each step of the cluster (default: 300)
@@ -23,18 +24,19 @@ here=$(cd "$(dirname "$0")" && pwd)
 checkout=$(cd "$here/../.." && pwd)
 . "$here/common.bash"
 
-file='' package='' upgrade=no only_check=no timeout=300
+file='' package='' upgrade=no gateway=no login=() only_check=no timeout=300
 ssh=(ssh -o BatchMode=yes -o ConnectTimeout=10 -o ServerAliveInterval=15)
 while [ $# -gt 0 ]; do
   case $1 in
     -h | --help) usage && exit 0 ;;
     --upgrade) upgrade=yes ;;
+    --gateway) gateway=yes ;;
     --check) only_check=yes ;;
     --package | --user | --timeout)
       [ $# -ge 2 ] || fail "$1 needs a value" "see: $script --help"
       case $1 in
         --package) package=$2 ;;
-        --user) ssh+=(-l "$2") ;;
+        --user) ssh+=(-l "$2") && login=(--user "$2") ;;
         --timeout) timeout=$2 ;;
       esac
       shift
@@ -92,6 +94,13 @@ check_machine() {
 install_programs() { bootstrap "$1" --install-only --package "${sent[$1]}" && rm "$work/$1/${sent[$1]}"; }
 start_node() { bootstrap "$1" --no-wait; }
 join_node() { bootstrap "$1" --no-wait --join; }
+has_gateway_unit() { as_root "$1" "systemctl cat raftnode-gateway.service" </dev/null; }
+start_gateway() {
+  as_root "$1" "sh -e" <<SCRIPT
+[ -e /etc/default/raftnode-gateway ] || echo 'NODE=${address[$1]}' >/etc/default/raftnode-gateway
+systemctl enable --quiet --now raftnode-gateway.service
+SCRIPT
+}
 
 add_package() { # the node's name
   local format python_version machine path=$package output=$checkout/dist options=()
@@ -240,6 +249,15 @@ case $saved in
   same) raftctl context set "$cluster" "${context[@]}" >&2 ;;
   other) say "the context $cluster has other credentials, and was left alone; save another: raftctl context set NAME -e $endpoints --credentials $(quoted "$pki/admin")" ;;
 esac
+
+# 7. Start the gateways.
+if [ $gateway = yes ]; then
+  say "starting the gateways"
+  in_parallel has_gateway_unit "the installed programs have no gateway; add --upgrade" "${nodes[@]}"
+  for node in "${nodes[@]}"; do raftctl tls gateway "$node" -f "$file" --install "${login[@]}" >/dev/null; done
+  in_parallel start_gateway "see why with journalctl --unit raftnode-gateway there, and run this again" "${nodes[@]}"
+  say "clients of etcd connect to each machine's port 2379, with a certificate from: raftctl tls client NAME --role writer"
+fi
 
 raftctl status
 for node in $others; do say "$node is a member, but not in $file; to remove it: raftctl member remove $node"; done

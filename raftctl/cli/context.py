@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from raftctl.output.progress import ProgressReporter
     from raftnode.client.connections.tls import TlsConfig
 
-_ISSUING: Final = ("tls client", "tls init", "tls node", "tls renew", "tls revoke", "tls token")
+_ISSUING: Final = ("tls client", "tls gateway", "tls init", "tls node", "tls renew", "tls revoke", "tls token")
 """The commands that need the authority. Only tls revoke also needs the nodes."""
 
 _OTHER_CREDENTIALS: Final = ("E_TLS_CA", "E_TLS_FILES", "E_TLS_NAME", "E_TLS_PLAIN", "E_TLS_REQUIRED")

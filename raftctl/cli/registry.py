@@ -83,6 +83,7 @@ COMMANDS: Final = {
     "context show": Entry("context:show", "Show a context's endpoints and credentials"),
     "tls init": Entry("tls.init:init", "Create the CA that signs a cluster's certificates"),
     "tls node": Entry("tls.commands:node", "Issue certificates for nodes"),
+    "tls gateway": Entry("tls.commands:gateway", "Issue certificates for etcd gateways"),
     "tls client": Entry("tls.commands:client", "Issue a certificate for a client"),
     "tls token": Entry("tls.commands:token", "Issue a token for a program that cannot use a certificate"),
     "tls renew": Entry("tls.commands:renew", "Renew certificates: same names and roles, new keys"),

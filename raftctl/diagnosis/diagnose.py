@@ -9,7 +9,7 @@ from typing import Final, NoReturn
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
-from raftctl.diagnosis import damage, event_checks, members, nodes, settings, votes
+from raftctl.diagnosis import damage, event_checks, gateways, members, nodes, settings, votes
 from raftctl.diagnosis.findings import Facts, Finding, Severity, by_urgency, count_findings, worst
 from raftctl.view.cluster_view import HEALTHY, View
 from raftctl.view.fetch import UNKNOWN_DIR, UNKNOWN_TLS_DIR
@@ -52,6 +52,7 @@ CHECKS: Final[tuple[Check, ...]] = (
     event_checks.find_refused_nodes,
     event_checks.find_flapping,
     event_checks.find_failed_snapshots,
+    gateways.find_waiting_keys,
     votes.find_missing_votes,
     votes.find_shared_machines,
     votes.find_forgotten_learners,

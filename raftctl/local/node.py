@@ -12,6 +12,9 @@ DATA_DIR: Final = "/var/lib/raftnode"
 OPT_DATA_DIRS: Final = "/opt/raft/data"
 """Has the data directory, named after the node, on a machine that was installed under /opt/raft."""
 
+GATEWAY_DIR: Final = "/etc/raftnode-gateway"
+"""Belongs to the user of the gateway's service, and has its directory `tls`."""
+
 DATA_DIRS: Final = (DATA_DIR, f"{OPT_DATA_DIRS}/*", "/data")
 """The usual data directories, as patterns. The last one is the container's."""
 

@@ -60,12 +60,15 @@ class Signer:
             return x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key())
         return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(own)
 
-    def issue(self, identity: Identity, days: int, host: str = "") -> Pair:
-        """Return a new certificate and key. It names `host`, and expires after `days` or with the CA."""
-        names = [x509.UniformResourceIdentifier(identity.uri), *_host_names(host)]
+    def issue(self, identity: Identity, days: int, *hosts: str) -> Pair:
+        """Return a new certificate and key. It names `hosts`, and expires after `days` or with the CA.
+
+        A client with hosts is a gateway, and may also accept connections.
+        """
+        names = [x509.UniformResourceIdentifier(identity.uri), *(name for host in hosts for name in _host_names(host))]
         key = ec.generate_private_key(ec.SECP256R1())
         uses = [ExtendedKeyUsageOID.CLIENT_AUTH]
-        if identity.kind == NODE:
+        if identity.kind == NODE or hosts:
             uses.append(ExtendedKeyUsageOID.SERVER_AUTH)
         certificate = (
             _builder(identity.cluster, identity.name, key, days, self._certificate)
@@ -106,10 +109,10 @@ def read_certificates(file: bytes) -> list[Certificate]:
     return [_describe(certificate) for certificate in _load(file)]
 
 
-def host_of(file: bytes) -> str:
-    """Return the host that a node's certificate names; "" if it names none."""
+def hosts_of(file: bytes) -> list[str]:
+    """Return the hosts that the certificate of a node or a gateway names."""
     names = _load(file)[0].extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    return next((str(name.value) for name in names if isinstance(name, x509.DNSName | x509.IPAddress)), "")
+    return [str(name.value) for name in names if isinstance(name, x509.DNSName | x509.IPAddress)]
 
 
 def cluster_of(file: bytes) -> str:

@@ -6,7 +6,7 @@
     access.toml     tokens and revocations
     issued/         every certificate that was issued, by its serial number
     NAME/           what a node or client needs: ca.crt, and node.crt and node.key, client.crt and client.key, or token;
-                    a node's also has a copy of access.toml
+                    a node's or a gateway's also has a copy of access.toml
 
 Each file, and each NAME as a whole, is either complete or missing. This module needs the package `cryptography`, so
 load it with `open_pki()`.
@@ -15,7 +15,7 @@ load it with `open_pki()`.
 import os
 import time
 import tomllib
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from functools import cached_property
 from pathlib import Path
@@ -30,6 +30,7 @@ from raftnode.cli_common.errors import CommandError, ConditionFalse, RefusedErro
 from raftnode.config import paths
 from raftnode.config.access_file import ACCESS_FILE, AccessList
 from raftnode.wire.files import decode_text, open_regular, read_limited
+from raftnode.wire.gateway import GATEWAY_SUFFIX
 from raftnode.wire.identity import CLIENT, NODE, Caller, Identity
 from raftnode.wire.tls import CA_FILE, Certificate, Credentials, CredentialsError, TlsError
 
@@ -151,11 +152,19 @@ class Pki:
         """The tokens and revocations."""
         return AccessList.load(self.access_file)
 
-    def host_of(self, name: str) -> str:
-        """Return the host in the current certificate of a node; "" if there is none."""
+    def hosts_of(self, name: str) -> list[str]:
+        """Return the hosts in the current certificate of NAME."""
         found = self.current.get(name)
-        is_node = found is not None and found.identity.kind == NODE
-        return certificates.host_of(self.read(self.directory / name / f"{NODE}.crt")) if is_node else ""
+        return certificates.hosts_of(self.read(self.directory / name / f"{found.identity.kind}.crt")) if found else []
+
+    @property
+    def gateways(self) -> dict[str, Certificate]:
+        """The current certificates of gateways. Unlike another client with such a name, a gateway has hosts."""
+        return {
+            name: found
+            for name, found in self.current.items()
+            if found.identity.kind == CLIENT and name.endswith(GATEWAY_SUFFIX) and self.hosts_of(name)
+        }
 
     def is_valid(self, certificate: Certificate) -> bool:
         """Return whether a certificate has neither expired nor been revoked."""
@@ -169,7 +178,7 @@ class Pki:
     def changing(self) -> Iterator[None]:
         """Lock the directory against other commands during the block, and create it if it is missing.
 
-        At its end, every node's directory gets the present access.toml, even if it was edited by hand.
+        At its end, every node and gateway gets the present access.toml, even if it was edited by hand.
         """
         try:
             self.directory.mkdir(0o700, parents=True, exist_ok=True)
@@ -180,7 +189,7 @@ class Pki:
             self.__dict__.pop("access", None)
             yield
             if self.access.digest:
-                self.spread(self.access_file, f"{NODE}.crt")
+                self.spread(self.access_file, f"{NODE}.crt", self.gateways)
 
     def create(self, cluster: str) -> None:
         """Make the authority. The key is written first, so that a ca.crt can always be used."""
@@ -188,16 +197,16 @@ class Pki:
         self.write(self.key_file, pair.key)
         self.write(self.authorities_file, pair.certificate, replace=False)
 
-    def issue(self, identity: Identity, days: int, signer: Signer, host: str = "") -> Certificate:
+    def issue(self, identity: Identity, days: int, signer: Signer, *hosts: str) -> Certificate:
         """Issue a certificate, with a new key, and put it into the directory NAME, replacing its files."""
-        pair = signer.issue(identity, days, host)
+        pair = signer.issue(identity, days, *hosts)
         target, record = self.directory / identity.name, self.directory / ISSUED
         record.mkdir(0o700, exist_ok=True)
         with whole_directory(str(target), replace=True) as part:
             self.write(Path(part, CA_FILE), self.read(self.authorities_file))
             self.write(Path(part, f"{identity.kind}.crt"), pair.certificate)
             self.write(Path(part, f"{identity.kind}.key"), pair.key)
-            if identity.kind == NODE and self.access.digest:
+            if (identity.kind == NODE or hosts) and self.access.digest:
                 # A node without this file would admit clients that the others refuse.
                 self.write(Path(part, ACCESS_FILE), self.read(self.access_file))
             try:
@@ -250,12 +259,12 @@ class Pki:
             with whole_file(str(Path(part, TOKEN_FILE))) as write:
                 yield write
 
-    def spread(self, file: Path, beside: str) -> None:
-        """Copy a file to every NAME that has the file `beside`. If one fails, the others still get it."""
+    def spread(self, file: Path, beside: str, also: Iterable[str] = ()) -> None:
+        """Copy a file to every NAME that has the file `beside` or is in `also`. A failure does not stop the others."""
         data = self.read(file)
         failures: list[CommandError] = []
-        for path in self._holders_files(beside):
-            target = path.with_name(file.name)
+        for name in (*(path.parent.name for path in self._holders_files(beside)), *also):
+            target = self.directory / name / file.name
             try:
                 if not os.path.exists(target) or self.read(target) != data:
                     self.write(target, data)

@@ -13,13 +13,14 @@ from typing import Final, NamedTuple, Self
 
 from raftnode.gateway.caller import Caller
 from raftnode.gateway.errors import Code, EtcdError
+from raftnode.wire.gateway import LEASE as LEASE
+from raftnode.wire.gateway import MARK as MARK
+from raftnode.wire.gateway import MEMBER as MEMBER
+from raftnode.wire.gateway import OWN as OWN
+from raftnode.wire.gateway import member_key as member_key
 from raftnode.wire.identity import Right
 from raftnode.wire.kv import prefix_end, range_prefix
 
-OWN: Final = b"\0etcd/"
-LEASE: Final = OWN + b"lease/"
-MARK: Final = OWN + b"of/"
-MEMBER: Final = OWN + b"member/"
 COMPACTED: Final = OWN + b"compacted"
 TRANSIENT: Final = OWN + b"transient"
 
@@ -32,11 +33,6 @@ def lease_key(lease: int) -> bytes:
 def mark_key(lease: int, key: bytes) -> bytes:
     """Return the key that attaches `key` to a lease."""
     return MARK + b"%d/" % lease + key
-
-
-def member_key(member: int) -> bytes:
-    """Return the key with the URL of a member's gateway."""
-    return MEMBER + b"%d" % member
 
 
 class Span(NamedTuple):

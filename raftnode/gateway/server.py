@@ -22,6 +22,7 @@ from raftnode.gateway.http1 import Http1
 from raftnode.gateway.limits import CONNECTIONS_MAX
 from raftnode.gateway.service import Service
 from raftnode.gateway.tls import GatewayTls
+from raftnode.wire.gateway import TLS_METRIC
 from raftnode.wire.tls import TlsError
 
 CHECK_S: Final = 1.0
@@ -142,3 +143,7 @@ class Server:
         for labels, count in sorted(self._calls.ended.items()):
             calls.add_metric(labels, count)
         yield calls
+        if self._tls is not None:
+            files = GaugeMetricFamily(TLS_METRIC, "The TLS files in use.", labels=("serial", "trusted", "access"))
+            files.add_metric(self._tls.versions, 1)
+            yield files

@@ -26,6 +26,14 @@ class GatewayTls:
         self.security = Security(credentials.certificate.identity.cluster)
         self.security.credentials, self.security.access = credentials, access
 
+    @property
+    def versions(self) -> tuple[str, str, str]:
+        """The serial numbers of the certificate and of the CAs, and the SHA-256 of access.toml."""
+        credentials = self.security.credentials
+        assert credentials is not None
+        trusted = " ".join(authority.serial for authority in credentials.trusted)
+        return credentials.certificate.serial, trusted, self.security.access.digest
+
     def reload(self) -> None:
         """Load the files again if they have changed. If they are unusable, the former ones stay in use."""
         if (stamp := self._read_stamp()) == self._stamp:
@@ -55,7 +63,7 @@ class GatewayTls:
             raise UnusableFiles(
                 f"the gateway cannot use the files in {self._directory}",
                 str(error),
-                "give --credentials the gateway's own directory, with ca.crt, client.crt, client.key and access.toml",
+                "give --credentials the gateway's own directory, which `raftctl tls gateway NODE` makes",
             ) from error
         # etcd's clients send the host's name in the handshake, not the mark of a CA.
         credentials.accepting.marks = ()

@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shlex
 import shutil
 import time
 from collections.abc import Callable, Iterator
@@ -27,6 +28,12 @@ DEPLOY = "cd checkout; examples/clusters/deploy.sh ~/prod/cluster.toml"
 NODE = '\n[[node]]\nid = {0}\nname = "n{0}"\naddress = "10.0.0.1{0}:7001"\ndata_dir = "/var/lib/raftnode"\n'
 PROCESS = "systemctl show --property MainPID --property NRestarts raftnode"
 STATE = f"{PROCESS}; sudo find /etc/raftnode /etc/systemd /usr/lib/raftctl/current /var/lib/raftnode/tls -printf %p%T@"
+ETCD_READER = """
+import ssl, urllib.request
+tls = ssl.create_default_context(cafile="ca.crt")
+tls.load_cert_chain("client.crt", "client.key")
+print(urllib.request.urlopen("https://10.0.0.11:2379/v3/kv/range", b'{"key": "Z3JlZXRpbmc="}', context=tls).read())
+"""
 WRITER = """
 import time
 from pathlib import Path
@@ -138,6 +145,21 @@ def test_a_cluster_from_bare_machines_to_its_restoration(boot: Boot, ops: Machin
     assert_healthy(ops, *nodes)
     assert ops.type("raftctl kv get greeting") == "hello\n"
     assert "formatted" not in ops.type(DEPLOY)
+
+
+def test_gateways_are_added_to_a_running_cluster(boot: Boot, ops: Machine) -> None:
+    nodes = [boot(10 + number) for number in (1, 2, 3)]
+    ops.type(DEPLOY)
+    before = [machine.type(PROCESS) for machine in nodes]
+    step("add gateways", ops, f"{DEPLOY} --gateway")
+    assert [machine.type(PROCESS) for machine in nodes] == before
+    nodes[0].type("sudo -u raft-gateway cat /var/lib/raftnode/tls/node.key", code=1)
+
+    ops.type("cd prod; raftctl tls client app --role writer; raftctl kv put greeting hello")
+    ask = f"cd prod/pki/app; python3 -c {shlex.quote(ETCD_READER)}"
+    assert "aGVsbG8=" in ops.type(ask)
+    ops.type("cd prod; raftctl tls renew n1-gateway --install; raftctl tls revoke app --install")
+    ops.type(ask, code=1)
 
 
 def replace_n3(ops: Machine, new: Machine) -> None:

@@ -29,6 +29,7 @@ ARGUMENTS = {
     "tls status": "",
     "tls init": "--rotate trust --pki PKI",
     "tls node": "n4 --pki PKI",
+    "tls gateway": "n4 --host n4.test --pki PKI",
     "tls renew": "n1 --pki PKI",
     "tls revoke": "n1 --pki PKI",
     "tls token": "ci --role reader --pki PKI",

@@ -44,6 +44,7 @@ MODEST: Final = (
     "bundle create",
     "doctor",
     "member can-stop",
+    "tls gateway",
     "tls init",
     "tls node",
     "tls renew",
@@ -137,7 +138,7 @@ def test_messages_name_the_cluster_in_every_command_that_asks_it(tmp_path: Path)
     assert ctx.source.credentials
     found = {path for path in registry.COMMANDS if "--credentials" in ctx.render(raftctl(path))}
     # These need no node, and the credentials in use may have ended.
-    issuing = {"tls init", "tls node", "tls renew", "tls token"}
+    issuing = {"tls gateway", "tls init", "tls node", "tls renew", "tls token"}
     assert found - {"config explain"} == {path for path in registry.COMMANDS if registry.load(path).connects} - issuing
 
 

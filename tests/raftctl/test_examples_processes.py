@@ -57,6 +57,7 @@ ORDER = (
     "recover",
     "tls init",
     "tls node",
+    "tls gateway",
     "tls client",
     "tls token",
     "tls renew",

@@ -71,6 +71,50 @@ def test_every_node_gets_its_files(cli: Cli, nodes: FakeCluster, words: str) -> 
     assert Path("logins").read_text().count(" -l deploy 127.0.0.1 ") == 3
 
 
+@pytest.fixture
+def gateway(cli: Cli, nodes: FakeCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """The directory of the TLS files of n1's gateway, which is not running."""
+    monkeypatch.setattr("raftctl.commands.tls.places.GATEWAY_DIR", str(tmp_path / "gateway"))
+    assert cli("tls gateway n1 --host etcd.test --credentials pki/admin").code == 0
+    done = cli("tls gateway n1 --install")
+    assert (done.error, done.advice) == ("E_NOT_COPIED", ["tls gateway n1 --install --pki pki"])
+    Path("gateway").mkdir()
+    assert cli(done.advice[0]).code == 0
+    return Path("gateway/tls")
+
+
+@pytest.mark.parametrize("words", ["renew --all", "revoke 0123456789", "token ci --role reader", "init --rotate trust"])
+def test_a_gateway_gets_its_files_like_a_node(cli: Cli, gateway: Path, words: str) -> None:
+    def files(directory: Path) -> dict[str, bytes]:
+        return {file.name: file.read_bytes() for file in directory.iterdir()}
+
+    before = files(gateway)
+    done = cli(f"tls {words} --install")
+    assert done.code == 0, done.err
+    assert before != files(gateway) == files(Path("pki/n1-gateway"))
+    assert Pki("pki").hosts_of("n1-gateway") == ["127.0.0.1", "etcd.test"]
+
+
+def test_a_revoked_gateway_gets_no_files_until_it_is_renewed(cli: Cli, gateway: Path) -> None:
+    assert cli("tls revoke n1-gateway --install").code == 0
+    assert not (gateway / "access.toml").exists()
+    assert cli("tls gateway n1 --install").code == 0
+    assert (gateway / "access.toml").exists()
+
+
+def test_a_client_is_no_gateway_whatever_its_name(cli: Cli, nodes: FakeCluster) -> None:
+    assert cli("tls client n1-gateway --role writer").code == 0
+    assert cli("tls gateway n1").error == "E_EXISTS"
+    assert cli("tls renew --all --install").code == 0
+    assert not Pki("pki").gateways
+
+
+@pytest.mark.parametrize("words", ["n9", "n1 --host https://etcd", "n1 --host etcd:2379", "n1 --host bücher.test"])
+def test_a_gateway_needs_valid_hosts(cli: Cli, nodes: FakeCluster, words: str) -> None:
+    assert cli(f"tls gateway {words}").code == 2
+    assert not Pki("pki").gateways
+
+
 def test_a_key_never_goes_into_another_nodes_directory(cli: Cli, nodes: FakeCluster) -> None:
     """The other nodes still get their files."""
     shutil.copy(data(1) / "identity.json", data(2))
@@ -113,4 +157,4 @@ def test_a_renewal_keeps_the_host_if_no_address_is_known(cli: Cli, nodes: FakeCl
     for node in nodes.nodes:
         nodes.stop(node)
     assert cli("tls renew n1 --timeout 0.2s").code == 0
-    assert Pki("pki").host_of("n1") == "127.0.0.1"
+    assert Pki("pki").hosts_of("n1") == ["127.0.0.1"]

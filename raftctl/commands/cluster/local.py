@@ -25,6 +25,7 @@ from raftctl.local.cluster_files import (
     nodes_here,
 )
 from raftctl.local.credentials import load_credentials
+from raftctl.local.gateways import gateway_of, start_gateways, url_of, wait_for_gateways, without_gateway
 from raftctl.local.processes import (
     POLL_S,
     Child,
@@ -73,6 +74,10 @@ def up(
     wait: Annotated[
         bool, Opt("--wait", "Wait until the nodes answer and one leads (the default).", negative="--no-wait")
     ] = True,
+    gateway: Annotated[bool, Opt("--gateway", "Also start an etcd gateway beside each node.")] = False,
+    gateway_port: Annotated[
+        int, Opt("--gateway-port", "The first gateway's port; the others follow.", "PORT", bounds=(1, 65535))
+    ] = 2379,
     credentials: Annotated[str | None, CREDENTIALS] = None,
     dry_run: Annotated[bool, Opt("--dry-run", "Show what would be started, and start nothing.")] = False,
 ) -> None:
@@ -91,6 +96,9 @@ def up(
     starts only nodes that were formatted on this machine; if directories of several machines are here, the addresses
     decide. It refuses a copy of a running node's directory.
 
+    With --gateway, it prints the URLs for etcdctl. A gateway's log is in gateways/NODE next to the cluster file. If the
+    nodes use TLS, so do the gateways, which get their certificates from pki next to that file.
+
     Example: raftctl cluster up -f demo/cluster.toml
     """
     file = load_cluster_file(cluster_file, warn=ctx.note)
@@ -98,7 +106,8 @@ def up(
     chosen = _startable(picked)
     deadline = Deadline(ctx.timeout)
     stopped = [n for n in chosen if not lock_held(n.data_path)]
-    started = [n.name for n in stopped]
+    lacking = without_gateway(file, chosen) if gateway else []
+    started = [n.name for n in (*stopped, *(gateway_of(file, n) for n in lacking))]
     _check_data(file, stopped)
     credentials = credentials or chosen_credentials(file)
     trust = _load_trust(credentials, needed=wait and not dry_run) if credentials else None
@@ -133,6 +142,12 @@ def up(
                 run = f"{', '.join(started)} were started; see which of them are running"
                 error.details = (*error.details, advise(run, "cluster list -f", cluster_file))
             raise
+        gateways = start_gateways(file, lacking, gateway_port, uses_tls=bool(credentials))
+        children += gateways
+        if report is not None and any(member["role"] == "leader" for member in report.data["members"]):
+            wait_for_gateways(gateways, deadline)
+    if gateway:
+        ctx.note(_etcdctl_line([gateway_of(file, n) for n in chosen], credentials))
     for n in picked:
         if n.name not in here:
             ctx.note(f"{n.name} has not joined yet: {file.join_command(n)}")
@@ -172,6 +187,13 @@ def _export_line(file: ClusterFile, addresses: Sequence[str], credentials: str, 
     members = {member["name"] for member in report.data["members"]}
     current = [address for node, address in zip(file.nodes, addresses, strict=True) if node.name in members]
     return f"export RAFTCTL_ENDPOINTS={quote(','.join(current or addresses))}{used}"
+
+
+def _etcdctl_line(gateways: Sequence[ClusterNode], credentials: str) -> str:
+    """Return the shell command that makes etcdctl talk to these gateways."""
+    files = {"CACERT": "ca.crt", "CERT": "client.crt", "KEY": "client.key"} if credentials else {}
+    tls = "".join(f" ETCDCTL_{name}={quote(os.path.abspath(Path(credentials, file)))}" for name, file in files.items())
+    return f"export ETCDCTL_ENDPOINTS={quote(','.join(map(url_of, gateways)))}{tls}"
 
 
 def _startable(nodes: Sequence[ClusterNode]) -> list[ClusterNode]:
@@ -298,7 +320,7 @@ def down(
     kill: Annotated[bool, Opt("--kill", "Kill the nodes that still run at the timeout.")] = False,
     dry_run: Annotated[bool, Opt("--dry-run", "Show what would be stopped, and stop nothing.")] = False,
 ) -> None:
-    """Stop the nodes of a cluster file that run on this machine, and wait until they have exited.
+    """Stop the nodes of a cluster file that run on this machine and their gateways, and wait until they have exited.
 
     It finds each node by the lock on its data directory, and sends SIGTERM. If a running node's process is not visible,
     for example in another container, it stops no node.
@@ -308,7 +330,7 @@ def down(
     file = load_cluster_file(cluster_file, warn=ctx.note)
     chosen = nodes_here(file, file.pick(node))
     deadline = Deadline(ctx.timeout)
-    running = [n for n in chosen if lock_held(n.data_path)]
+    running = [n for n in (*(gateway_of(file, n) for n in chosen), *chosen) if lock_held(n.data_path)]
     names = [n.name for n in running]
     check_processes_seen(running)
     if dry_run:

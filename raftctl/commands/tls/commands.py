@@ -1,7 +1,8 @@
-"""raftctl tls node, client, token, renew and revoke: make and revoke certificates and tokens."""
+"""raftctl tls node, gateway, client, token, renew and revoke: make and revoke certificates and tokens."""
 
 import datetime
 import hashlib
+import ipaddress
 import re
 import secrets
 from collections.abc import Sequence
@@ -17,6 +18,7 @@ from raftctl.commands.tls.issued import (
     DRY_RUN,
     PREFIX,
     ROLE,
+    certificate_host,
     check_new_client,
     client_identity,
     find_pki,
@@ -39,6 +41,7 @@ from raftnode.config.access_file import Token, render_revoked, render_token
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.values import rfc3339
 from raftnode.wire.address import parse_node_name
+from raftnode.wire.gateway import GATEWAY_SUFFIX, gateway_identity
 from raftnode.wire.identity import NODE, Caller, Identity, parse_serial
 from raftnode.wire.tls import Certificate
 
@@ -67,6 +70,13 @@ def node(
 
     Example: raftctl tls node n1 n2 n3 -f demo/cluster.toml
     """
+    _check_names(names)
+    authority = find_pki(cluster_file, pki)
+    wanted = [(Identity(authority.cluster, NODE, name), days) for name in dict.fromkeys(names)]
+    issue(ctx, authority, wanted, cluster_file, installs=install_, dry_run=dry_run)
+
+
+def _check_names(names: Sequence[str]) -> None:
     for name in names:
         try:
             parse_node_name(name)
@@ -74,9 +84,53 @@ def node(
             raise UsageError(
                 f"{name!r} is not a valid node name", f"a name {error}", "give its name, such as n1"
             ) from error
+
+
+@command("tls gateway", connects=True)
+def gateway(
+    ctx: CommandContext,
+    names: Annotated[tuple[str, ...], Arg("NODE", "The nodes beside which the gateways run.")],
+    *,
+    host: Annotated[
+        tuple[str, ...], Opt("--host", "A further name or IP address that clients dial. May be repeated.", "HOST")
+    ] = (),
+    cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml",
+    pki: Annotated[str | None, DIRECTORY] = None,
+    days: Annotated[int, Opt("--days", "How long the certificates are valid.", "N", bounds=(1, 3650))] = NODE_DAYS,
+    install_: Annotated[bool, INSTALL] = False,
+    user: Annotated[str | None, USER] = None,
+    dry_run: Annotated[bool, DRY_RUN] = False,
+) -> None:
+    """Issue certificates for etcd gateways, each in the subdirectory NODE-gateway of the CA's directory.
+
+    A certificate has the role writer, and names the node's host and all hosts of the previous one. A gateway keeps a
+    valid certificate that has these hosts. --install copies the directory to /etc/raftnode-gateway/tls on the node's
+    machine. From then on, the other tls commands treat the gateway like a node.
+
+    Example: raftctl tls gateway n1 n2 n3 --host etcd.example.org -f demo/cluster.toml
+    """
+    _check_names([*names, *(name + GATEWAY_SUFFIX for name in names)])
+    hosts = list(map(_parse_host, host))
     authority = find_pki(cluster_file, pki)
-    wanted = [(Identity(authority.cluster, NODE, name), days) for name in dict.fromkeys(names)]
-    issue(ctx, authority, wanted, cluster_file, installs=install_, dry_run=dry_run)
+    wanted = [(gateway_identity(authority.cluster, name), days) for name in dict.fromkeys(names)]
+    gateways = {identity.name: hosts for identity, _ in wanted}
+    for name in gateways.keys() - authority.gateways:
+        authority.check_name(name)
+    issue(ctx, authority, wanted, cluster_file, gateways=gateways, installs=install_, dry_run=dry_run)
+
+
+def _parse_host(text: str) -> str:
+    """Return a host as a certificate has it. Raises UsageError."""
+    host = certificate_host(text)
+    with suppress(ValueError):
+        return str(ipaddress.ip_address(host))
+    if not re.fullmatch(r"(\*\.)?([A-Za-z0-9_-]{1,63}(\.|$))+", host):
+        raise UsageError(
+            f"--host cannot be {text!r}",
+            "it is neither a DNS name nor an IP address",
+            "give a host without a scheme or a port",
+        )
+    return host
 
 
 @command("tls client")
@@ -184,9 +238,9 @@ def token(
 @command("tls renew", connects=True)
 def renew(
     ctx: CommandContext,
-    names: Annotated[tuple[str, ...], Arg("HOLDER", "The nodes and clients.")] = (),
+    names: Annotated[tuple[str, ...], Arg("HOLDER", "The nodes, gateways and clients.")] = (),
     *,
-    every: Annotated[bool, Opt("--all", "Every member, and every client whose certificate is still valid.")] = False,
+    every: Annotated[bool, Opt("--all", "Every member and gateway, and every client that is still valid.")] = False,
     days: Annotated[
         int | None,
         Opt(
@@ -228,11 +282,13 @@ def renew(
             + ", or "
             + raftctl("tls client NAME"),
         )
+    gateways = authority.gateways
+    servers = {*gateways, *(name for name, found in current.items() if found.identity.kind == NODE)}
     chosen = [
         found
         for name, found in current.items()
         if name in names
-        or (every and not authority.is_revoked(found) and (found.identity.kind == NODE or authority.is_valid(found)))
+        or (every and not authority.is_revoked(found) and (name in servers or authority.is_valid(found)))
     ]
     if every and (revoked := [name for name, found in current.items() if authority.is_revoked(found)]):
         ctx.note(f"left out, because {'it was' if len(revoked) == 1 else 'they were'} revoked: {', '.join(revoked)}")
@@ -246,7 +302,8 @@ def renew(
         )
     wanted = [(c.identity, days or max(1, int((c.not_after - c.not_before) // DAY_S))) for c in chosen]
     if wanted or damage is None:
-        issue(ctx, authority, wanted, cluster_file, renews=True, installs=install_, dry_run=dry_run)
+        renewed = {identity.name: () for identity, _ in wanted if identity.name in gateways}
+        issue(ctx, authority, wanted, cluster_file, gateways=renewed, renews=True, installs=install_, dry_run=dry_run)
     if damage is not None:
         raise damage
 
@@ -254,10 +311,15 @@ def renew(
 def _without_member(
     ctx: CommandContext, authority: "Pki", chosen: Sequence[Certificate], cluster_file: str
 ) -> list[str]:
-    """Return the names of the chosen nodes that are not members. The list is empty if no node answers."""
-    nodes = [found.identity.name for found in chosen if found.identity.kind == NODE]
+    """Return the names of the chosen nodes and gateways without a member. The list is empty if no node answers."""
+    node_of = {name: name.removesuffix(GATEWAY_SUFFIX) for name in authority.gateways}
+    nodes = [c.identity.name for c in chosen if c.identity.kind == NODE or c.identity.name in node_of]
     places = find_places(ctx, authority, own_cluster_file(ctx, authority, cluster_file)) if nodes else None
-    return [] if places is None or places.silent else [name for name in nodes if name not in places.found]
+    return (
+        []
+        if places is None or places.silent
+        else [name for name in nodes if node_of.get(name, name) not in places.found]
+    )
 
 
 TLS_POLL_S: Final = 0.5
@@ -276,9 +338,9 @@ def revoke(
 ) -> None:
     """Revoke a client, a node's certificates, or one certificate, in the CA's access.toml.
 
-    If you revoke a client, its name is refused with every certificate and token. If you revoke a node, its current
-    certificates are refused, and it can get a new one. This takes effect on nodes that have the new access.toml; the
-    command prints how to copy it there, and --install does that and checks the result.
+    If you revoke a client, its name is refused with every certificate and token. If you revoke a node or a gateway,
+    its current certificates are refused, and it can get a new one. This takes effect on nodes and gateways that have
+    the new access.toml; the command prints how to copy it there, and --install does that and checks the result.
 
     Without --install, repeat the command: it waits until every node has read the file. If a node has not, or does not
     report it, the exit code is 7, and an error names the nodes that may still accept the client. For a node, repeat it
@@ -325,6 +387,7 @@ def revoke(
     )
     if places is not None:
         record["nodes"] = [{"name": name, "has_file": place.has(digest)} for name, place in places.found.items()]
+        record["gateways"] = [{"name": name, "has_file": place.has(digest)} for name, place in places.gateways.items()]
     ctx.output.emit(Report("tls.revoke", record, line, names=[value for _, value in entries]))
     pending = None
     if places is not None:
@@ -388,9 +451,9 @@ def _look(ctx: CommandContext, authority: "Pki", file: ClusterFile | None, diges
 
     deadline = Deadline(ctx.timeout)
     places = find_places(ctx, authority, file)
-    if digest and (late := [name for name, place in places.found.items() if is_late(place)]) and ctx.timeout > 1:
+    if digest and (late := [name for name, place in places.servers.items() if is_late(place)]) and ctx.timeout > 1:
         ctx.note(f"waiting up to {ctx.timeout:g} s for the new access.toml on {', '.join(late)}")
-    while digest and any(map(is_late, places.found.values())) and deadline.pause(TLS_POLL_S):
+    while digest and any(map(is_late, places.servers.values())) and deadline.pause(TLS_POLL_S):
         places = find_places(ctx, authority, file)
     return places
 
@@ -410,7 +473,12 @@ def _say_where_it_holds(
     Return the error if the command was repeated and a node may still not have the revocation. The first run does
     not fail, so that a script can continue and copy the file.
     """
-    found = places.found
+    found = places.servers
+    if stopped := [name for name, place in found.items() if place.is_stopped]:
+        found = {name: place for name, place in found.items() if name not in stopped}
+        if not ctx.option("install_"):
+            copies = places.copy(dict.fromkeys(stopped, authority.directory), authority.access_file.name)
+            ctx.note(f"not running: {', '.join(stopped)}; copy the new access.toml there before a start:", *copies)
     unprotected = [name for name, place in found.items() if place.mode == "off"]
     silent = [name for name, place in found.items() if place.access is None]
     late = [name for name, place in found.items() if not place.has(digest) and name not in (*unprotected, *silent)]
@@ -419,10 +487,11 @@ def _say_where_it_holds(
     admitting = [name for name in found if name in (*unprotected, *silent, *late)]
     if found and not admitting:
         refusing = ", ".join(name for name, place in found.items() if place.refuses)
+        holder = "node and running gateway" if places.gateways else "node"
         ctx.note(
             f"the revocation is in effect: the nodes that were asked refuse {which}: {refusing}"
             if places.silent
-            else "the revocation is in effect: every node has the new access.toml"
+            else f"the revocation is in effect: every {holder} has the new access.toml"
         )
         return None
     lacking = ", ".join(name for name in admitting if name not in silent)
@@ -459,7 +528,7 @@ def _say_where_it_holds(
 def _entries(authority: "Pki", which: str) -> list[tuple[str, str]]:
     """Return the entries of access.toml that revoke a name or a serial number. Raises NotFound."""
     owned = [c for c in authority.issued if c.identity.name == which]
-    clients = {c.identity.name for c in owned if c.identity.kind != NODE}
+    clients = {c.identity.name for c in owned if c.identity.kind != NODE}.difference(authority.gateways)
     clients |= {token.identity.name for token in authority.access.tokens}
     if which in clients or authority.access.names(which):
         return [("name", which)]

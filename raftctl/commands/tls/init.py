@@ -116,7 +116,7 @@ def _rotate(
         install(ctx, authority, cluster_file, files=authority.authorities_file.name)
     elif step != "sign" and not dry_run:
         places = find_places(ctx, authority, own_cluster_file(ctx, authority, cluster_file))
-        sources = dict.fromkeys(places.found or ["each node"], authority.directory)
+        sources = dict.fromkeys(places.servers or ["each node"], authority.directory)
         ctx.note("copy ca.crt to the nodes:", *places.copy(sources, authority.authorities_file.name))
     ctx.note(next_step)
 

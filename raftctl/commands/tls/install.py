@@ -1,4 +1,4 @@
-"""--install: copies TLS files to the nodes over ssh, and waits until the nodes use them."""
+"""--install: copies TLS files to the nodes and gateways over ssh, and waits until they use them."""
 
 import subprocess
 from collections.abc import Sequence
@@ -10,10 +10,11 @@ from raftctl.cli.context import CommandContext
 from raftctl.commands.tls.places import NodeMachine, find_places, own_cluster_file, status_credentials
 from raftctl.recovery.rescue import HOST
 from raftctl.view.fetch import UNKNOWN_TLS_DIR
-from raftnode.cli_common.advice import advise
+from raftnode.cli_common.advice import raftctl
 from raftnode.cli_common.errors import UnknownOutcomeError
 from raftnode.client.deadline import Deadline
 from raftnode.config.values import rfc3339
+from raftnode.wire.gateway import GATEWAY_SUFFIX
 from raftnode.wire.identity import NODE
 
 if TYPE_CHECKING:
@@ -29,7 +30,7 @@ WAIT_S: Final = 30.0
 
 
 def install(ctx: CommandContext, pki: "Pki", cluster_file: str, names: Sequence[str] = (), files: str = "*") -> None:
-    """Install `files`, a name or a pattern, on these nodes or else on all members, and wait until they are in use.
+    """Install `files`, a name or a pattern, on these nodes and gateways or else on all, and wait until they are in use.
 
     A node that fails does not stop the others. Raises UnknownOutcomeError, which names each such node.
     """
@@ -42,7 +43,7 @@ def install(ctx: CommandContext, pki: "Pki", cluster_file: str, names: Sequence[
     if places.are_plain:
         ctx.use_credentials("")
         places = find_places(ctx, pki, file)
-    targets = [places.place(name) for name in names or places.found]
+    targets = [places.place(name) for name in names or places.servers]
     with ThreadPoolExecutor() as pool:
         reasons = list(pool.map(lambda place: _copy(pki, place, files, places.user), targets))
     failed = {place.name: reason for place, reason in zip(targets, reasons, strict=True) if reason}
@@ -52,7 +53,9 @@ def install(ctx: CommandContext, pki: "Pki", cluster_file: str, names: Sequence[
     in_use: list[str] = []
     while True:
         places = find_places(ctx, pki, file)
-        awaited = [places.place(name) for name in names or places.found if name not in (*failed, *in_use)]
+        awaited = [places.place(name) for name in names or places.servers if name not in (*failed, *in_use)]
+        # A stopped gateway reads its files when it starts.
+        awaited = [place for place in awaited if not place.is_stopped]
         plain = [place.name for place in awaited if place.mode == "off"]
         pending = {p.name: why for p in awaited if p.name not in plain and (why := _not_in_use(pki, p, files, reload))}
         # A node that has confirmed the files need not answer again.
@@ -67,10 +70,16 @@ def install(ctx: CommandContext, pki: "Pki", cluster_file: str, names: Sequence[
     if in_use:
         ctx.note(f"in use on {', '.join(sorted(in_use))}")
     if failed or not targets:
+        gateways = [name.removesuffix(GATEWAY_SUFFIX) for name in failed if name in places.gateways]
+        others = [name for name in failed if name not in places.gateways]
+        again = raftctl("tls node", *(others or ["NODE"]), *install_options(ctx, pki))
+        if gateways:
+            for_gateways = raftctl("tls gateway", *gateways, *install_options(ctx, pki))
+            again = again + "; " + for_gateways if others else for_gateways
         raise UnknownOutcomeError(
             f"the new files may not be in use on {', '.join(failed) or 'the nodes'}",
             "; ".join(filter(None, (*(f"{name}: {reason}" for name, reason in failed.items()), places.silent))),
-            advise("fix that, then install them", "tls node", *(failed or ["NODE"]), *install_options(ctx, pki)),
+            "fix that, then install them: " + again,
             code="E_NOT_COPIED",
         )
 
@@ -83,6 +92,8 @@ def install_options(ctx: CommandContext, pki: "Pki") -> tuple[object, ...]:
 
 def _copy(pki: "Pki", place: NodeMachine, files: str, user: str) -> str:
     """Run the command that copies the files to a node. Return why it failed; "" if it did not."""
+    if place.node is not None and place.host == HOST:
+        return f"{place.node.name} is not a known member; if it was removed, revoke {place.name}"
     if place.host == HOST or place.target == UNKNOWN_TLS_DIR:
         return "its machine or its TLS directory is unknown"
     if files == "*" and place.name not in pki.current:
@@ -101,7 +112,7 @@ def _not_in_use(pki: "Pki", place: NodeMachine, files: str, reload: Deadline) ->
     """Return why a node is not known to use the installed files; "" if it uses them."""
     tls = place.tls
     if tls is None:
-        return "it does not answer"
+        return "it does not answer" + (", or its URL cannot be read from the store" if place.node else "")
     failure = "; ".join(place.reload_failures)
     if files in ("*", pki.access_file.name) and pki.access.digest not in ("", tls.access):
         return failure or "it still uses another access.toml"

@@ -1,7 +1,8 @@
 """Shared by the commands that make certificates and tokens."""
 
+import ipaddress
 import os
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -19,6 +20,7 @@ from raftnode.cli_common.errors import RefusedError, UsageError
 from raftnode.cli_common.text import quote
 from raftnode.config.values import rfc3339
 from raftnode.wire.address import parse_node_name
+from raftnode.wire.gateway import GATEWAY_SUFFIX
 from raftnode.wire.identity import CLIENT, NODE, ROLES, Identity, Right, check_prefixes
 from raftnode.wire.tls import Certificate
 
@@ -80,6 +82,7 @@ def issue(
     wanted: Sequence[tuple[Identity, int]],
     cluster_file: str,
     *,
+    gateways: Mapping[str, Sequence[str]] | None = None,
     renews: bool = False,
     replaces: bool = False,
     installs: bool = False,
@@ -88,10 +91,11 @@ def issue(
     """Issue a certificate for each identity and number of days, print them all, and say what to copy where.
 
     A holder keeps a valid certificate, unless the command `renews` it, or `replaces` a client's with other rights.
-    Raises CommandError.
+    `gateways` has further hosts for the holders that are or become gateways. Raises CommandError.
     """
+    gateways = gateways or {}
     nodes = [identity.name for identity, _ in wanted if identity.kind == NODE]
-    hosts = {} if dry_run or not nodes else _hosts(ctx, pki, nodes, cluster_file)
+    hosts = _hosts(ctx, pki, nodes, gateways, cluster_file) if gateways or (nodes and not dry_run) else {}
     with nullcontext() if dry_run else pki.changing():
         current = pki.current
         for identity, _ in wanted:
@@ -104,11 +108,12 @@ def issue(
             or (found := former[identity.name]) is None
             or found.identity != identity
             or not pki.is_valid(found)
+            or (identity.name in gateways and not set(hosts[identity.name]) <= set(pki.hosts_of(identity.name)))
         ]
         signer = pki.signer
         if not dry_run:
             for identity, days in new:
-                current[identity.name] = pki.issue(identity, days, signer, hosts.get(identity.name, ""))
+                current[identity.name] = pki.issue(identity, days, signer, *hosts.get(identity.name, ()))
     names = [identity.name for identity, _ in new]
     for name in names:
         if (old := former[name]) is not None and pki.is_revoked(old):
@@ -124,21 +129,47 @@ def issue(
         return
     ctx.output.emit(_issued_report(ctx, schema, pki, [current[identity.name] for identity, _ in wanted], names))
     # A new node gets its first certificate when its machine is set up.
-    to_copy = [i for i, _ in wanted if i.kind == CLIENT or (former[i.name] is not None and not installs)]
-    _say_what_to_copy(ctx, pki, to_copy, cluster_file)
-    if installs and nodes:
-        install(ctx, pki, cluster_file, nodes)
+    servers = [*nodes, *gateways]
+    if not installs:
+        _say_what_to_copy(ctx, pki, [*(name for name in nodes if former[name] is not None), *gateways], cluster_file)
+    for name in former:
+        if name not in servers:
+            say_whose(ctx, name, pki.directory / name)
+    if installs and servers:
+        install(ctx, pki, cluster_file, servers)
     for name in names if replaces else ():
         if (old := former[name]) is not None:
             revoke = raftctl("tls revoke", old.serial, *pki.option)
             ctx.note(f"the old certificate expires on {rfc3339(old.not_after)[:10]}; to revoke it now: " + revoke)
 
 
-def _hosts(ctx: CommandContext, pki: "Pki", nodes: Sequence[str], cluster_file: str) -> dict[str, str]:
-    """Return the hosts for the nodes' certificates: from the members' addresses, the cluster file or the old ones."""
+def certificate_host(host: str) -> str:
+    """Return a host as a certificate has it."""
+    try:
+        return str(ipaddress.ip_address(host.strip("[]").partition("%")[0]))
+    except ValueError:
+        return host.rstrip(".")
+
+
+def _hosts(
+    ctx: CommandContext, pki: "Pki", nodes: Sequence[str], gateways: Mapping[str, Sequence[str]], cluster_file: str
+) -> dict[str, list[str]]:
+    """Return the hosts for the certificates: from the members' addresses, the cluster file or the old ones."""
     places = find_places(ctx, pki, own_cluster_file(ctx, pki, cluster_file))
-    hosts = {name: pki.host_of(name) if (host := places.place(name).host) == HOST else host for name in nodes}
-    if unknown := [name for name, host in hosts.items() if not host]:
+    hosts = {name: pki.hosts_of(name) if (host := places.place(name).host) == HOST else [host] for name in nodes}
+    for name, further in gateways.items():
+        node = places.place(name.removesuffix(GATEWAY_SUFFIX))
+        own = [] if node.host == HOST else [certificate_host(node.host)]
+        if not own and further:
+            ctx.note(f"warning: no address is known for {node.name}; repeat this when it is, to add its host")
+        hosts[name] = list(dict.fromkeys((*own, *pki.hosts_of(name), *further)))
+        if not hosts[name]:
+            raise UsageError(
+                f"no address is known for {node.name}",
+                "it is neither a member nor in the cluster file, and a gateway's certificate must name its host",
+                "correct the name, name the cluster with -f or -e, or give --host",
+            )
+    if unknown := [name for name, found in hosts.items() if not found]:
         ctx.note(
             f"warning: no address is known for {', '.join(unknown)}, so a new certificate names no host; only other "
             "TLS clients need that: add the node to the cluster file, then renew its certificate"
@@ -146,12 +177,12 @@ def _hosts(ctx: CommandContext, pki: "Pki", nodes: Sequence[str], cluster_file: 
     return hosts
 
 
-def _say_what_to_copy(ctx: CommandContext, pki: "Pki", found: Sequence[Identity], cluster_file: str) -> None:
+def _say_what_to_copy(ctx: CommandContext, pki: "Pki", names: Sequence[str], cluster_file: str) -> None:
     """Say what to copy, even for certificates that already existed: the copying may have failed before."""
-    nodes = {node.name: pki.directory / node.name for node in found if node.kind == NODE}
+    nodes = {name: pki.directory / name for name in names}
     if nodes:
         places = find_places(ctx, pki, own_cluster_file(ctx, pki, cluster_file))
-        if not places.silent and (non_members := [name for name in nodes if name not in places.found]):
+        if not places.silent and (non_members := [name for name in nodes if name not in places.servers]):
             ctx.note(
                 f"warning: not a member: {', '.join(non_members)}; a node's certificate gives full access, so copy it "
                 "only to a machine that will join"
@@ -159,9 +190,6 @@ def _say_what_to_copy(ctx: CommandContext, pki: "Pki", found: Sequence[Identity]
         ctx.note(
             "copy them to the nodes; nodes that already use TLS load them without a restart:", *places.copy(nodes, "*")
         )
-    for client in found:
-        if client.kind == CLIENT:
-            say_whose(ctx, client.name, pki.directory / client.name)
 
 
 def say_whose(ctx: CommandContext, name: str, directory: Path) -> None:
@@ -191,7 +219,7 @@ def _check(pki: "Pki", identity: Identity, current: Certificate | None, *, repla
         pki.check_name(name)
     if current is None or current.identity == identity:
         return
-    is_client = identity.kind == CLIENT == current.identity.kind
+    is_client = identity.kind == CLIENT == current.identity.kind and name not in pki.gateways
     if not (is_client and replaces):
         raise RefusedError(
             f"{name} already has a different certificate",

@@ -1,10 +1,10 @@
-"""Where each node keeps its TLS files, and the commands that copy files there."""
+"""Where each node and gateway keeps its TLS files, and the commands that copy files there."""
 
 import os
 import shlex
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -12,7 +12,7 @@ from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
 from raftctl.commands.tls import ssh
 from raftctl.local.cluster_files import NO_HOLDER, holder_of, is_of_this_machine, is_surely_here, load_cluster_file
-from raftctl.local.node import DATA_DIR, OPT_DATA_DIRS
+from raftctl.local.node import DATA_DIR, GATEWAY_DIR, OPT_DATA_DIRS
 from raftctl.recovery.rescue import HOST
 from raftctl.view.fetch import (
     ROUND_S,
@@ -23,6 +23,7 @@ from raftctl.view.fetch import (
     known_directories,
     known_tls_directories,
 )
+from raftctl.view.gateways import ask_tls, gateway_urls
 from raftnode.cli_common.errors import CommandError, NotAllowedError
 from raftnode.cli_common.text import quote, quote_path
 from raftnode.client.dispatch.fanout import Answers
@@ -36,6 +37,7 @@ from raftnode.storage.data_dir import read_boots, read_identity
 from raftnode.storage.inspect import DataDirError, StorageError
 from raftnode.wire.address import is_loopback, parse_address
 from raftnode.wire.client import GetStatus, TlsStatus
+from raftnode.wire.gateway import GATEWAY_SUFFIX, member_key
 from raftnode.wire.hello import DENIED_CERTIFICATE, DENIED_NAME
 from raftnode.wire.identity import CLIENT, Caller, Right
 from raftnode.wire.tls import CredentialsError
@@ -46,7 +48,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class NodeMachine:
-    """The location of one node's files, and the state of its TLS."""
+    """The location of the files of one node or gateway, and the state of its TLS."""
 
     name: str
     host: str = HOST
@@ -66,6 +68,12 @@ class NodeMachine:
     tls: TlsStatus | None = None
     """What the node reports; None: it does not answer."""
     reload_failures: tuple[str, ...] = ()
+    id: int = 0
+    """The member's id; 0: unknown."""
+    node: "NodeMachine | None" = None
+    """For a gateway, the node beside which it runs."""
+    is_stopped: bool = False
+    """Whether this is a gateway that is known not to run."""
 
     def has(self, digest: str) -> bool | None:
         """Return whether the node uses the access.toml with this SHA-256; None: unknown."""
@@ -103,9 +111,12 @@ class NodeMachine:
         # A new embedded member has no data directory yet.
         enter = f"cd {shlex.quote(target if self.data_dir == UNKNOWN_DIR and not is_default else self.data_dir)}"
         if cluster:
-            known = [] if self.data_dir == UNKNOWN_DIR else [self.data_dir]
-            candidates = list(dict.fromkeys((*known, DATA_DIR, f"{OPT_DATA_DIRS}/{self.name}")))
-            enter = ssh.enter_data_dir(candidates, cluster, self.name)
+            node = self.node or self
+            known = [] if node.data_dir == UNKNOWN_DIR else [node.data_dir]
+            candidates = list(dict.fromkeys((*known, DATA_DIR, f"{OPT_DATA_DIRS}/{node.name}")))
+            enter = ssh.enter_data_dir(candidates, cluster, node.name)
+            if self.node is not None:
+                enter += f"; {ssh.enter_gateway_dir(self.data_dir)}"
         script = f"{enter}; {ssh.extract('' if is_default else target)}"
         receive = ssh.as_root(self.host, user, script, unattended=bool(cluster))
         return f"tar -C {quote_path(directory)} -cf - {names} | {receive}"
@@ -133,9 +144,18 @@ class NodeMachines:
     """Whether the nodes did not answer because they use no TLS."""
     user: str = ""
     """The ssh login; "": ssh chooses it."""
+    gateways: Mapping[str, NodeMachine] = field(default_factory=dict)
+    """By name: the gateways whose certificates are not revoked."""
+
+    @property
+    def servers(self) -> dict[str, NodeMachine]:
+        """The nodes and the gateways: all that admit clients."""
+        return {**self.found, **self.gateways}
 
     def place(self, name: str) -> NodeMachine:
         """Return the place of a node, which need not be a member. A cluster's nodes are all embedded, or none is."""
+        if name in self.gateways:
+            return self.gateways[name]
         place = self.found.get(name) or _place_in_file(self.file, name)
         known = {other.is_embedded for other in (place, *self.found.values())} - {None}
         return replace(place, is_embedded=any(known) if known else None)
@@ -166,8 +186,8 @@ class NodeMachines:
         return lines
 
     def copy_access(self, pki: "Pki", digest: str = "") -> list[str]:
-        """Return the lines that say how to copy access.toml to every node whose file does not have this `digest`."""
-        names = [name for name, place in self.found.items() if not digest or place.access != digest]
+        """Return the lines that say how to copy access.toml to every server whose file has another `digest`."""
+        names = [name for name, place in self.servers.items() if not digest or place.access != digest]
         lines = self.copy(dict.fromkeys(names or ["each node"], pki.directory), pki.access_file.name)
         if self.silent and self.file is not None and not any(place.refuses for place in self.found.values()):
             lines.append(
@@ -220,6 +240,7 @@ def find_places(ctx: CommandContext, pki: "Pki", file: ClusterFile | None) -> No
         {} if file is None else {node.name: _place_in_file(file, node.name) for node in file.nodes}, file
     )
     places.user = ctx.option("user") or ""
+    places.gateways = _gateways(pki, places, None)
     if not ctx.names_endpoints:
         places.silent = "no node was named: give -e HOST:PORT, or the cluster file with -f FILE"
         return places
@@ -233,9 +254,37 @@ def find_places(ctx: CommandContext, pki: "Pki", file: ClusterFile | None) -> No
             except NotAllowedError:
                 places.found = _ask_who_refuses(ctx, cluster, file) or places.found
                 raise
+            if places.gateways and cluster.asked is not None:
+                newest = max(cluster.asked.answers.items(), key=lambda answer: answer[1].status.commit_index)[0]
+                places.gateways = _gateways(pki, places, gateway_urls(cluster, newest))
     except CommandError as error:
         places.silent, places.are_plain = f"{error.what}: {error.why}", error.code == "E_TLS_PLAIN"
     return places
+
+
+def _gateways(pki: "Pki", places: NodeMachines, urls: Mapping[bytes, str] | None) -> dict[str, NodeMachine]:
+    """Return the places of the gateways. With their `urls`, ask them which files they use."""
+    found = {}
+    for name, certificate in pki.gateways.items():
+        if pki.is_revoked(certificate):
+            continue
+        node = places.place(name.removesuffix(GATEWAY_SUFFIX))
+        place = NodeMachine(name, node.host, GATEWAY_DIR, node.is_here, is_embedded=False, node=node)
+        if node.is_here and (is_loopback(node.host.strip("[]")) or not os.path.isdir(GATEWAY_DIR)):
+            # The gateways of `cluster up` read the CA's directory.
+            own = str(pki.directory / name)
+            place = replace(place, data_dir=own, tls_dir=own)
+        if urls is not None and node.id:
+            url = urls.get(member_key(node.id))
+            try:
+                tls = ask_tls(url, certificate.identity, pki.authorities_file) if url else None
+            except ConnectionRefusedError:
+                tls, url = None, None
+            place = replace(
+                place, tls=tls, access=tls.access if tls else None, mode=tls.mode if tls else "", is_stopped=not url
+            )
+        found[name] = place
+    return found
 
 
 def _ask_who_refuses(ctx: CommandContext, cluster: Cluster, file: ClusterFile | None) -> dict[str, NodeMachine]:
@@ -280,7 +329,7 @@ def _ask(cluster: Cluster, pki: "Pki", file: ClusterFile | None) -> dict[str, No
     found = {}
     for member in view.members:
         place = replace(_place_in_file(file, member.name), host=member.address.rpartition(":")[0])
-        place = replace(place, refuses=member.address in refusing)
+        place = replace(place, id=member.id, refuses=member.address in refusing)
         if member.id in directories:
             path, own = directories[member.id], (view.name, member.name)
             if member.id in details:

@@ -38,6 +38,12 @@ def enter_data_dir(candidates: Sequence[str], cluster: str, node: str) -> str:
     return f'for d in {each}; do {owns} && break; d=; done; [ "$d" ] || {{ echo {missing} >&2; exit 1; }}; cd "$d"'
 
 
+def enter_gateway_dir(directory: str) -> str:
+    """Return a script that changes to the directory of the gateway's service, or else fails."""
+    missing = shlex.quote(f"{directory} is missing: install the package, which makes it")
+    return f"[ -d {shlex.quote(directory)} ] || {{ echo {missing} >&2; exit 1; }}; cd {shlex.quote(directory)}"
+
+
 def extract(tls_dir: str) -> str:
     """Return a script that extracts standard input into `tls_dir`, for the owner of the working directory.
 

@@ -1,0 +1,94 @@
+"""Starts the gateways of `cluster up --gateway`.
+
+Each has the directory gateways/NODE beside the cluster file, with its log, its URL, and a lock like a node's.
+"""
+
+import os
+import sys
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from raftctl.local.atomic_write import whole_file
+from raftctl.local.processes import POLL_S, Child, check_alive, lock_held, raftnode_command, start_node
+from raftctl.pki import NODE_DAYS, open_pki_beside
+from raftnode.cli_common.errors import UnknownOutcomeError, UsageError
+from raftnode.cli_common.text import quote
+from raftnode.client.deadline import Deadline
+from raftnode.config import data_files
+from raftnode.config.cluster_file import ClusterFile, ClusterNode
+from raftnode.wire.gateway import GATEWAY_SUFFIX, gateway_identity
+
+URL_FILE: Final = "url"
+
+_LOCK_AND_RUN: Final = (
+    f"import fcntl, os, sys; lock = os.open({data_files.LOCK!r}, os.O_RDWR | os.O_CREAT, 0o600); "
+    "fcntl.flock(lock, fcntl.LOCK_EX); os.set_inheritable(lock, True); os.execv(sys.argv[1], sys.argv[1:])"
+)
+"""A program that locks the working directory, and then becomes the command in its arguments."""
+
+
+def gateway_of(file: ClusterFile, node: ClusterNode) -> ClusterNode:
+    """Return a node's gateway in the form of a node, so that the same functions find and stop it."""
+    directory = file.path.absolute().parent / "gateways" / node.name
+    return replace(node, name=node.name + GATEWAY_SUFFIX, data_dir=directory)
+
+
+def start_gateways(file: ClusterFile, nodes: Sequence[ClusterNode], first_port: int, *, uses_tls: bool) -> list[Child]:
+    """Start the gateways of these nodes. The file's first node has `first_port`. Raises CommandError."""
+    ports = {node.name: first_port + index for index, node in enumerate(file.nodes)}
+    credentials = _credentials(file, nodes) if uses_tls and nodes else {}
+    children = []
+    for node in nodes:
+        gateway, listen = gateway_of(file, node), f"{node.address.rpartition(':')[0]}:{ports[node.name]}"
+        try:
+            os.makedirs(gateway.data_path, exist_ok=True)
+        except OSError as error:
+            raise UsageError(
+                f"cannot make {gateway.data_path}", error.strerror or str(error), "check the path and its permissions"
+            ) from error
+        with whole_file(os.path.join(gateway.data_path, URL_FILE), replace=True) as write:
+            write(f"{'https' if uses_tls else 'http'}://{listen}\n".encode())
+        tls = ("--credentials", credentials[node.name]) if uses_tls else ()
+        command = raftnode_command("gateway", "--node", node.address, "--listen", listen, *tls)
+        children.append(start_node(gateway.name, gateway.data_path, [sys.executable, "-ISc", _LOCK_AND_RUN, *command]))
+    return children
+
+
+def _credentials(file: ClusterFile, nodes: Sequence[ClusterNode]) -> Mapping[str, str]:
+    """Return the directory of each node's gateway in the CA's directory, and issue the missing certificates."""
+    pki, directories = open_pki_beside(str(file.path)), {}
+    pki.check_exists()
+    with pki.changing():
+        for node in nodes:
+            identity = gateway_identity(pki.cluster, node.name)
+            if identity.name not in pki.gateways:
+                pki.check_name(identity.name)
+                pki.issue(identity, NODE_DAYS, pki.signer, node.address.rpartition(":")[0])
+            directories[node.name] = os.path.abspath(pki.directory / identity.name)
+    return directories
+
+
+def wait_for_gateways(children: Sequence[Child], deadline: Deadline) -> None:
+    """Wait until the started gateways serve. Raises CommandError."""
+    waiting = list(children)
+    while waiting := [child for child in waiting if not any("gateway.serving" in line for line in child.log_tail())]:
+        check_alive(children)
+        if not deadline.pause(POLL_S):
+            raise UnknownOutcomeError(
+                f"{', '.join(child.name for child in waiting)} did not serve within {deadline.seconds:g} s",
+                "the processes still run",
+                f"see {quote(waiting[0].log_path)}",
+                code="E_TIMEOUT",
+            )
+
+
+def url_of(gateway: ClusterNode) -> str:
+    """Return the URL with which a gateway was last started."""
+    return Path(gateway.data_path, URL_FILE).read_text(encoding="utf-8").strip()
+
+
+def without_gateway(file: ClusterFile, nodes: Sequence[ClusterNode]) -> list[ClusterNode]:
+    """Return the nodes whose gateways do not run."""
+    return [node for node in nodes if not lock_held(gateway_of(file, node).data_path)]

@@ -1,0 +1,78 @@
+"""raftctl with a real node and the gateway that `cluster up --gateway` starts."""
+
+import http.client
+import json
+import shutil
+import signal
+import ssl
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from raftctl.local.processes import lock_held, send_signal
+from raftnode.client import Client
+from raftnode.gateway.keys import lease_key
+from tests.gateway.processes import wait_until
+from tests.raftctl.conftest import Cli
+from tests.support.processes import free_ports
+
+
+@pytest.fixture
+def ports(cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[list[int]]:
+    """The ports of the node and its gateway, which run with TLS in the working directory."""
+    node, gateway = ports = free_ports(2)
+    assert cli(f"cluster init --tls --nodes 1 --base-port {node}", str(tmp_path / "c")).code == 0
+    monkeypatch.chdir(tmp_path / "c")
+    try:
+        done = cli(f"cluster up --gateway --gateway-port {gateway}")
+        assert (done.code, f"ETCDCTL_ENDPOINTS=https://127.0.0.1:{gateway} " in done.err) == (0, True), done.err
+        yield ports
+    finally:
+        assert cli("cluster down").code == 0
+    assert not lock_held("gateways/n1")
+
+
+def post(port: int, client: str, path: str, body: object) -> tuple[int, Any]:
+    tls = ssl.create_default_context(cafile=f"pki/{client}/ca.crt")
+    tls.load_cert_chain(f"pki/{client}/client.crt", f"pki/{client}/client.key")
+    with closing(http.client.HTTPSConnection("127.0.0.1", port, timeout=30, context=tls)) as connection:
+        connection.request("POST", f"/v3/{path}", json.dumps(body))
+        response = connection.getresponse()
+        return response.status, json.load(response)
+
+
+def test_a_revocation_holds_only_when_the_gateway_has_it(cli: Cli, ports: list[int]) -> None:
+    assert cli("tls client app --role reader").code == 0
+    assert post(ports[1], "app", "kv/range", {"key": "YQ=="})[0] == 200
+    send_signal("gateways/n1", signal.SIGSTOP)
+    try:
+        assert cli("tls revoke app").code == 0
+        shutil.copy("pki/access.toml", "data/n1/tls")
+        send_signal("data/n1", signal.SIGHUP)
+        done = cli("tls revoke app")
+        assert (done.error, "admitted by n1-gateway " in done.err) == ("E_NOT_COPIED", True), done.err
+    finally:
+        send_signal("gateways/n1", signal.SIGCONT)
+    done = cli("tls revoke app --install")
+    assert (done.code, "in use on n1, n1-gateway" in done.err) == (0, True), done.err
+    with pytest.raises(OSError):
+        post(ports[1], "app", "kv/range", {"key": "YQ=="})
+
+
+def test_doctor_finds_keys_that_wait_for_a_gateway(cli: Cli, ports: list[int]) -> None:
+    def warns() -> bool:
+        return "gateway.keys_waiting" in cli("doctor -o name").out
+
+    assert post(ports[1], "admin", "lease/grant", {"ID": 7, "TTL": 600})[0] == 200
+    assert post(ports[1], "admin", "kv/put", {"key": "YQ==", "lease": 7})[0] == 200
+    send_signal("gateways/n1", signal.SIGKILL)
+    wait_until(lambda: not lock_held("gateways/n1"))
+    assert not warns()
+    with Client(f"127.0.0.1:{ports[0]}", credentials="pki/admin") as client:
+        client.delete(lease_key(7))
+    assert warns()
+    assert "started: n1-gateway\n" in cli(f"cluster up --gateway --gateway-port {ports[1]}").out
+    assert not warns()
