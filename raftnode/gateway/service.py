@@ -257,6 +257,9 @@ class Service:
         """List the nodes, each with the URL of its gateway."""
         require(caller, Right.CONNECT)
         with self._serving() as store:
+            # Patroni asks every gateway before it demotes its primary. Waiting would use up the rest of its lease.
+            if self.health():
+                raise _no_leader()
             await store.sync()
             members = []
             for each in await store.client.members(timeout=TIMEOUT_S):

@@ -50,6 +50,20 @@ async def test_without_a_leader_it_is_unhealthy_and_ends_its_watches(
     assert await keys(service) == []
 
 
+@with_gateways
+async def test_a_gateway_that_is_cut_off_refuses_the_member_list_without_waiting(
+    gateways: Gateways, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Patroni asks every gateway for the members before it demotes its primary, while its lease runs out."""
+    monkeypatch.setattr(store, "TIMEOUT_S", 1000.0)
+    service = await gateways.start()
+    monkeypatch.setattr(service_module, "SILENCE_S", 0.1)
+    gateways.cluster.leader = 0
+    await until(lambda: bool(service.health()))
+    async with asyncio.timeout(5):
+        assert await error_of(service.member_list(ANONYMOUS, MemberListRequest())) == "no leader"
+
+
 def replace_cluster(gateways: Gateways, cluster_id: str) -> None:
     """Let another cluster, with the key "new" at revision 10, answer at the address of the first node."""
     host, port = gateways.cluster.nodes[1].address.split(":")
