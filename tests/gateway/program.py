@@ -10,10 +10,9 @@ from typing import Any
 from msgspec.structs import replace
 
 from raftnode.__main__ import main
-from raftnode.gateway import leases
+from raftnode.gateway import leases, service
 from raftnode.gateway import messages as etcd
 from raftnode.gateway.evaluation import Evaluation
-from raftnode.gateway.service import Service
 from raftnode.gateway.store import Store
 from raftnode.gateway.watches import Stream
 from raftnode.wire import kv
@@ -28,10 +27,10 @@ def connect_from(source: str) -> None:
 
 
 def reads_skip_the_barrier() -> None:
-    async def read(service: Service, _: Any, request: etcd.RangeRequest) -> etcd.RangeResponse:
-        return Evaluation(service._store.mirror, service._store.header).range(request)
+    async def read(self: service.Service, _: Any, request: etcd.RangeRequest) -> etcd.RangeResponse:
+        return Evaluation(self._store.mirror, self._store.header).range(request)
 
-    Service.range = read
+    service.Service.range = read
 
 
 def writes_ignore_changes_in_a_range() -> None:
@@ -62,6 +61,8 @@ def watches_resume_at_the_present() -> None:
 
 
 if __name__ == "__main__":
+    # A partition can be short, and watches end and resume more often.
+    service.SILENCE_S = 2.0
     connect_from(sys.argv.pop(1))
     if bug := sys.argv.pop(1):
         globals()[bug]()
