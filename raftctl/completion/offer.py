@@ -42,6 +42,13 @@ RAFTNODE_COMMANDS: Final[Mapping[str, tuple[Param, ...]]] = {
         _option("--credentials", "DIR"),
         _option("--timeout", "DURATION"),
     ),
+    "gateway": (
+        _option("--node", "HOST:PORT"),
+        _option("--listen", "HOST:PORT"),
+        _option("--advertise", "URL"),
+        _option("--credentials", "DIR"),
+        _option("--no-tls"),
+    ),
     "config check": (_option("--config", "FILE"), _option("--data-dir", "DIR")),
     "config reload": (_option("--data-dir", "DIR"), _option("--timeout", "DURATION")),
 }

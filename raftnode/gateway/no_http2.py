@@ -4,7 +4,7 @@ from typing import Final
 
 from raftnode.gateway.connection import Connection
 
-REASON: Final = "this gateway serves only JSON; for gRPC, install raftctl with its extra: pip install '.[etcd]'"
+REASON: Final = "this gateway serves only JSON; for gRPC, install the extra etcd: pip install '.[etcd]'"
 
 _PREFACE_BYTES: Final = 24
 _FRAME_HEADER_BYTES: Final = 9

@@ -117,5 +117,5 @@ def test_a_refusal_names_the_method_and_a_command_that_exists(method: str) -> No
     error = refusals.refusal(method)
     assert error.code is Code.UNIMPLEMENTED
     assert method in error.text
-    (command,) = re.findall(r"use (raftctl[ a-z]+)", error.text)
+    (command,) = re.findall(r"use (raftctl(?: [a-z]+)+)", error.text)
     assert f"# {command}\n" in (ROOT / "docs/reference/raftctl.md").read_text()

@@ -142,7 +142,7 @@ def offers(cli: Cli, line: str) -> list[str]:
         ("raftctl cluster down --node ", ["one", "two"]),
         ("raftctl tls renew ", ["alice"]),
         ("raftctl status >", ["files"]),
-        ("raftnode ", ["config", "format", "join", "run"]),
+        ("raftnode ", ["config", "format", "gateway", "join", "run"]),
         ("raftnode format --cluster-file cluster.toml --name t", ["two"]),
     ],
 )
