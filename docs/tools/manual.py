@@ -73,6 +73,12 @@ MANUALS: Final = (
     Manual(
         "raftnode-embedded", 7, "replicate an object of a Python program", ("how-to/embedded", "reference/embedded")
     ),
+    Manual(
+        "raftnode-gateway",
+        7,
+        "run programs that were written for etcd on a Raft cluster",
+        ("reference/gateway", "how-to/patroni", "how-to/move-from-etcd"),
+    ),
     Manual("raftnode-protocol", 7, "the wire protocol between Raft nodes and their clients", ("reference/protocol",)),
     Manual(
         "raftnode", 8, "run one node of a Raft cluster", ("reference/raftnode", "reference/events", "reference/metrics")
