@@ -248,7 +248,7 @@ def names_in(*parts: str) -> set[str]:
 def test_every_event_and_log_line_is_in_the_reference() -> None:
     """An operator looks them up by name; the program has no others, and the table has all events."""
     assert on_the_page("Events") == set(EVENT_LEVELS)
-    assert on_the_page("Other log lines") == names_in("replica", "daemon") - set(EVENT_LEVELS)
+    assert on_the_page("Other log lines") == names_in("replica", "daemon", "gateway") - set(EVENT_LEVELS)
     assert names_in("replica", "daemon") >= set(EVENT_LEVELS)
 
 
