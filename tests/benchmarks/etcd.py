@@ -186,11 +186,11 @@ class EtcdNodes(Nodes):
 
     def __init__(self, address: str, pids: list[int]) -> None:
         super().__init__([address], ClusterGuard())
-        self._address = address
+        self.address = address
         self.pids = pids
 
     def choose(self, turn: int) -> Connection:
-        return cast(Connection, EtcdConnection(self._address))
+        return cast(Connection, EtcdConnection(self.address))
 
 
 @contextlib.contextmanager

@@ -21,7 +21,7 @@ from raftnode.testing.nodes import reserved_ports, start_module
 WAIT_S = 30.0
 
 
-class _Codec(CodecBase):
+class Codec(CodecBase):
     __content_subtype__ = "proto"
 
     def encode(self, message: Any, message_type: Any) -> bytes:
@@ -68,7 +68,7 @@ class Gateway:
         return next(float(line.split()[-1]) for line in lines if line.startswith(f"raftnode_gateway_{name} "))
 
     def channel(self, tls: ssl.SSLContext | None = None) -> Channel:
-        return Channel("127.0.0.1", self.port, codec=_Codec(), ssl=tls)
+        return Channel("127.0.0.1", self.port, codec=Codec(), ssl=tls)
 
 
 def unary(channel: Channel, name: str, response: type) -> UnaryUnaryMethod:
