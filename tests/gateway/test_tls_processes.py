@@ -101,6 +101,8 @@ def test_a_token_is_the_password_in_grpc(gateway: Gateway) -> None:
             with pytest.raises(GRPCError) as failed:
                 await put(m.PutRequest(b"a/b"))
             assert failed.value.status is Status.INVALID_ARGUMENT
+            # grpclib does not wait for the TLS shutdown. If the event loop ended before it, the socket would leak.
+            channel._protocol.connection._transport.abort()
 
     tls = _tls(gateway)
     tls.set_alpn_protocols(["h2"])
