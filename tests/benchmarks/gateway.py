@@ -6,7 +6,6 @@ python -m tests.benchmarks.gateway [PROGRAM]    PROGRAM is etcd; by default the 
 import asyncio
 import contextlib
 import http.client
-import json
 import statistics
 import sys
 import tempfile
@@ -16,6 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
+import msgspec
 from grpclib.client import Channel
 
 from raftnode.gateway.as_json import to_json
@@ -42,10 +42,10 @@ def by_json(method: str, port: int) -> None:
     """Each caller has a connection."""
 
     def call(caller: int) -> None:
-        body = json.dumps(to_json(CALLS[method][0](b"%d" % caller)))
+        body = msgspec.json.encode(to_json(CALLS[method][0](b"%d" % caller)))
         with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port)) as connection:
             for _ in range(CALLS_EACH):
-                connection.request("POST", f"/v3/kv/{method.lower()}", body.encode())
+                connection.request("POST", f"/v3/kv/{method.lower()}", body)
                 response = connection.getresponse()
                 text = response.read()
                 assert response.status == 200, text
