@@ -72,7 +72,7 @@ def make_image(cache: Path) -> Path:
         host("chroot", partial, "bash", "-ec", PREPARE_IMAGE)
         partial.rename(image)
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-    extras = [name for extra in ("speed", "tls") for name in project["optional-dependencies"][extra]]
+    extras = [name for extra in ("etcd", "speed", "tls") for name in project["optional-dependencies"][extra]]
     version = host("chroot", image, "/usr/bin/python3", "--version").split()[1]
     options = ("--only-binary", ":all:", "--python-version", version, "--dest", str(image / "srv" / "wheels"))
     host(sys.executable, "-m", "pip", "download", *options, *project["dependencies"], *extras, "pip", "setuptools")
