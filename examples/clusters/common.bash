@@ -37,7 +37,7 @@ find_raftctl() {
     if [ -x "$program" ]; then printf '%s\n' "$program" && return; fi
   done
   fail "raftctl is not found: the PATH is $PATH" \
-    "add its directory; cron has a short PATH, so begin the crontab with: PATH=/opt/raft/venv/bin:/usr/bin:/bin"
+    "install it (see INSTALL in raft-operations(7)), or add its directory; for cron, begin the crontab with: PATH=/opt/raft/venv/bin:/usr/bin:/bin"
 }
 
 # Prints a Python that is new enough for the programs: $PYTHON, or one on the PATH.

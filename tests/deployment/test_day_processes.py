@@ -149,7 +149,7 @@ def test_a_cluster_from_bare_machines_to_its_restoration(boot: Boot, ops: Machin
 
 def test_gateways_are_added_to_a_running_cluster(boot: Boot, ops: Machine) -> None:
     nodes = [boot(10 + number) for number in (1, 2, 3)]
-    ops.type(DEPLOY)
+    ops.type(f"cd checkout\n{blocks(README)[2]}")
     before = [machine.type(PROCESS) for machine in nodes]
     step("add gateways", ops, f"{DEPLOY} --gateway")
     assert [machine.type(PROCESS) for machine in nodes] == before
