@@ -1,4 +1,4 @@
-"""gRPC over HTTP/2. It needs the library h2, which the extra `etcd` installs."""
+"""gRPC over HTTP/2. It needs the libraries h2 and protobuf, which the extra `etcd` installs."""
 
 import asyncio
 from collections.abc import AsyncIterator

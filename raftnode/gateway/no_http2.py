@@ -1,4 +1,4 @@
-"""Refuses gRPC calls if the library h2 is missing, with just enough HTTP/2 for a client to show the reason."""
+"""Refuses gRPC calls if the extra `etcd` is missing, with just enough HTTP/2 for a client to show the reason."""
 
 from typing import Final
 

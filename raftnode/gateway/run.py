@@ -17,7 +17,7 @@ from raftnode.daemon.network.connection_limit import prepare_open_files
 from raftnode.daemon.network.listener import Listener, listen_addresses, listen_problem
 from raftnode.daemon.notify import Supervisor
 from raftnode.daemon.tls.files import reachable_of
-from raftnode.gateway.server import Server
+from raftnode.gateway.server import HAS_GRPC, Server
 from raftnode.gateway.service import Service
 from raftnode.gateway.tls import GatewayTls
 from raftnode.wire.address import parse_address
@@ -102,7 +102,7 @@ async def _serve(service: Service, server: Server, listener: Listener, url: str,
     async with AsyncExitStack() as stack:
         await _enter(service, stack, log)
         await listener.serve()
-        log.line("info", "gateway.serving", url=url, grpc=server.has_grpc)
+        log.line("info", "gateway.serving", url=url, grpc=HAS_GRPC)
         informing = asyncio.create_task(supervisor.keep_informed(lambda: service.health() or f"serving at {url}"))
         stack.callback(informing.cancel)
         await server.serve(listener)

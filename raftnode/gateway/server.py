@@ -6,7 +6,6 @@ import time
 import traceback
 from collections.abc import Iterator
 from contextlib import suppress
-from importlib.util import find_spec
 from typing import Final
 
 from prometheus_client import generate_latest
@@ -24,6 +23,13 @@ from raftnode.gateway.service import Service
 from raftnode.gateway.tls import GatewayTls
 from raftnode.wire.gateway import TLS_METRIC
 from raftnode.wire.tls import TlsError
+
+try:
+    from raftnode.gateway.http2 import Http2
+
+    HAS_GRPC = True
+except ModuleNotFoundError:
+    HAS_GRPC = False
 
 CHECK_S: Final = 1.0
 """How often to check the TLS files and the callers of open connections."""
@@ -44,7 +50,6 @@ class Server:
         self._memory = Memory()
         self._refused = 0
         self._connections_max = min(CONNECTIONS_MAX, connections_possible())
-        self.has_grpc = find_spec("h2") is not None
 
     def protocol(self) -> asyncio.Protocol:
         """Return the protocol for a new connection."""
@@ -112,9 +117,7 @@ class Server:
             received += data
         if not received.startswith(_HTTP2):
             await Http1(connection, self._calls, lambda: generate_latest(self)).serve(received)
-        elif self.has_grpc:
-            from raftnode.gateway.http2 import Http2
-
+        elif HAS_GRPC:
             await Http2(connection, self._calls).serve(received)
         else:
             self._log.line("warn", "gateway.no_grpc", connection.remote, ("reason", no_http2.REASON))

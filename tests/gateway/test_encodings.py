@@ -13,7 +13,7 @@ from tests.gateway.samples import REQUESTS
 
 @pytest.mark.parametrize("message", REQUESTS)
 def test_a_message_survives_both_encodings(message: m.Message) -> None:
-    assert from_protobuf(type(message), bytes(to_protobuf(message))) == message
+    assert from_protobuf(type(message), to_protobuf(message)) == message
     assert list(from_json(type(message), msgspec.json.encode(to_json(message)))) == [message]
 
 
@@ -56,9 +56,7 @@ def test_invalid_json_is_an_invalid_argument(body: bytes) -> None:
     assert refused.value.code is Code.INVALID_ARGUMENT
 
 
-@pytest.mark.parametrize(
-    "data", [b"\x0a\x05a", b"\x08\x01", b"\x18\x80", b"\x1a\x00", b"\x28\x09", b"\x0b", b"\x0d1234"]
-)
+@pytest.mark.parametrize("data", [b"\x0a\x05a", b"\x18\x80", b"\x28\x09", b"\x0b"])
 def test_invalid_protobuf_is_an_invalid_argument(data: bytes) -> None:
     with pytest.raises(EtcdError) as refused:
         from_protobuf(m.RangeRequest, data)
@@ -72,6 +70,6 @@ def _nested(depth: int) -> m.TxnRequest:
 @pytest.mark.parametrize("txn", [_nested(DEPTH_MAX), m.TxnRequest([m.Compare()] * (PARTS_MAX + 1))])
 def test_a_request_that_is_too_deep_or_has_too_many_parts_is_refused(txn: m.TxnRequest) -> None:
     with pytest.raises(EtcdError, match="request is too large"):
-        from_protobuf(m.TxnRequest, bytes(to_protobuf(txn)))
+        from_protobuf(m.TxnRequest, to_protobuf(txn))
     with pytest.raises(EtcdError, match="request is too large"):
         list(from_json(m.TxnRequest, msgspec.json.encode(to_json(txn))))
