@@ -21,6 +21,7 @@ from tests.gateway.faults import (
     kill_gateway,
     lose_responses,
 )
+from tests.gateway.links import LINKS
 from tests.gateway.processes import WAIT_S, wait_until
 from tests.gateway.watchers import Event, Watcher, stored_events
 from tests.gateway.workload import Client, Holder, Workload, Writer
@@ -29,24 +30,25 @@ from tests.simulation.linearizability import violations
 from tests.support.scale import DEEP, FAULT_ROUNDS, GATEWAY_FAULT_CYCLES, SECONDS_MAX
 
 WRITES = 30
-"""How many writes must succeed during each fault. A third as many must succeed at each gateway after it."""
+"""How many writes must succeed during each fault. A sixth as many must succeed for each writer after it."""
 LEASE_STEPS = ("revoke", "let_expire", "outlive_ttl")
 
 pytestmark = pytest.mark.timeout(SECONDS_MAX)
 
 
 class Run:
-    """The clients and watchers of one history."""
+    """The clients and watchers of one history. They alternate between JSON and gRPC."""
 
     def __init__(self, deployment: Deployment, seed: int) -> None:
         self.deployment = deployment
         self.rng = random.Random(seed)
         self.workload = Workload(deployment, f"{seed}/")
         self.clients = [
-            kind(self.workload, node, random.Random(self.rng.random()))
+            kind(self.workload, node, LINKS[(node + number) % 2], random.Random(self.rng.random()))
             for node in NODES
-            for kind in (Client, Writer, Writer, Holder)
+            for number, kind in enumerate((Client, Writer, Writer, Holder))
         ]
+        self._writers = [each for each in self.clients if isinstance(each, Writer)]
         self.watchers: list[Watcher] = []
         self._threads: list[Future[None]] = []
 
@@ -56,7 +58,7 @@ class Run:
         mark = workload.prefix + "mark"
         with NodeClient(cluster.endpoints, timeout=WAIT_S) as client, ThreadPoolExecutor(32) as pool:
             start = client.put(mark, "start").revision
-            self.watchers = [Watcher(workload, node, start) for node in NODES]
+            self.watchers = [Watcher(workload, node, LINKS[(node + 1) % 2], start) for node in NODES]
             try:
                 self._threads = [pool.submit(each.run) for each in (*self.watchers, *self.clients)]
                 self._progress()
@@ -78,17 +80,13 @@ class Run:
         """A fault of a node hits the leader. The gateways of the other nodes must go on."""
         node = int(self.deployment.cluster.wait_leader()[1:]) if fault in NODE_FAULTS else self.rng.choice(NODES)
         with fault(self.deployment, node):
-            enough = self._writes(*NODES) + WRITES
-            self._wait(lambda: self._writes(*NODES) >= enough)
+            enough = sum(map(_writes, self._writers)) + WRITES
+            self._wait(lambda: sum(map(_writes, self._writers)) >= enough)
         self._progress()
 
     def _progress(self) -> None:
-        enough = {node: self._writes(node) + WRITES // 3 for node in NODES}
-        self._wait(lambda: all(self._writes(node) >= count for node, count in enough.items()))
-
-    def _writes(self, *nodes: int) -> int:
-        done = [each.done.copy() for each in self.clients if isinstance(each, Writer) and each.node in nodes]
-        return sum(counts.total() - counts["failed"] for counts in done)
+        enough = {writer: _writes(writer) + WRITES // 6 for writer in self._writers}
+        self._wait(lambda: all(_writes(writer) >= count for writer, count in enough.items()))
 
     def _wait(self, condition: Callable[[], bool]) -> None:
         """Wait for a condition. If a client has raised an exception, raise it."""
@@ -108,6 +106,11 @@ class Run:
             if watcher.compacted and watcher.node not in self.deployment.restarted:
                 found.append(f"gateway {watcher.node} has run all the time, but lost {watcher.compacted}")
         return list(filter(None, found))
+
+
+def _writes(writer: Writer) -> int:
+    done = writer.done.copy()
+    return done.total() - done["failed"]
 
 
 @pytest.mark.parametrize("seed", range(FAULT_ROUNDS))

@@ -1,8 +1,6 @@
 """Watchers of the gateways, and the comparison of their events with the history that the nodes keep."""
 
-import http.client
-import json
-from contextlib import closing
+from contextlib import closing, suppress
 from typing import NamedTuple
 
 from raftnode.client import Client
@@ -10,9 +8,9 @@ from raftnode.client.keys.reading import expect
 from raftnode.gateway.messages import WatchCreateRequest, WatchRequest
 from raftnode.wire import kv
 from raftnode.wire.client import Read
-from tests.gateway.processes import WAIT_S
+from tests.gateway.links import Failed, Json, Link, text
 from tests.gateway.services import under
-from tests.gateway.workload import THINK_S, Failed, Json, Workload, result_of, send, text
+from tests.gateway.workload import THINK_S, Workload
 
 
 class Event(NamedTuple):
@@ -47,7 +45,7 @@ def stored_events(client: Client, prefix: str) -> list[Event]:
 class Watcher:
     """Watches all keys of a workload through one gateway. If its stream ends, it resumes as etcd's clients do."""
 
-    def __init__(self, workload: Workload, node: int, start: int) -> None:
+    def __init__(self, workload: Workload, node: int, link: type[Link], start: int) -> None:
         self.node = node
         self.next_revision = start
         self.events: list[Event] = []
@@ -55,22 +53,21 @@ class Watcher:
         """The revisions that it has skipped, because the gateway said that they are compacted."""
         self.streams = 0
         self._workload = workload
+        self._link = link(workload.ports[node])
 
     def run(self) -> None:
         """Watch until the workload stops, and a response arrives after that."""
         while not self._workload.stopping.wait(THINK_S):
-            try:
+            with closing(self._link), suppress(Failed):
                 self._watch()
-            except (Failed, OSError, http.client.HTTPException):
-                continue
 
     def _watch(self) -> None:
         workload = self._workload
         request = WatchCreateRequest(**under(workload.prefix.encode()), start_revision=self.next_revision, prev_kv=True)
-        connection = http.client.HTTPConnection("127.0.0.1", workload.ports[self.node], timeout=WAIT_S)
-        with closing(connection), send(connection, WatchRequest(request)) as stream:
-            while (line := stream.readline()).endswith(b"\n") and not workload.stopping.is_set():
-                response = result_of(json.loads(line))
+        with closing(self._link.stream(WatchRequest(request))) as responses:
+            for response in responses:
+                if workload.stopping.is_set():
+                    return
                 self.streams += "created" in response
                 if "canceled" in response:
                     self.compacted.append(range(self.next_revision, int(response["compact_revision"])))

@@ -4,10 +4,7 @@ Each value is written once, so a comparison of a mod_revision is a comparison of
 transaction that gets each of its keys. A leased key is a key with a TTL, which begins when the lease is requested.
 """
 
-import base64
-import http.client
 import itertools
-import json
 import random
 import threading
 import time
@@ -16,15 +13,13 @@ from collections.abc import Callable
 from contextlib import closing
 from typing import Any
 
-import msgspec
-
 from raftnode.gateway import messages as etcd
-from raftnode.gateway.as_json import to_json
 from raftnode.gateway.messages import Compare, CompareTarget, DeleteRangeRequest, PutRequest, RangeRequest
 from tests.gateway.faults import NODES, Deployment
+from tests.gateway.links import NOT_FOUND, Failed, Json, Link, text
 from tests.gateway.processes import WAIT_S
 from tests.gateway.services import txn, under
-from tests.simulation.history import Operation, Outcome, Step
+from tests.simulation.history import Operation, Step
 
 GROUP_OPERATIONS = 100
 """After so many operations, the clients use new keys. So each search of the checker has few unknown outcomes."""
@@ -32,51 +27,6 @@ THINK_S = 0.02
 LOCKS = 3
 HOLDER_TIMEOUT_S = 1.0
 """After this time, the holder of a lease tries another gateway."""
-NOT_FOUND = "requested lease not found"
-OUTCOMES: dict[str, Outcome] = {
-    "no leader": "fail",
-    "too many requests": "fail",
-    NOT_FOUND: "fail",
-    "request timed out": "unknown",
-}
-"""All errors that a fault may cause."""
-_PATHS = {
-    RangeRequest: "kv/range",
-    PutRequest: "kv/put",
-    DeleteRangeRequest: "kv/deleterange",
-    etcd.TxnRequest: "kv/txn",
-    etcd.WatchRequest: "watch",
-    etcd.LeaseGrantRequest: "lease/grant",
-    etcd.LeaseRevokeRequest: "lease/revoke",
-    etcd.LeaseKeepAliveRequest: "lease/keepalive",
-}
-
-Json = dict[str, Any]
-
-
-class Failed(Exception):
-    """A request got an error, or no response."""
-
-    def __init__(self, outcome: Outcome, reason: str = "") -> None:
-        self.outcome = outcome
-        self.reason = reason
-
-
-def text(item: Json, field: str) -> str:
-    return base64.b64decode(item[field]).decode()
-
-
-def send(connection: http.client.HTTPConnection, request: etcd.Message) -> http.client.HTTPResponse:
-    connection.request("POST", f"/v3/{_PATHS[type(request)]}", msgspec.json.encode(to_json(request)))
-    return connection.getresponse()
-
-
-def result_of(message: Json) -> Json:
-    """Return the response in a body, or in a line of a stream. Raises Failed."""
-    if "error" not in message:
-        return message.get("result", message)
-    reason = (message.get("message") or message["error"]["message"]).removeprefix("etcdserver: ")
-    raise Failed(OUTCOMES[reason], reason)
 
 
 class Workload:
@@ -101,17 +51,17 @@ class Client:
 
     timeout_s = WAIT_S
 
-    def __init__(self, workload: Workload, node: int, rng: random.Random) -> None:
+    def __init__(self, workload: Workload, node: int, link: type[Link], rng: random.Random) -> None:
         self.workload = workload
         self.node = node
         self.rng = rng
         self.done: Counter[str] = Counter()
         """How often each kind of step has succeeded."""
-        self._connection = http.client.HTTPConnection("127.0.0.1", 0, timeout=self.timeout_s)
+        self._link = link(workload.ports[node], self.timeout_s)
         self._seen: dict[str, Json] = {}
 
     def run(self) -> None:
-        with closing(self._connection):
+        with closing(self._link):
             while self.pause():
                 step = self.choose()
                 try:
@@ -130,16 +80,12 @@ class Client:
 
     def call(self, request: etcd.Message) -> Json:
         """Return the response. Raises Failed."""
-        self._connection.port = self.workload.ports[self.node]
-        try:
-            return result_of(json.load(send(self._connection, request)))
-        except (OSError, http.client.HTTPException) as error:
-            self._connection.close()
-            raise Failed("fail" if isinstance(error, ConnectionRefusedError) else "unknown") from error
+        return self._link.call(request)
 
     def record(self, work: Callable[[], Json], **asked: Any) -> Json:
         """Record an operation. `asked` are its fields, and `work` returns those of its result. Raises Failed."""
-        asked |= {"client": f"{type(self).__name__} at {self.node}", "call_ns": time.monotonic_ns()}
+        name = f"{type(self).__name__} at {self.node} with {type(self._link).__name__}"
+        asked |= {"client": name, "call_ns": time.monotonic_ns()}
         try:
             result = work()
         except Failed as error:
@@ -252,8 +198,8 @@ class Holder(Client):
     timeout_s = HOLDER_TIMEOUT_S
     TTL_S = 3
 
-    def __init__(self, workload: Workload, node: int, rng: random.Random) -> None:
-        super().__init__(workload, node, rng)
+    def __init__(self, workload: Workload, node: int, link: type[Link], rng: random.Random) -> None:
+        super().__init__(workload, node, link, rng)
         steps = self.revoke, self.let_expire, self.outlive_ttl
         self._steps = itertools.cycle(steps[node:] + steps[:node])
 
@@ -264,8 +210,9 @@ class Holder(Client):
         try:
             return super().call(request)
         except Failed:
-            self._connection.close()
+            self._link.close()
             self.node = self.node % len(NODES) + 1
+            self._link.port = self.workload.ports[self.node]
             raise
 
     def revoke(self) -> None:
