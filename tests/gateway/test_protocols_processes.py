@@ -9,14 +9,18 @@ import sys
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
+from typing import Any
 
 import pytest
 from etcd3gw.client import Etcd3Client
 from grpclib import GRPCError, Status
+from h2 import events
+from h2.errors import ErrorCodes
 
 from raftnode.gateway import messages as m
-from raftnode.gateway.limits import HEADER_BYTES_MAX, HELD_BYTES_MAX, REQUEST_BYTES_MAX, SMALL_BYTES
+from raftnode.gateway.limits import HEADER_BYTES_MAX, HELD_BYTES_MAX, REQUEST_BYTES_MAX, SMALL_BYTES, STREAMS_MAX
 from raftnode.testing.cluster import running_node
+from tests.gateway.frames import Frames, prefixed
 from tests.gateway.processes import WAIT_S, Gateway, running_gateway, streaming, unary, wait_until
 from tests.support.paths import ROOT
 
@@ -96,6 +100,49 @@ def test_a_failed_grpc_call_leaves_its_connection_usable(
             assert (await unary(channel, "Maintenance/Status", m.StatusResponse)(m.StatusRequest())).leader == 1
 
     asyncio.run(run())
+
+
+def _exchange(gateway: Gateway, frames: Frames, until: type[events.Event], count: int = 1) -> list[Any]:
+    """Send the frames, and return the first events of a type. Fewer than `count` mean that the connection has ended."""
+    found: list[Any] = []
+    with gateway.socket() as connection:
+        connection.sendall(frames.data_to_send())
+        while len(found) < count and (data := connection.recv(1 << 16)):
+            found += [event for event in frames.receive_data(data) if isinstance(event, until)]
+    return found
+
+
+def test_a_connection_has_a_limited_number_of_grpc_calls(gateway: Gateway) -> None:
+    def watches(count: int) -> Frames:
+        frames = Frames()
+        for _ in range(count):
+            frames.call("Watch/Watch", prefixed(m.WatchRequest(m.WatchCreateRequest(b"idle"))))
+        return frames
+
+    allowed = watches(STREAMS_MAX)
+    assert len(_exchange(gateway, allowed, events.DataReceived, STREAMS_MAX)) == STREAMS_MAX
+    assert allowed.remote_settings.max_concurrent_streams == STREAMS_MAX, "this setting makes clients wait"
+    (closed,) = _exchange(gateway, watches(STREAMS_MAX + 1), events.ConnectionTerminated, 2)
+    assert closed.error_code == ErrorCodes.PROTOCOL_ERROR
+    wait_until(lambda: gateway.metric("watchers") == gateway.metric("calls_in_progress") == 0)
+
+
+def test_the_headers_of_a_grpc_call_are_limited(gateway: Gateway) -> None:
+    def status(padding: int) -> Frames:
+        return Frames().call("Maintenance/Status", prefixed(m.StatusRequest()), ("padding", "a" * padding))
+
+    assert _exchange(gateway, status(HEADER_BYTES_MAX - 1000), events.DataReceived)
+    (closed,) = _exchange(gateway, status(HEADER_BYTES_MAX), events.ConnectionTerminated, 2)
+    assert closed.error_code == ErrorCodes.ENHANCE_YOUR_CALM
+
+
+def test_a_compressed_grpc_request_is_refused_and_the_next_call_is_served(gateway: Gateway) -> None:
+    put = m.PutRequest(b"compressed")
+    frames = Frames().call("KV/Put", prefixed(put, is_compressed=True), ("grpc-encoding", "gzip"))
+    frames.call("KV/Put", prefixed(put))
+    responses = {each.stream_id: dict(each.headers) for each in _exchange(gateway, frames, events.ResponseReceived, 2)}
+    assert int(responses[1][b"grpc-status"]) == Status.UNIMPLEMENTED.value
+    assert b"grpc-status" not in responses[3]
 
 
 def test_json_errors_have_the_form_of_etcd(gateway: Gateway) -> None:
