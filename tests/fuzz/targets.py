@@ -14,6 +14,7 @@ from unittest.mock import patch
 from tests.fuzz.bundle_targets import bundle_targets
 from tests.fuzz.command_targets import command_targets
 from tests.fuzz.gateway_targets import gateway_targets
+from tests.fuzz.http_targets import http_targets
 from tests.fuzz.link_targets import SayingNode, link_targets
 from tests.fuzz.live import LiveReplica
 from tests.fuzz.machine_targets import machine_targets
@@ -41,5 +42,6 @@ def targets() -> Iterator[list[Target]]:
             command_targets(Path(directory)),
             link_targets(node),
             gateway_targets(),
+            http_targets(),
         )
         yield [*chain(*rooms), *tls_targets(Path(directory)), *bundle_targets(Path(directory)), *machine_targets()]
