@@ -1,10 +1,13 @@
 """`raftnode gateway`: serves etcd's v3 API from a cluster. It uses the client library, and nothing else imports it.
 
-run.py         the process: start, signals, stop
-server.py      accepts connections; connection.py identifies their callers, with the files of tls.py
-http1.py       JSON over HTTP/1.1, and the probes; http2.py is gRPC, and no_http2.py refuses it
-limits.py      the limits on what arrives
-calls.py       the table of calls, which both protocols use
-messages.py    etcd's messages; as_json.py and as_protobuf.py encode them
-service.py     what each call means
+A request passes these modules in turn:
+
+    server.py      accepts its connection; connection.py identifies the caller, with the files of tls.py
+    http1.py       reads JSON over HTTP/1.1; http2.py reads gRPC, or no_http2.py refuses it; limits.py bounds both
+    messages.py    has etcd's messages, which as_json.py and as_protobuf.py encode
+    calls.py       finds the call's handler in keyspace.py, leases.py or cluster.py
+    evaluation.py  answers it from mirror.py, the copy of all keys, and plans its writes
+    store.py       sends these writes to the cluster, and keeps the mirror current; watches.py follows the mirror
+
+run.py is the process, and service.py its background work. keys.py describes the gateway's own keys.
 """

@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from functools import cache
 from typing import Any, Final, TypeVar
 
-from raftnode.gateway.errors import Code, EtcdError
-from raftnode.gateway.limits import PartCounter, too_large
+from raftnode.gateway.errors import invalid, too_large
+from raftnode.gateway.limits import PartCounter
 from raftnode.gateway.messages import Message
 from raftnode.gateway.schema import Field, fields_of
 
@@ -56,7 +56,7 @@ def from_json(kind: type[M], body: bytes) -> Iterator[M]:
     except RecursionError:
         raise too_large() from None
     except ValueError as error:
-        raise EtcdError(Code.INVALID_ARGUMENT, f"invalid JSON request: {error}") from None
+        raise invalid(f"invalid JSON request: {error}") from None
 
 
 @cache

@@ -13,7 +13,7 @@ from google.protobuf.message import DecodeError
 from google.protobuf.message_factory import GetMessages
 
 from raftnode.gateway import messages
-from raftnode.gateway.errors import Code, EtcdError
+from raftnode.gateway.errors import invalid
 from raftnode.gateway.limits import PartCounter
 from raftnode.gateway.messages import Message
 from raftnode.gateway.schema import fields_of
@@ -23,7 +23,7 @@ M = TypeVar("M", bound=Message)
 
 def _library_classes() -> dict[str, Any]:
     types = {bytes: Descriptor.TYPE_BYTES, str: Descriptor.TYPE_STRING, bool: Descriptor.TYPE_BOOL}
-    file = FileDescriptorProto(name="etcd.proto", syntax="proto3")
+    file = FileDescriptorProto(name="etcd", syntax="proto3")
     for kind in (each for each in vars(messages).values() if isinstance(each, type) and issubclass(each, Message)):
         message = file.message_type.add(name=kind.__name__)
         for field in fields_of(kind):
@@ -52,7 +52,7 @@ def from_protobuf(kind: type[M], data: bytes) -> M:
     try:
         return msgspec.convert(_values(_CLASSES[kind.__name__].FromString(data), PartCounter(), 0), kind)
     except (DecodeError, msgspec.ValidationError) as error:
-        raise EtcdError(Code.INVALID_ARGUMENT, f"invalid protobuf request: {error}") from None
+        raise invalid(f"invalid protobuf request: {error}") from None
 
 
 def _values(parsed: Any, counter: PartCounter, depth: int) -> Any:

@@ -1,23 +1,36 @@
-"""Who makes a request."""
+"""Who makes a request, and what that caller may do."""
 
-from typing import Final, Self
+from collections.abc import Callable
+from typing import Final, NamedTuple, NoReturn
 
-import msgspec
+from raftnode.gateway.errors import denied
+from raftnode.gateway.keys import Span
+from raftnode.wire.gateway import OWN
+from raftnode.wire.identity import Right, format_prefix
 
-from raftnode.wire.identity import Identity, Right
 
-
-class Caller(msgspec.Struct, frozen=True):
+class Caller(NamedTuple):
     """A client's name, the rights of its roles, and its key prefixes. Without prefixes, it may use all keys."""
 
     name: str
     rights: Right
     prefixes: tuple[bytes, ...] = ()
+    on_denied: Callable[[str, str], None] = lambda name, reason: None
+    """Logs the reason for a denial, which etcd's error has no room for."""
 
-    @classmethod
-    def of(cls, identity: Identity) -> Self:
-        """Return the caller that a certificate or a token proves."""
-        return cls(str(identity), identity.rights, identity.prefixes)
+    def require(self, right: Right, span: Span | None = None) -> None:
+        """Raise EtcdError unless the caller has one of these rights, and `span` lies within one of its prefixes."""
+        if not self.rights & right:
+            self.deny(f"its roles lack the right {str(right.name).lower()}")
+        if span is not None and self.prefixes and not span.prefix.startswith(self.prefixes):
+            self.deny(f"a key or range is outside its prefixes {', '.join(map(format_prefix, self.prefixes))}")
+        if span is not None and right is Right.WRITE and span.start.startswith(OWN):
+            self.deny("the key belongs to the gateways")
+
+    def deny(self, reason: str) -> NoReturn:
+        """Refuse the caller's request."""
+        self.on_denied(self.name, reason)
+        raise denied()
 
 
 ANONYMOUS: Final = Caller("", ~Right(0))

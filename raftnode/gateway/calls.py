@@ -1,52 +1,58 @@
-"""The table of calls, and the way from a request of either protocol to the service."""
+"""The table of calls, and the way from a request of either protocol to its handler."""
 
 import asyncio
 from collections import Counter
-from collections.abc import AsyncGenerator, AsyncIterator, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
 from contextlib import aclosing, contextmanager
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
+from raftnode.gateway import cluster, keyspace, leases
 from raftnode.gateway import messages as m
+from raftnode.gateway.caller import Caller
 from raftnode.gateway.connection import Connection
-from raftnode.gateway.errors import Code, EtcdError
-from raftnode.gateway.limits import CALLS_MAX, too_many
+from raftnode.gateway.errors import Code, EtcdError, too_many_requests
+from raftnode.gateway.limits import CALLS_MAX
 from raftnode.gateway.service import Service
+from raftnode.gateway.store import Store
 
 
 class Call(NamedTuple):
-    """A call: its gRPC name, its paths for JSON, the method of `Service`, and its request."""
+    """A call: its gRPC name, its paths for JSON, its request, and its handler, which checks the caller's rights."""
 
     name: str
     paths: str
-    method: str
     request: type[m.Message]
+    handler: Callable[[Store, Caller, Any], Any]
     is_stream: bool = False
 
 
+async def _authenticate(store: Store, caller: Caller, request: m.AuthenticateRequest) -> m.AuthenticateResponse:
+    """Return the password, which `Connection.log_in()` has checked. So the token works at every gateway."""
+    return m.AuthenticateResponse(m.ResponseHeader(), request.password)
+
+
 CALLS: Final = (
-    Call("KV/Range", "kv/range", "range", m.RangeRequest),
-    Call("KV/Put", "kv/put", "put", m.PutRequest),
-    Call("KV/DeleteRange", "kv/deleterange", "delete_range", m.DeleteRangeRequest),
-    Call("KV/Txn", "kv/txn", "txn", m.TxnRequest),
-    Call("KV/Compact", "kv/compaction", "compact", m.CompactionRequest),
-    Call("Watch/Watch", "watch", "watch", m.WatchRequest, is_stream=True),
-    Call("Lease/LeaseGrant", "lease/grant", "lease_grant", m.LeaseGrantRequest),
-    Call("Lease/LeaseRevoke", "lease/revoke kv/lease/revoke", "lease_revoke", m.LeaseRevokeRequest),
-    Call("Lease/LeaseKeepAlive", "lease/keepalive", "lease_keep_alive", m.LeaseKeepAliveRequest, is_stream=True),
-    Call(
-        "Lease/LeaseTimeToLive", "lease/timetolive kv/lease/timetolive", "lease_time_to_live", m.LeaseTimeToLiveRequest
-    ),
-    Call("Lease/LeaseLeases", "lease/leases kv/lease/leases", "lease_leases", m.LeaseLeasesRequest),
-    Call("Cluster/MemberList", "cluster/member/list", "member_list", m.MemberListRequest),
-    Call("Maintenance/Status", "maintenance/status", "status", m.StatusRequest),
-    Call("Maintenance/Alarm", "maintenance/alarm", "alarm", m.AlarmRequest),
-    Call("Maintenance/Defragment", "maintenance/defragment", "defragment", m.DefragmentRequest),
-    Call("Auth/Authenticate", "auth/authenticate", "authenticate", m.AuthenticateRequest),
+    Call("KV/Range", "kv/range", m.RangeRequest, keyspace.read),
+    Call("KV/Put", "kv/put", m.PutRequest, keyspace.put),
+    Call("KV/DeleteRange", "kv/deleterange", m.DeleteRangeRequest, keyspace.delete_range),
+    Call("KV/Txn", "kv/txn", m.TxnRequest, keyspace.txn),
+    Call("KV/Compact", "kv/compaction", m.CompactionRequest, keyspace.compact),
+    Call("Watch/Watch", "watch", m.WatchRequest, keyspace.watch, is_stream=True),
+    Call("Lease/LeaseGrant", "lease/grant", m.LeaseGrantRequest, leases.grant),
+    Call("Lease/LeaseRevoke", "lease/revoke kv/lease/revoke", m.LeaseRevokeRequest, leases.revoke),
+    Call("Lease/LeaseKeepAlive", "lease/keepalive", m.LeaseKeepAliveRequest, leases.keep_alive, is_stream=True),
+    Call("Lease/LeaseTimeToLive", "lease/timetolive kv/lease/timetolive", m.LeaseTimeToLiveRequest, leases.time_left),
+    Call("Lease/LeaseLeases", "lease/leases kv/lease/leases", m.LeaseLeasesRequest, leases.list_all),
+    Call("Cluster/MemberList", "cluster/member/list", m.MemberListRequest, cluster.member_list),
+    Call("Maintenance/Status", "maintenance/status", m.StatusRequest, cluster.status),
+    Call("Maintenance/Alarm", "maintenance/alarm", m.AlarmRequest, cluster.alarm),
+    Call("Maintenance/Defragment", "maintenance/defragment", m.DefragmentRequest, cluster.defragment),
+    Call("Auth/Authenticate", "auth/authenticate", m.AuthenticateRequest, _authenticate),
 )
 
 
 class Calls:
-    """Passes calls to the service, and counts them."""
+    """Passes calls to their handlers, and counts them."""
 
     def __init__(self, service: Service) -> None:
         self.service = service
@@ -58,18 +64,20 @@ class Calls:
 
     async def answer(self, call: Call, connection: Connection, token: str, request: m.Message) -> m.Message:
         """Return the response of a unary call. Raises EtcdError."""
-        with self._counted(call):
+        with self._counted(call), self.service.serving() as store:
             if isinstance(request, m.AuthenticateRequest):
-                return _authenticate(connection, request)
-            response: m.Message = await getattr(self.service, call.method)(connection.caller(token), request)
+                caller = connection.log_in(request.name, request.password)
+            else:
+                caller = connection.caller(token)
+            response: m.Message = await call.handler(store, caller, request)
             return response
 
     async def stream(
         self, call: Call, connection: Connection, token: str, requests: AsyncIterator[m.Message]
     ) -> AsyncGenerator[m.Message, None]:
         """Yield the responses of a streaming call. Raises EtcdError."""
-        with self._counted(call):
-            async with aclosing(getattr(self.service, call.method)(connection.caller(token), requests)) as responses:
+        with self._counted(call), self.service.serving() as store:
+            async with aclosing(call.handler(store, connection.caller(token), requests)) as responses:
                 async for response in responses:
                     yield response
 
@@ -88,31 +96,15 @@ class Calls:
             if self._drained is not None:
                 raise EtcdError(Code.UNAVAILABLE, "server stopped")
             if self.in_progress > CALLS_MAX:
-                raise too_many()
+                raise too_many_requests()
             yield
             status = "OK"
         except EtcdError as error:
             status = error.code.name
             raise
         finally:
-            self.ended[call.method, status] += 1
+            self.ended[call.name.partition("/")[2], status] += 1
             self.in_progress -= 1
             self._unary -= not call.is_stream
             if self._drained is not None and not self._unary:
                 self._drained.set()
-
-
-def _authenticate(connection: Connection, request: m.AuthenticateRequest) -> m.AuthenticateResponse:
-    """Check a raftctl token, given as the password. It is also etcd's token, so it works at every gateway."""
-    if not connection.has_tls:
-        raise EtcdError(Code.FAILED_PRECONDITION, "authentication is not enabled")
-    failed = EtcdError(Code.INVALID_ARGUMENT, "authentication failed, invalid user ID or password")
-    if not (request.password and request.password.isascii()):
-        raise failed
-    try:
-        caller = connection.caller(request.password)
-    except EtcdError:
-        raise failed from None
-    if caller.name != request.name:
-        raise failed
-    return m.AuthenticateResponse(m.ResponseHeader(), request.password)

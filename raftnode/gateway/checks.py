@@ -4,8 +4,8 @@ from collections.abc import Iterable
 from typing import Final
 
 from raftnode.gateway.caller import Caller
-from raftnode.gateway.errors import Code, EtcdError
-from raftnode.gateway.keys import Span, require
+from raftnode.gateway.errors import duplicate_key, invalid, too_many_operations
+from raftnode.gateway.keys import Span
 from raftnode.gateway.messages import PutRequest, RequestOp, TxnRequest
 from raftnode.wire.identity import Right
 from raftnode.wire.kv import OPERATIONS_MAX
@@ -14,29 +14,19 @@ PARTS_MAX: Final = 512
 """The most comparisons and operations of a transaction, with those of nested transactions."""
 
 
-def too_many_operations() -> EtcdError:
-    """Return the error for a transaction that is too long."""
-    return EtcdError(Code.INVALID_ARGUMENT, "too many operations in txn request")
-
-
-def duplicate_key() -> EtcdError:
-    """Return the error for a transaction that writes a key twice."""
-    return EtcdError(Code.INVALID_ARGUMENT, "duplicate key given in txn request")
-
-
 def check_put(caller: Caller, request: PutRequest) -> None:
     """Raise EtcdError unless the put is valid and allowed."""
     span = Span.of(request.key)
     if request.ignore_value and request.value:
-        raise EtcdError(Code.INVALID_ARGUMENT, "value is provided")
+        raise invalid("value is provided")
     if request.ignore_lease and request.lease:
-        raise EtcdError(Code.INVALID_ARGUMENT, "lease is provided")
-    require(caller, Right.WRITE, span)
+        raise invalid("lease is provided")
+    caller.require(Right.WRITE, span)
 
 
 def check_txn(caller: Caller, request: TxnRequest) -> None:
     """Raise EtcdError unless the transaction is valid and allowed."""
-    require(caller, Right.READ)
+    caller.require(Right.READ)
     if _check_parts(caller, request, OPERATIONS_MAX) > PARTS_MAX:
         raise too_many_operations()
     _writes(request.success)
@@ -49,18 +39,18 @@ def _check_parts(caller: Caller, request: TxnRequest, room: int) -> int:
     if room < 0:
         raise too_many_operations()
     for compare in request.compare:
-        require(caller, Right.READ, Span.of(compare.key, compare.range_end))
+        caller.require(Right.READ, Span.of(compare.key, compare.range_end))
     count = len(request.compare) + len(request.success) + len(request.failure)
     for operation in (*request.success, *request.failure):
         read, put, delete = operation.request_range, operation.request_put, operation.request_delete_range
         if sum(part is not None for part in (read, put, delete, operation.request_txn)) != 1:
-            raise EtcdError(Code.INVALID_ARGUMENT, "an operation of a txn must have exactly one request")
+            raise invalid("an operation of a txn must have exactly one request")
         if read is not None:
-            require(caller, Right.READ, Span.of(read.key, read.range_end))
+            caller.require(Right.READ, Span.of(read.key, read.range_end))
         elif put is not None:
             check_put(caller, put)
         elif delete is not None:
-            require(caller, Right.WRITE, Span.of(delete.key, delete.range_end))
+            caller.require(Right.WRITE, Span.of(delete.key, delete.range_end))
         elif operation.request_txn is not None:
             count += _check_parts(caller, operation.request_txn, room)
     return count

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-import asyncio
 import time
+from asyncio import StreamReader, StreamWriter
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
+from raftnode.daemon.log import RepeatedLog
 from raftnode.gateway.caller import ANONYMOUS, Caller
-from raftnode.gateway.errors import Code, EtcdError
-from raftnode.gateway.limits import HELD_BYTES_MAX, SMALL_BYTES, STALLED_S, UNIDENTIFIED_S, UNSENT_BYTES_MAX, too_many
+from raftnode.gateway.errors import Code, EtcdError, denied, invalid, too_many_requests, unidentified
+from raftnode.gateway.limits import HELD_BYTES_MAX, SMALL_BYTES, STALLED_S, UNIDENTIFIED_S, UNSENT_BYTES_MAX
 from raftnode.gateway.tls import GatewayTls
 from raftnode.wire import identity
 from raftnode.wire.tls import TlsError, TlsStream
@@ -48,11 +49,11 @@ class Connection:
     """An accepted connection. Reading and writing raise OSError or TlsError."""
 
     def __init__(
-        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, tls: GatewayTls | None, memory: Memory
+        self, reader: StreamReader, writer: StreamWriter, tls: GatewayTls | None, memory: Memory, log: RepeatedLog
     ) -> None:
         host, port, *_ = writer.get_extra_info("peername") or ("", 0)
         self.remote = f"{host}:{port}"
-        self._reader, self._writer, self._memory = reader, writer, memory
+        self._reader, self._writer, self._memory, self._log = reader, writer, memory, log
         self._stream = TlsStream(tls.context) if tls else None
         self._security = tls.security if tls else None
         self._trust = tls.security.trust if tls else 0
@@ -118,29 +119,36 @@ class Connection:
             self._write_raw(self._stream.end())
         self._writer.transport.abort()
 
-    @property
-    def has_tls(self) -> bool:
-        """Whether callers must prove who they are."""
-        return self._stream is not None
-
     def caller(self, token: str) -> Caller:
         """Return the token's owner, or without a token the certificate's owner. Raises EtcdError."""
         if self._security is None:
             return ANONYMOUS
         if not token and "" not in self._callers:
-            raise EtcdError(Code.INVALID_ARGUMENT, "user name is empty")
+            raise unidentified()
         try:
             proof, caller = self._callers.get(token) or self._identify(token)
             self._security.check(proof)
         except TlsError:
             if token:
                 raise EtcdError(Code.UNAUTHENTICATED, "invalid auth token") from None
-            raise EtcdError(Code.PERMISSION_DENIED, "permission denied") from None
+            raise denied() from None
         return caller
+
+    def log_in(self, name: str, token: str) -> Caller:
+        """Return the owner of a token, given as etcd's user name and password. Raises EtcdError."""
+        if self._security is None:
+            raise EtcdError(Code.FAILED_PRECONDITION, "authentication is not enabled")
+        failed = invalid("authentication failed, invalid user ID or password")
+        try:
+            if token and token.isascii() and (caller := self.caller(token)).name == name:
+                return caller
+        except EtcdError:
+            raise failed from None
+        raise failed
 
     def admit(self, token: str) -> None:
         """Lift the limits of an unidentified client if the token is valid. If it is not, `caller()` refuses it."""
-        if token and self.has_tls and not self._is_identified:
+        if token and not self._is_identified:
             with suppress(TlsError):
                 self._identify(token)
 
@@ -148,8 +156,12 @@ class Connection:
         assert self._security is not None
         assert self._stream is not None
         proof = self._security.identify(None if token else self._stream.certificate, token, self._trust)
-        self._callers[token], self._is_identified = (proof, Caller.of(proof.identity)), True
-        return self._callers[token]
+        caller = Caller(str(proof.identity), proof.identity.rights, proof.identity.prefixes, self._log_denied)
+        self._callers[token], self._is_identified = (proof, caller), True
+        return proof, caller
+
+    def _log_denied(self, caller: str, reason: str) -> None:
+        self._log.line("warn", "gateway.denied", self.remote, ("caller", caller), reason=reason)
 
     def reason_to_close(self) -> str:
         """Return why the connection may not stay open, or "" if it may."""
@@ -170,9 +182,9 @@ class Connection:
         """Count bytes of a request until `release()`. Raises EtcdError if there is no room."""
         if self._held + size > SMALL_BYTES:
             if not self._is_identified:
-                raise EtcdError(Code.INVALID_ARGUMENT, "user name is empty")
+                raise unidentified()
             if self._memory.requests + size > HELD_BYTES_MAX:
-                raise too_many()
+                raise too_many_requests()
         self._held_at = time.monotonic()
         self._held += size
         self._memory.requests += size

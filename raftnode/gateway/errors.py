@@ -1,6 +1,8 @@
 """The errors that a client of the gateway gets. Clients compare the texts, so these are etcd's."""
 
 import enum
+from functools import partial
+from typing import Final
 
 from raftnode.client import ClientError, ErrorCode, NotAllowed, OutcomeUnknown, Refused, WrongCluster
 
@@ -15,7 +17,6 @@ class Code(enum.IntEnum):
     FAILED_PRECONDITION = 9
     OUT_OF_RANGE = 11
     UNIMPLEMENTED = 12
-    INTERNAL = 13
     UNAVAILABLE = 14
     UNAUTHENTICATED = 16
 
@@ -29,17 +30,27 @@ class EtcdError(Exception):
         super().__init__(self.text)
 
 
+invalid: Final = partial(EtcdError, Code.INVALID_ARGUMENT)
+too_large: Final = partial(invalid, "request is too large")
+too_many_operations: Final = partial(invalid, "too many operations in txn request")
+duplicate_key: Final = partial(invalid, "duplicate key given in txn request")
+unidentified: Final = partial(invalid, "user name is empty")
+too_many_requests: Final = partial(EtcdError, Code.RESOURCE_EXHAUSTED, "too many requests")
+denied: Final = partial(EtcdError, Code.PERMISSION_DENIED, "permission denied")
+no_leader: Final = partial(EtcdError, Code.UNAVAILABLE, "no leader")
+
+
 def etcd_error(error: ClientError) -> EtcdError:
     """Return the error that etcd has for a failed request to the cluster."""
     if isinstance(error, OutcomeUnknown):
         return EtcdError(Code.UNAVAILABLE, "request timed out")
     if isinstance(error, NotAllowed):
-        return EtcdError(Code.PERMISSION_DENIED, "permission denied")
+        return denied()
     # After a restore, the gateway soon connects to the new cluster.
     if not isinstance(error, Refused) or isinstance(error, WrongCluster):
-        return EtcdError(Code.UNAVAILABLE, "no leader")
+        return no_leader()
     if error.code is ErrorCode.NO_SPACE:
         return EtcdError(Code.RESOURCE_EXHAUSTED, "mvcc: database space exceeded")
     if error.code is ErrorCode.TOO_LARGE:
-        return EtcdError(Code.INVALID_ARGUMENT, "request is too large")
+        return too_large()
     return EtcdError(Code.FAILED_PRECONDITION, error.reason)

@@ -8,8 +8,7 @@ from msgspec import msgpack
 from msgspec.structs import replace
 
 from raftnode.gateway import messages as etcd
-from raftnode.gateway.checks import duplicate_key, too_many_operations
-from raftnode.gateway.errors import Code, EtcdError
+from raftnode.gateway.errors import Code, EtcdError, duplicate_key, invalid, too_many_operations
 from raftnode.gateway.keys import COMPACTED, TRANSIENT, Span, lease_key, mark_key
 from raftnode.gateway.messages import CompareTarget, KeyValue
 from raftnode.gateway.mirror import Mirror, overlaid, written
@@ -184,7 +183,7 @@ class Evaluation:
         found = self._mirror.scan(span, self._at)
         if request.ignore_value or request.ignore_lease:
             if not found:
-                raise EtcdError(Code.INVALID_ARGUMENT, "key not found")
+                raise invalid("key not found")
             self._depend_on(span, found)
         self._need_lease(found[0].lease if request.ignore_lease else request.lease)
         return found[0] if found else None

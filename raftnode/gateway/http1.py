@@ -12,11 +12,12 @@ import msgspec
 
 from raftnode.gateway.as_json import from_json, to_json
 from raftnode.gateway.calls import CALLS, Call, Calls
+from raftnode.gateway.cluster import VERSION
 from raftnode.gateway.connection import Connection
-from raftnode.gateway.errors import Code, EtcdError
-from raftnode.gateway.limits import HEADER_BYTES_MAX, REQUEST_BYTES_MAX, too_large
+from raftnode.gateway.errors import Code, EtcdError, invalid, too_large
+from raftnode.gateway.limits import HEADER_BYTES_MAX, REQUEST_BYTES_MAX
 from raftnode.gateway.messages import Message
-from raftnode.gateway.service import VERSION, refusal
+from raftnode.gateway.refusals import refusal
 
 LINGER_S: Final = 2.0
 """How long to discard the rest of a refused request. Closing at once would reset the connection and lose the answer."""
@@ -30,27 +31,10 @@ _STATUS: Final = {
     Code.PERMISSION_DENIED: HTTPStatus.FORBIDDEN,
     Code.RESOURCE_EXHAUSTED: HTTPStatus.TOO_MANY_REQUESTS,
     Code.UNIMPLEMENTED: HTTPStatus.NOT_IMPLEMENTED,
-    Code.INTERNAL: HTTPStatus.INTERNAL_SERVER_ERROR,
     Code.UNAVAILABLE: HTTPStatus.SERVICE_UNAVAILABLE,
     Code.UNAUTHENTICATED: HTTPStatus.UNAUTHORIZED,
 }
 """Every other code is a bad request."""
-_REFUSED: Final = {
-    "cluster/member/add": "MemberAdd",
-    "cluster/member/remove": "MemberRemove",
-    "cluster/member/update": "MemberUpdate",
-    "cluster/member/promote": "MemberPromote",
-    "maintenance/transfer-leadership": "MoveLeader",
-    "maintenance/snapshot": "Snapshot",
-    "maintenance/hash": "Hash",
-    "maintenance/downgrade": "Downgrade",
-    "auth/user/": "UserList",
-    "auth/role/": "RoleList",
-    "auth/": "AuthEnable",
-    "lock/": "Lock",
-    "election/": "Campaign",
-}
-"""The beginnings of the paths that are not served, each with the gRPC name of a call that is refused alike."""
 
 
 class Http1:
@@ -73,7 +57,7 @@ class Http1:
                 self._http.start_next_cycle()
         except h11.RemoteProtocolError as error:
             if self._http.our_state in (h11.IDLE, h11.SEND_RESPONSE):
-                self._fail(EtcdError(Code.INVALID_ARGUMENT, f"invalid HTTP request: {str(error)[:100]}"))
+                self._fail(invalid(f"invalid HTTP request: {str(error)[:100]}"))
         with suppress(TimeoutError):
             async with asyncio.timeout(LINGER_S):
                 while self._http.their_state in (h11.SEND_BODY, h11.ERROR) and await self._connection.receive():
@@ -124,18 +108,14 @@ class Http1:
             versions = {"etcdserver": VERSION, "etcdcluster": VERSION.rpartition(".")[0] + ".0"}
             self._reply(HTTPStatus.OK, msgspec.json.encode(versions))
         elif path == "/health":
-            reason = self._calls.service.health()
+            reason = self._calls.service.store.problem()
             health = msgspec.json.encode({"health": "false" if reason else "true", "reason": reason})
             self._reply(HTTPStatus.SERVICE_UNAVAILABLE if reason else HTTPStatus.OK, health)
         elif path == "/metrics":
             self._reply(HTTPStatus.OK, self._metrics(), b"text/plain; version=0.0.4; charset=utf-8")
+        elif path.startswith(("/v2", "/v3")):
+            raise refusal(path)
         else:
-            version, _, rest = path.lstrip("/").partition("/")
-            if version == "v2":
-                raise refusal("v2")
-            for beginning, name in _REFUSED.items():
-                if version in _VERSIONS and rest.startswith(beginning):
-                    raise refusal(name)
             self._reply(HTTPStatus.NOT_FOUND, b"Not Found\n", b"text/plain")
 
     async def _stream_until_closed(self, call: Call, token: str, requests: list[Message]) -> None:

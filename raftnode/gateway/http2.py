@@ -15,10 +15,10 @@ from h2.settings import SettingCodes, Settings
 from raftnode.gateway.as_protobuf import from_protobuf, to_protobuf
 from raftnode.gateway.calls import CALLS, Call, Calls
 from raftnode.gateway.connection import Connection
-from raftnode.gateway.errors import Code, EtcdError
-from raftnode.gateway.limits import HEADER_BYTES_MAX, REQUEST_BYTES_MAX, STREAMS_MAX, too_large, too_many
+from raftnode.gateway.errors import Code, EtcdError, invalid, too_large, too_many_requests
+from raftnode.gateway.limits import HEADER_BYTES_MAX, REQUEST_BYTES_MAX, STREAMS_MAX
 from raftnode.gateway.messages import Message
-from raftnode.gateway.service import refusal
+from raftnode.gateway.refusals import refusal
 
 _CALLS: Final = {f"/etcdserverpb.{call.name}": call for call in CALLS}
 _HEADERS: Final = [(b":status", b"200"), (b"content-type", b"application/grpc")]
@@ -45,7 +45,7 @@ class _Stream:
     def add(self, data: bytes) -> None:
         try:
             if len(self._buffer) + len(data) > REQUEST_BYTES_MAX + _PREFIX_BYTES:
-                raise too_many()
+                raise too_many_requests()
             if self._error is None:
                 self._connection.hold(len(data))
                 self._buffer += data
@@ -75,7 +75,7 @@ class _Stream:
                 break
             if self.has_ended:
                 if self._buffer:
-                    raise EtcdError(Code.INVALID_ARGUMENT, "the request is incomplete")
+                    raise invalid("the request is incomplete")
                 return None
             self._changed.clear()
             await self._changed.wait()
@@ -164,14 +164,14 @@ class Http2:
         status = [(b"grpc-status", b"0")]
         try:
             if (call := _CALLS.get(path)) is None:
-                raise refusal(path.rpartition("/")[2][:100])
+                raise refusal(path)
             if call.is_stream:
                 answers = self._calls.stream(call, self._connection, token, stream.requests(call))
                 async with aclosing(answers) as responses:
                     async for response in responses:
                         await self._send(stream, response)
             elif (request := await stream.next_request(call)) is None:
-                raise EtcdError(Code.INVALID_ARGUMENT, "the request is missing")
+                raise invalid("the request is missing")
             else:
                 await self._send(stream, await self._calls.answer(call, self._connection, token, request))
         except EtcdError as error:

@@ -1,4 +1,4 @@
-"""Ranges of keys, who may use them, and the gateway's own keys.
+"""Ranges of keys, and the gateway's own keys.
 
 The keys and values of clients are stored as they are. The gateway's own keys begin with OWN, and no client sees them:
 
@@ -11,14 +11,8 @@ The keys and values of clients are stored as they are. The gateway's own keys be
 
 from typing import Final, NamedTuple, Self
 
-from raftnode.gateway.caller import Caller
-from raftnode.gateway.errors import Code, EtcdError
-from raftnode.wire.gateway import LEASE as LEASE
-from raftnode.wire.gateway import MARK as MARK
-from raftnode.wire.gateway import MEMBER as MEMBER
-from raftnode.wire.gateway import OWN as OWN
-from raftnode.wire.gateway import member_key as member_key
-from raftnode.wire.identity import Right
+from raftnode.gateway.errors import invalid
+from raftnode.wire.gateway import LEASE, MARK, OWN
 from raftnode.wire.kv import prefix_end, range_prefix
 
 COMPACTED: Final = OWN + b"compacted"
@@ -45,7 +39,7 @@ class Span(NamedTuple):
     def of(cls, key: bytes, range_end: bytes = b"") -> Self:
         """Return the keys that a request names. In etcd, no `range_end` means one key, and a zero byte no limit."""
         if not key:
-            raise EtcdError(Code.INVALID_ARGUMENT, "key is not provided")
+            raise invalid("key is not provided")
         return cls(key, b"" if range_end == b"\0" else range_end or key + b"\0")
 
     @property
@@ -66,20 +60,3 @@ class Span(NamedTuple):
         """Return its parts before and after the gateway's own keys."""
         parts = Span(self.start, min(self.end or OWN, OWN)), Span(max(self.start, prefix_end(OWN)), self.end)
         return [part for part in parts if part.has(part.start)]
-
-
-def denied() -> EtcdError:
-    """Return the error for a request that the caller may not make."""
-    return EtcdError(Code.PERMISSION_DENIED, "permission denied")
-
-
-def require(caller: Caller, right: Right, span: Span | None = None) -> None:
-    """Raise EtcdError unless the caller has one of these rights, and `span` lies within one of its prefixes."""
-    if not caller.rights & right:
-        raise denied()
-    if span is None:
-        return
-    if caller.prefixes and not span.prefix.startswith(caller.prefixes):
-        raise denied()
-    if right is Right.WRITE and span.start.startswith(OWN):
-        raise denied()

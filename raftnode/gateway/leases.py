@@ -2,6 +2,7 @@
 
 import math
 import secrets
+from collections.abc import AsyncGenerator, AsyncIterator
 from typing import Final
 
 from raftnode.client import Conflict, ErrorCode, Refused
@@ -9,7 +10,7 @@ from raftnode.gateway import messages as etcd
 from raftnode.gateway.caller import Caller
 from raftnode.gateway.errors import Code, EtcdError
 from raftnode.gateway.evaluation import LeaseNotFound
-from raftnode.gateway.keys import Span, denied, lease_key, require
+from raftnode.gateway.keys import Span, lease_key
 from raftnode.gateway.mirror import Lease
 from raftnode.gateway.store import TIMEOUT_S, Store, after_write
 from raftnode.wire import kv
@@ -22,7 +23,7 @@ TTL_MIN_S: Final = 2
 
 async def grant(store: Store, caller: Caller, request: etcd.LeaseGrantRequest) -> etcd.LeaseGrantResponse:
     """Create a lease that belongs to the caller."""
-    require(caller, Right.WRITE)
+    caller.require(Right.WRITE)
     lease, ttl = request.ID or secrets.randbits(62) + 1, max(request.TTL, TTL_MIN_S)
     if ttl * 1000 > kv.TTL_MS_MAX:
         raise EtcdError(Code.OUT_OF_RANGE, "too large lease TTL")
@@ -42,42 +43,49 @@ async def grant(store: Store, caller: Caller, request: etcd.LeaseGrantRequest) -
             return etcd.LeaseGrantResponse(store.header(done.revision), lease, ttl)
 
 
-async def revoke(store: Store, caller: Caller, request: etcd.LeaseRevokeRequest) -> etcd.LeaseRevokeResponse:
+async def revoke(store: Store, caller: Caller, request: etcd.LeaseRevokeRequest) -> etcd.Response:
     """End a lease, and delete its keys."""
-    require(caller, Right.WRITE)
+    caller.require(Right.WRITE)
     key = lease_key(request.ID)
     while (known := await _current(store, request.ID)) is not None:
         _require_owner(caller, known)
         if await store.write(kv.Transact([kv.ModRevisionIs(key, known.created)], [kv.Delete(key)])):
             with after_write():
                 await _current(store, request.ID)
-            return etcd.LeaseRevokeResponse(store.header())
+            return etcd.Response(store.header())
     raise LeaseNotFound(request.ID)
 
 
-async def keep_alive(store: Store, caller: Caller, request: etcd.LeaseKeepAliveRequest) -> etcd.LeaseKeepAliveResponse:
-    """Start a lease's TTL again. The response has a TTL of 0 if the lease has ended."""
-    require(caller, Right.WRITE)
-    known = store.mirror.leases.get(request.ID)
+async def keep_alive(
+    store: Store, caller: Caller, requests: AsyncIterator[etcd.LeaseKeepAliveRequest]
+) -> AsyncGenerator[etcd.LeaseKeepAliveResponse, None]:
+    """Renew a lease for each request."""
+    caller.require(Right.WRITE)
+    async for request in requests:
+        ttl = await _renew(store, caller, request.ID)
+        yield etcd.LeaseKeepAliveResponse(store.header(), request.ID, ttl)
+
+
+async def _renew(store: Store, caller: Caller, lease: int) -> int:
+    """Start a lease's TTL again, and return it; 0 if the lease has ended."""
+    known = store.mirror.leases.get(lease)
     if known is None or not _is_owner(caller, known):
-        known = await _current(store, request.ID)
+        known = await _current(store, lease)
     while known is not None:
         _require_owner(caller, known)
-        (ttl_ms,) = (await store.call(KeepAlive(0, [(lease_key(request.ID), known.created)]))).ttls_ms
+        (ttl_ms,) = (await store.call(KeepAlive(0, [(lease_key(lease), known.created)]))).ttls_ms
         if ttl_ms:
-            return etcd.LeaseKeepAliveResponse(store.header(), request.ID, ttl_ms // 1000)
+            return ttl_ms // 1000
         # The id may have been granted again.
-        former, known = known, await _current(store, request.ID)
+        former, known = known, await _current(store, lease)
         if known == former:
             break
-    return etcd.LeaseKeepAliveResponse(store.header(), request.ID, 0)
+    return 0
 
 
-async def time_to_live(
-    store: Store, caller: Caller, request: etcd.LeaseTimeToLiveRequest
-) -> etcd.LeaseTimeToLiveResponse:
+async def time_left(store: Store, caller: Caller, request: etcd.LeaseTimeToLiveRequest) -> etcd.LeaseTimeToLiveResponse:
     """Return a lease's remaining time, as the leader counts it; -1 if it has ended."""
-    require(caller, Right.READ)
+    caller.require(Right.READ)
     while True:
         found = await store.call(GetTtl(0, lease_key(request.ID)))
         known = await _current(store, request.ID)
@@ -87,13 +95,13 @@ async def time_to_live(
             break
     keys = [item.key for item in store.mirror.attached(request.ID)] if request.keys else []
     for key in keys:
-        require(caller, Right.READ, Span.of(key))
+        caller.require(Right.READ, Span.of(key))
     return etcd.LeaseTimeToLiveResponse(store.header(), request.ID, found.remaining_ms // 1000, known.ttl, keys)
 
 
-async def list_all(store: Store, caller: Caller) -> etcd.LeaseLeasesResponse:
+async def list_all(store: Store, caller: Caller, request: etcd.LeaseLeasesRequest) -> etcd.LeaseLeasesResponse:
     """Return the ids of all leases."""
-    require(caller, Right.READ)
+    caller.require(Right.READ)
     await store.sync()
     await store.reap_ended()
     return etcd.LeaseLeasesResponse(store.header(), [etcd.LeaseStatus(lease) for lease in store.mirror.leases])
@@ -112,4 +120,4 @@ def _is_owner(caller: Caller, lease: Lease) -> bool:
 
 def _require_owner(caller: Caller, lease: Lease) -> None:
     if not _is_owner(caller, lease):
-        raise denied()
+        caller.deny("the lease belongs to another client")

@@ -1,8 +1,8 @@
-"""The limits on what arrives from the network. docs/reference/raftnode.md lists them."""
+"""The limits on what arrives from the network. docs/reference/gateway.md lists them."""
 
 from typing import Final
 
-from raftnode.gateway.errors import Code, EtcdError
+from raftnode.gateway.errors import too_large
 
 CONNECTIONS_MAX: Final = 4096
 STREAMS_MAX: Final = 256
@@ -39,13 +39,3 @@ class PartCounter:
         self._parts += 1
         if self._parts > PARTS_MAX or depth > DEPTH_MAX:
             raise too_large()
-
-
-def too_large() -> EtcdError:
-    """Return the error for a request beyond a limit of its own."""
-    return EtcdError(Code.INVALID_ARGUMENT, "request is too large")
-
-
-def too_many() -> EtcdError:
-    """Return the error for a request beyond a limit that all requests share."""
-    return EtcdError(Code.RESOURCE_EXHAUSTED, "too many requests")

@@ -27,7 +27,7 @@ class ResponseHeader(Message):
 
 
 class Response(Message):
-    """The base of all responses."""
+    """The base of all responses, and a response that has only a header."""
 
     header: Annotated[ResponseHeader | None, 1] = None
 
@@ -106,11 +106,6 @@ class DeleteRangeResponse(Response):
 
 class CompactionRequest(Message):
     revision: Annotated[int, 1] = 0
-    physical: Annotated[bool, 2] = False
-
-
-class CompactionResponse(Response):
-    pass
 
 
 # Transactions.
@@ -184,7 +179,6 @@ class WatchCreateRequest(Message):
     filters: Annotated[list[FilterType], 5] = []
     prev_kv: Annotated[bool, 6] = False
     watch_id: Annotated[int, 7] = 0
-    fragment: Annotated[bool, 8] = False
 
 
 class WatchCancelRequest(Message):
@@ -218,7 +212,6 @@ class WatchResponse(Response):
     canceled: Annotated[bool, 4] = False
     compact_revision: Annotated[int, 5] = 0
     cancel_reason: Annotated[str, 6] = ""
-    fragment: Annotated[bool, 7] = False
     events: Annotated[list[Event], 11] = []
 
 
@@ -237,10 +230,6 @@ class LeaseGrantResponse(Response):
 
 class LeaseRevokeRequest(Message):
     ID: Annotated[int, 1] = 0
-
-
-class LeaseRevokeResponse(Response):
-    pass
 
 
 class LeaseKeepAliveRequest(Message):
@@ -288,7 +277,7 @@ class Member(Message):
 
 
 class MemberListRequest(Message):
-    linearizable: Annotated[bool, 1] = False
+    pass
 
 
 class MemberListResponse(Response):
@@ -321,15 +310,7 @@ class AlarmRequest(Message):
     action: Annotated[AlarmAction, 1] = AlarmAction.GET
 
 
-class AlarmResponse(Response):
-    pass
-
-
 class DefragmentRequest(Message):
-    pass
-
-
-class DefragmentResponse(Response):
     pass
 
 

@@ -17,9 +17,10 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from raftnode.gateway.keys import COMPACTED, LEASE, MARK, MEMBER, OWN, TRANSIENT, Span
+from raftnode.gateway.keys import COMPACTED, TRANSIENT, Span
 from raftnode.gateway.messages import KeyValue
 from raftnode.wire import kv
+from raftnode.wire.gateway import LEASE, MARK, MEMBER, OWN
 
 CHANGES_KEPT: Final = 32_768
 BYTES_KEPT: Final = 64 * 1024 * 1024

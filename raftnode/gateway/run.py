@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from contextlib import AsyncExitStack, closing, suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final, TextIO, cast
 
@@ -99,21 +99,21 @@ async def _serve(service: Service, server: Server, listener: Listener, url: str,
         await listener.bind(server.protocol)
     except OSError as error:
         raise _cannot_listen(listener.address, error) from None
-    async with AsyncExitStack() as stack:
-        await _enter(service, stack, log)
+    await _open(service, log)
+    async with asyncio.TaskGroup() as tasks:
+        tasks.create_task(service.run())
         await listener.serve()
         log.line("info", "gateway.serving", url=url, grpc=HAS_GRPC)
-        informing = asyncio.create_task(supervisor.keep_informed(lambda: service.health() or f"serving at {url}"))
-        stack.callback(informing.cancel)
+        tasks.create_task(supervisor.keep_informed(lambda: service.store.problem() or f"serving at {url}"))
         await server.serve(listener)
 
 
-async def _enter(service: Service, stack: AsyncExitStack, log: LogWriter) -> None:
-    """Start the service as soon as the cluster answers. Raises CommandError if the cluster refuses the gateway."""
+async def _open(service: Service, log: LogWriter) -> None:
+    """Copy the store as soon as the cluster answers. Raises CommandError if the cluster refuses the gateway."""
     repeated = RepeatedLog(log, time.monotonic)
     while True:
         try:
-            await stack.enter_async_context(service)
+            await service.open()
             return
         except NotAllowed as error:
             advice = "check --node, and that --credentials has a certificate with the role writer for all keys"

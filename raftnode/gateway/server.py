@@ -70,6 +70,7 @@ class Server:
             await asyncio.gather(*self._connections.values(), return_exceptions=True)
 
     def _check(self) -> None:
+        self._log.log_suppressed()
         if self._tls is not None:
             self._tls.reload()
         for connection, task in self._connections.items():
@@ -78,7 +79,7 @@ class Server:
                 task.cancel()
 
     def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        connection = Connection(reader, writer, self._tls, self._memory)
+        connection = Connection(reader, writer, self._tls, self._memory, self._log)
         if len(self._connections) >= self._connections_max:
             self._log_closed(connection, "limit", f"{self._connections_max} connections are open")
             connection.close()
@@ -129,9 +130,13 @@ class Server:
 
     def collect(self) -> Iterator[Metric]:
         """Yield the metrics, for Prometheus's library."""
-        service = self._calls.service
-        gauges = service.gauges() | {
-            "healthy": int(not service.health()),
+        store = self._calls.service.store
+        gauges = {
+            "healthy": int(not store.problem()),
+            "revision": store.mirror.revision,
+            "keys": len(store.mirror.keys),
+            "leases": len(store.mirror.leases),
+            "watchers": store.watches.count,
             "connections": len(self._connections),
             "calls_in_progress": self._calls.in_progress,
             "request_bytes": self._memory.requests,

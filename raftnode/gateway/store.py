@@ -9,22 +9,25 @@ import hashlib
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Final, Self, TypeVar
+from typing import Any, Final, Self, TypeVar
 
 from raftnode.client import AsyncClient, ClientError, ErrorCode, NodeStatus, NotDone, OutcomeUnknown, Refused, Request
 from raftnode.client.keys.reading import expect
 from raftnode.client.keys.transactions import Condition, Operation
-from raftnode.gateway.errors import Code, EtcdError
+from raftnode.gateway.errors import Code, EtcdError, no_leader, too_many_requests
 from raftnode.gateway.evaluation import Evaluation, LeaseNotFound
-from raftnode.gateway.keys import TRANSIENT, mark_key, member_key
+from raftnode.gateway.keys import TRANSIENT, mark_key
 from raftnode.gateway.messages import ResponseHeader
 from raftnode.gateway.mirror import Mirror
 from raftnode.gateway.watches import Watches
 from raftnode.wire import kv
 from raftnode.wire.client import Read, Watch
 from raftnode.wire.codes import Refusal
+from raftnode.wire.gateway import member_key
 
 TIMEOUT_S: Final = 5.0
+SILENCE_S: Final = 5.0
+"""A gateway is cut off if no leader has confirmed its mirror for this long."""
 POLL_MS: Final = 1000
 UNWATCHED_PAUSE_S: Final = 0.05
 """Without watchers, the mirror takes the changes in batches, which costs less."""
@@ -33,18 +36,13 @@ PAGE_ITEMS: Final = 2000
 T = TypeVar("T")
 
 
-class _When(Condition, frozen=True):
-    condition: kv.Condition
+class _Encoded(Condition, Operation, frozen=True):
+    """Passes a condition or an operation to `txn()` in its wire form."""
 
-    def encoded(self) -> kv.Condition:
-        return self.condition
+    part: Any
 
-
-class _Then(Operation, frozen=True):
-    operation: kv.Operation
-
-    def encoded(self) -> kv.Operation:
-        return self.operation
+    def encoded(self) -> Any:
+        return self.part
 
 
 @contextmanager
@@ -59,18 +57,17 @@ def after_write() -> Iterator[None]:
 class Store:
     """The store of one cluster. Its methods raise ClientError and EtcdError."""
 
-    def __init__(self, client: AsyncClient, status: NodeStatus, member: int, registered: int) -> None:
-        self.client = client
-        self.status = status
-        self.member = member
+    def __init__(self, client: AsyncClient, status: NodeStatus, member: int, url: str, registered: int) -> None:
+        self.client, self.status, self.member, self.url = client, status, member, url
         self.mirror = Mirror([], 0)
         self.watches = Watches(self.mirror, self.header)
-        self.confirmed_at = time.monotonic()
-        """When the last successful `sync()` ended."""
+        self.failure = ""
+        """Why the last background request failed."""
         self.is_replaced = False
         """Whether the nodes now have other data under the same cluster id. Then every call fails."""
         self._cluster_id = int.from_bytes(hashlib.sha256(status.cluster_id.encode()).digest()[:8])
         self._registered = registered
+        self._confirmed_at = time.monotonic()
         self._connections = 0
         self._syncing: asyncio.Task[None] | None = None
         self._next_sync: asyncio.Task[None] | None = None
@@ -79,16 +76,25 @@ class Store:
     async def open(cls, client: AsyncClient, status: NodeStatus, member: int, url: str) -> Self:
         """Register the gateway's URL, copy all keys, and delete those whose lease has ended."""
         written = await client.put(member_key(member), url, timeout=TIMEOUT_S)
-        store = cls(client, status, member, written.revision)
+        store = cls(client, status, member, url, written.revision)
         await store._load()
         await store.reap_ended()
-        store.confirmed_at = time.monotonic()
+        store._confirmed_at = time.monotonic()
         return store
 
     async def close(self) -> None:
-        """Close the client, which ends the calls under way."""
+        """End the watches, and close the client, which ends the other calls."""
+        self.watches.fail_all(no_leader())
         await self.client.close()
         await asyncio.gather(*filter(None, (self._syncing, self._next_sync)), return_exceptions=True)
+
+    def problem(self) -> str:
+        """Return why the gateway cannot serve requests; empty if it can."""
+        if self.is_replaced:
+            return "the cluster's data was replaced, and the gateway has not copied it yet"
+        if (silent_s := time.monotonic() - self._confirmed_at) > SILENCE_S:
+            return f"no leader has answered for {silent_s:.0f} s" + (f": {self.failure}" if self.failure else "")
+        return ""
 
     def header(self, revision: int = 0) -> ResponseHeader:
         """Return the header of a response; by default with the mirror's revision."""
@@ -135,16 +141,17 @@ class Store:
             goal = found.revision if goal is None else goal
             if not self._apply(found.result):
                 await self._load()
-        self.confirmed_at = time.monotonic()
+        self._confirmed_at = time.monotonic()
 
     async def follow(self) -> None:
-        """Wait for the next changes, and apply them."""
+        """Wait for the next changes, apply them, and delete the keys of the leases that they end."""
         if not self.watches.count:
             await asyncio.sleep(UNWATCHED_PAUSE_S)
         query = kv.Changes(b"", self.mirror.revision, PAGE_ITEMS)
         answer = await self.call(Watch(0, kv.encode(query), POLL_MS))
         if not self._apply(expect(answer.result, kv.ChangesResult)):
             await self.sync()
+        await self.reap_ended()
 
     def _apply(self, result: kv.ChangesResult) -> bool:
         """Return False if the node has lost changes that the mirror needs."""
@@ -210,7 +217,7 @@ class Store:
                         await self.reach(done.revision)
                         return evaluate(Evaluation(self.mirror, self.header, done))
             if is_current and time.monotonic() > deadline:
-                raise EtcdError(Code.RESOURCE_EXHAUSTED, "too many requests")
+                raise too_many_requests()
             await self.sync()
             is_current = True
 
@@ -221,7 +228,7 @@ class Store:
     async def write(self, command: kv.Transact) -> kv.Transacted:
         """Apply a transaction exactly once."""
         try:
-            return await self.client.txn(map(_When, command.when), map(_Then, command.then), timeout=TIMEOUT_S)
+            return await self.client.txn(map(_Encoded, command.when), map(_Encoded, command.then), timeout=TIMEOUT_S)
         except Refused as error:
             is_old = error.code is ErrorCode.BAD_REQUEST or error.reason_code == Refusal.OLD_MEMBER
             if is_old and kv.level_of(command) == kv.RANGE_LEVEL:

@@ -6,15 +6,15 @@ watcher that falls behind the log is canceled as compacted.
 
 import asyncio
 from collections import Counter, deque
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 from itertools import count
-from typing import Final
+from typing import Any, Final
 
 from raftnode.gateway import messages as etcd
 from raftnode.gateway.caller import Caller
-from raftnode.gateway.errors import Code, EtcdError
-from raftnode.gateway.keys import Span, require
+from raftnode.gateway.errors import Code, EtcdError, invalid
+from raftnode.gateway.keys import Span
 from raftnode.gateway.mirror import UNKNOWN, Change, Mirror
 from raftnode.wire.identity import Right
 
@@ -38,18 +38,14 @@ class Watcher:
     """A watch. While it is among its stream's `behind`, it has been sent the changes up to revision `after`."""
 
     def __init__(self, stream: "Stream", number: int, request: etcd.WatchCreateRequest, span: Span, after: int) -> None:
-        self.stream = stream
-        self.number = number
-        self.span = span
-        self.after = after
-        self.wants_previous = request.prev_kv
-        self.wants_progress = request.progress_notify
-        self.wants_puts = etcd.FilterType.NOPUT not in request.filters
-        self.wants_deletions = etcd.FilterType.NODELETE not in request.filters
+        self.stream, self.number, self.span, self.after = stream, number, span, after
+        self.wants_previous, self.wants_progress = request.prev_kv, request.progress_notify
+        self._filters = set(request.filters)
 
     def wants(self, change: Change) -> bool:
         """Return whether the watch asks for this change."""
-        return self.span.has(change.new.key) and (self.wants_puts if change.new.version else self.wants_deletions)
+        excluded_by = etcd.FilterType.NOPUT if change.new.version else etcd.FilterType.NODELETE
+        return self.span.has(change.new.key) and excluded_by not in self._filters
 
     def wake(self, after: int) -> None:
         """Let the stream read the log. No change up to revision `after` is missing, unless it is behind already."""
@@ -122,13 +118,14 @@ class Stream:
         self.behind: dict[Watcher, None] = {}
         """The watchers that have changes to read, in the order of their turns."""
         self.has_work = asyncio.Event()
-        self.has_room = asyncio.Event()
-        self.has_room.set()
+        self._has_room = asyncio.Event()
+        self._has_room.set()
         self._watches = watches
         self._caller = caller
         self._numbers = count()
         self._replies: deque[etcd.WatchResponse] = deque()
         self._owes_progress = False
+        """Whether to send the mirror's revision as soon as all watches have reached it."""
         self._progress_at: float | None = None
         """When notifications are due. None: no watch has asked for them, so an idle stream has no timer."""
         self._error: BaseException | None = None
@@ -146,6 +143,25 @@ class Stream:
         self.has_work.set()
 
     # Requests.
+
+    async def read_requests(
+        self, requests: AsyncIterator[etcd.WatchRequest], sync: Callable[[], Awaitable[None]]
+    ) -> None:
+        """Handle the client's requests. `sync` makes the mirror current. Errors go to `responses()`."""
+        try:
+            async for request in requests:
+                if request.create_request is not None:
+                    await sync()
+                    self.create(request.create_request)
+                elif request.cancel_request is not None:
+                    self.cancel(request.cancel_request.watch_id)
+                elif request.progress_request is not None:
+                    await sync()
+                    self._owes_progress = True
+                    self.has_work.set()
+                await self._has_room.wait()
+        except Exception as error:
+            self.fail(error)
 
     def create(self, request: etcd.WatchCreateRequest) -> None:
         """Begin a watch, or reply why not. The mirror must be current."""
@@ -167,11 +183,11 @@ class Stream:
 
     def _refusal(self, request: etcd.WatchCreateRequest, span: Span) -> str:
         try:
-            require(self._caller, Right.READ, span)
+            self._caller.require(Right.READ, span)
             if self._watches.count >= WATCHERS_MAX:
                 raise EtcdError(Code.RESOURCE_EXHAUSTED, f"this gateway has {WATCHERS_MAX} watches already")
             if max(len(request.key), len(request.range_end)) > WATCHED_KEY_BYTES_MAX:
-                raise EtcdError(Code.INVALID_ARGUMENT, f"the key of a watch has at most {WATCHED_KEY_BYTES_MAX} bytes")
+                raise invalid(f"the key of a watch has at most {WATCHED_KEY_BYTES_MAX} bytes")
         except EtcdError as error:
             return error.text
         if not span.has(span.start):
@@ -187,25 +203,11 @@ class Stream:
             self.behind.pop(watcher, None)
             self._reply(watch_id=number, canceled=True, compact_revision=compact_revision)
 
-    def request_progress(self) -> None:
-        """Send the mirror's revision as soon as all watches have reached it."""
-        self._owes_progress = True
-        self.has_work.set()
-
-    def _reply(
-        self,
-        *,
-        watch_id: int,
-        created: bool = False,
-        canceled: bool = False,
-        compact_revision: int = 0,
-        cancel_reason: str = "",
-    ) -> None:
-        header = self._watches.header(self._watches.mirror.revision)
-        self._replies.append(etcd.WatchResponse(header, watch_id, created, canceled, compact_revision, cancel_reason))
+    def _reply(self, **fields: Any) -> None:
+        self._replies.append(etcd.WatchResponse(self._watches.header(self._watches.mirror.revision), **fields))
         self.has_work.set()
         if len(self._replies) >= REPLIES_MAX:
-            self.has_room.clear()
+            self._has_room.clear()
 
     # Responses.
 
@@ -225,7 +227,7 @@ class Stream:
             else:
                 await self._wait()
             if not self._replies:
-                self.has_room.set()
+                self._has_room.set()
         raise self._error
 
     async def _wait(self) -> None:

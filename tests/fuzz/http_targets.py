@@ -9,18 +9,23 @@ import random
 import socket
 import time
 from collections.abc import AsyncIterator
+from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import patch
 
 import msgspec
 from h2.events import StreamEnded
 from h2.settings import SettingCodes
 
 from raftnode.daemon.log import LogWriter
+from raftnode.gateway import http1, http2
 from raftnode.gateway import messages as m
 from raftnode.gateway.as_json import to_json
-from raftnode.gateway.errors import Code, EtcdError
+from raftnode.gateway.calls import Call
+from raftnode.gateway.errors import no_leader
+from raftnode.gateway.mirror import Mirror
 from raftnode.gateway.server import Server
 from tests.fuzz.target import Target
 from tests.gateway.frames import Frames, prefixed
@@ -36,32 +41,32 @@ _RENEW = m.LeaseKeepAliveRequest(7)
 _COUNTS = [f"raftnode_gateway_{name}" for name in ("calls_in_progress", "request_bytes", "response_bytes")]
 
 
-class _Service:
-    """Answers without a cluster. A watch never ends, and the renewal of lease 0 fails."""
+async def _answer(*_: object) -> m.Message:
+    await asyncio.sleep(0)
+    return m.PutResponse(prev_kv=m.KeyValue(b"key"))
 
-    def __getattr__(self, _: str) -> Any:
-        return self._answer
 
-    async def _answer(self, *_: object) -> m.Message:
-        await asyncio.sleep(0)
-        return m.PutResponse(prev_kv=m.KeyValue(b"key"))
+async def _watch(store: object, caller: object, requests: AsyncIterator[m.Message]) -> AsyncIterator[m.Message]:
+    async for _ in requests:
+        yield m.WatchResponse(created=True)
+    await asyncio.Event().wait()
 
-    async def watch(self, _: object, requests: AsyncIterator[m.Message]) -> AsyncIterator[m.Message]:
-        async for _ in requests:
-            yield m.WatchResponse(created=True)
-        await asyncio.Event().wait()
 
-    async def lease_keep_alive(self, _: object, requests: AsyncIterator[Any]) -> AsyncIterator[m.Message]:
-        async for request in requests:
-            if not request.ID:
-                raise EtcdError(Code.UNAVAILABLE, "no leader")
-            yield m.LeaseKeepAliveResponse()
+async def _keep_alive(store: object, caller: object, requests: AsyncIterator[Any]) -> AsyncIterator[m.Message]:
+    async for request in requests:
+        if not request.ID:
+            raise no_leader()
+        yield m.LeaseKeepAliveResponse()
 
-    def health(self) -> str:
-        return ""
 
-    def gauges(self) -> dict[str, int]:
-        return {}
+def _without_cluster(calls: dict[str, Call]) -> AbstractContextManager[object]:
+    """Replace the handlers in a protocol's table. A watch never ends, and the renewal of lease 0 fails."""
+    streams = {m.WatchRequest: _watch, m.LeaseKeepAliveRequest: _keep_alive}
+    return patch.dict(calls, {path: c._replace(handler=streams.get(c.request, _answer)) for path, c in calls.items()})
+
+
+_STORE = SimpleNamespace(problem=str, mirror=Mirror([], 0), watches=SimpleNamespace(count=0))
+_SERVICE = SimpleNamespace(store=_STORE, serving=nullcontext)
 
 
 class _Transport(asyncio.Transport):
@@ -87,12 +92,11 @@ class _Transport(asyncio.Transport):
             asyncio.get_running_loop().call_soon(self._protocol.connection_lost, None)
 
 
-async def _converse(data: bytes, has_grpc: bool) -> bytes:
+async def _converse(data: bytes) -> bytes:
     failures: list[object] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: failures.append(context))
     log = io.StringIO()
-    server = Server(_Service(), None, LogWriter("gateway", wall_clock=time.time, stream=log))
-    server.has_grpc = has_grpc
+    server = Server(_SERVICE, None, LogWriter("gateway", wall_clock=time.time, stream=log))
     protocol = server.protocol()
     protocol.connection_made(transport := _Transport(protocol))
     # The input also decides how it is cut into pieces, and how far the server gets between them.
@@ -113,7 +117,12 @@ async def _converse(data: bytes, has_grpc: bool) -> bytes:
 
 
 def _serve(data: bytes, has_grpc: bool = True) -> bytes:
-    return asyncio.run(_converse(data, has_grpc))
+    with (
+        _without_cluster(http1._CALLS),
+        _without_cluster(http2._CALLS),
+        patch("raftnode.gateway.server.HAS_GRPC", has_grpc),
+    ):
+        return asyncio.run(_converse(data))
 
 
 def _grpc(body: bytes) -> None:

@@ -10,8 +10,9 @@ from typing import Any
 from msgspec.structs import replace
 
 from raftnode.__main__ import main
-from raftnode.gateway import leases, service
+from raftnode.gateway import calls, leases
 from raftnode.gateway import messages as etcd
+from raftnode.gateway import store as store_module
 from raftnode.gateway.evaluation import Evaluation
 from raftnode.gateway.store import Store
 from raftnode.gateway.watches import Stream
@@ -27,10 +28,11 @@ def connect_from(source: str) -> None:
 
 
 def reads_skip_the_barrier() -> None:
-    async def read(self: service.Service, _: Any, request: etcd.RangeRequest) -> etcd.RangeResponse:
-        return Evaluation(self._store.mirror, self._store.header).range(request)
+    async def read(store: Store, _: Any, request: etcd.RangeRequest) -> etcd.RangeResponse:
+        return Evaluation(store.mirror, store.header).range(request)
 
-    service.Service.range = read
+    # The protocols are not imported yet, so they get this table.
+    calls.CALLS = tuple(call._replace(handler=read) if call.name == "KV/Range" else call for call in calls.CALLS)
 
 
 def writes_ignore_changes_in_a_range() -> None:
@@ -44,11 +46,11 @@ def writes_ignore_changes_in_a_range() -> None:
 
 
 def renewals_do_not_reach_the_leader() -> None:
-    async def keep_alive(store: Store, _: Any, request: etcd.LeaseKeepAliveRequest) -> etcd.LeaseKeepAliveResponse:
-        known = await leases._current(store, request.ID)
-        return etcd.LeaseKeepAliveResponse(store.header(), request.ID, known.ttl if known else 0)
+    async def renew(store: Store, _: Any, lease: int) -> int:
+        known = await leases._current(store, lease)
+        return known.ttl if known else 0
 
-    leases.keep_alive = keep_alive
+    leases._renew = renew
 
 
 def watches_resume_at_the_present() -> None:
@@ -62,7 +64,7 @@ def watches_resume_at_the_present() -> None:
 
 if __name__ == "__main__":
     # A partition can be short, and watches end and resume more often.
-    service.SILENCE_S = 2.0
+    store_module.SILENCE_S = 2.0
     connect_from(sys.argv.pop(1))
     if bug := sys.argv.pop(1):
         globals()[bug]()

@@ -3,6 +3,7 @@
 import asyncio
 import functools
 import inspect
+import re
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, aclosing
 from typing import Any
@@ -11,14 +12,43 @@ import pytest
 
 from raftnode.client import AsyncClient
 from raftnode.gateway import messages as etcd
+from raftnode.gateway import service as service_module
 from raftnode.gateway.caller import ANONYMOUS, Caller
+from raftnode.gateway.calls import CALLS
 from raftnode.gateway.errors import EtcdError
-from raftnode.gateway.service import Service
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from tests.support.fake_node import FakeCluster
 
 WAIT_S = 30
+CALLS_BY_METHOD = {re.sub(r"\B([A-Z])", r"_\1", call.name.partition("/")[2]).lower(): call for call in CALLS}
+
+
+class Service(service_module.Service):
+    """A service with a method for each call, named as in gRPC, such as `lease_grant(caller, request)`."""
+
+    def __getattr__(self, name: str) -> Callable[[Caller, Any], Any]:
+        call = CALLS_BY_METHOD[name]
+
+        async def answer(caller: Caller, request: Any) -> Any:
+            with self.serving() as store:
+                return await call.handler(store, caller, request)
+
+        async def stream(caller: Caller, requests: Any) -> AsyncIterator[Any]:
+            with self.serving() as store:
+                async with aclosing(call.handler(store, caller, requests)) as responses:
+                    async for response in responses:
+                        yield response
+
+        return stream if call.is_stream else answer
+
+
+async def _stop(task: asyncio.Task[None]) -> None:
+    """Cancel a service. If it has failed, raise its error."""
+    task.cancel()
+    await asyncio.wait([task])
+    if not task.cancelled():
+        task.result()
 
 
 class Gateways:
@@ -34,7 +64,11 @@ class Gateways:
         service = Service(
             lambda: AsyncClient(address), address, f"http://g{node}", lambda _, event, **__: self.events.append(event)
         )
-        return await self.stack.enter_async_context(service)
+        await service.open()
+        self.stack.push_async_callback(_stop, asyncio.create_task(service.run()))
+        # A task that is cancelled before its first step would not close the store.
+        await asyncio.sleep(0)
+        return service
 
     def write(self, command: kv.KvCommand) -> int:
         """Write as a client of the nodes would, and return the entry's index."""

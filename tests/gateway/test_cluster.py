@@ -1,18 +1,18 @@
 """Members, status and health: a gateway that is cut off says so, and never serves the copy of a former cluster."""
 
 import asyncio
-import re
 from typing import Any
 
 import pytest
 
+from raftnode.client import AsyncClient
 from raftnode.gateway import refusals, store
 from raftnode.gateway import service as service_module
 from raftnode.gateway.caller import ANONYMOUS
 from raftnode.gateway.errors import Code, EtcdError
 from raftnode.gateway.messages import AlarmAction, AlarmRequest, MemberListRequest, StatusRequest
 from raftnode.wire import kv
-from tests.gateway.services import Gateways, error_of, keys, put, until, with_gateways
+from tests.gateway.services import Gateways, Service, error_of, keys, put, until, with_gateways
 from tests.support.fake_node import FakeCluster, FakeNode
 from tests.support.paths import ROOT
 
@@ -26,7 +26,7 @@ async def test_members_have_the_urls_of_their_gateways(gateways: Gateways) -> No
     assert [(member.ID, member.name, member.clientURLs) for member in found.members] == expected
     status = await service.status(ANONYMOUS, StatusRequest())
     assert (status.header.member_id, status.leader, status.raftTerm, status.errors) == (2, 1, 7, [])
-    assert "does not support Alarm" in await error_of(service.alarm(ANONYMOUS, AlarmRequest(AlarmAction.ACTIVATE)))
+    assert "raftctl doctor" in await error_of(service.alarm(ANONYMOUS, AlarmRequest(AlarmAction.ACTIVATE)))
 
 
 @with_gateways
@@ -36,14 +36,14 @@ async def test_without_a_leader_it_is_unhealthy_and_ends_its_watches(
     monkeypatch.setattr(service_module, "CHECK_S", 0.02)
     service = await gateways.start()
     watching = await gateways.watch(service, key=b"a")
-    assert service.health() == ""
+    assert service.store.problem() == ""
     with monkeypatch.context() as patch:
-        patch.setattr(service_module, "SILENCE_S", 0.1)
+        patch.setattr(store, "SILENCE_S", 0.1)
         patch.setattr(store, "TIMEOUT_S", 0.1)
         gateways.cluster.leader = 0
         assert await error_of(watching.next()) == "no leader"
         assert await error_of(keys(service, key=b"a", serializable=True)) == "no leader"
-        assert "no leader has answered" in service.health()
+        assert "no leader has answered" in service.store.problem()
         assert await error_of(gateways.watch(service, key=b"a")) == "no leader"
     gateways.cluster.leader = 2
     await until(lambda: gateways.events[-1] == "gateway.healthy")
@@ -57,11 +57,23 @@ async def test_a_gateway_that_is_cut_off_refuses_the_member_list_without_waiting
     """Patroni asks every gateway for the members before it demotes its primary, while its lease runs out."""
     monkeypatch.setattr(store, "TIMEOUT_S", 1000.0)
     service = await gateways.start()
-    monkeypatch.setattr(service_module, "SILENCE_S", 0.1)
+    monkeypatch.setattr(store, "SILENCE_S", 0.1)
     gateways.cluster.leader = 0
-    await until(lambda: bool(service.health()))
+    await until(lambda: bool(service.store.problem()))
     async with asyncio.timeout(5):
         assert await error_of(service.member_list(ANONYMOUS, MemberListRequest())) == "no leader"
+
+
+@with_gateways
+async def test_a_bug_in_the_background_ends_the_service(gateways: Gateways, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The process then exits, and systemd restarts it. Otherwise the keys of expired leases could stay for ever."""
+    address = gateways.cluster.nodes[1].address
+    service = Service(lambda: AsyncClient(address), address, "http://g1", print)
+    await service.open()
+    monkeypatch.setattr(store.Store, "follow", lambda _: 1 / 0)
+    with pytest.raises(ExceptionGroup) as failed:
+        await service.run()
+    assert failed.group_contains(ZeroDivisionError)
 
 
 def replace_cluster(gateways: Gateways, cluster_id: str) -> None:
@@ -111,11 +123,25 @@ async def test_it_never_serves_the_keys_of_a_former_cluster(
 
 
 @pytest.mark.parametrize(
-    "method", ["MemberAdd", "MemberRemove", "MemberUpdate", "MemberPromote", "MoveLeader", "Snapshot", "HashKV", "Lock"]
+    ("method", "path", "wanted"),
+    [
+        ("etcdserverpb.Cluster/MemberAdd", "cluster/member/add", "member add"),
+        ("etcdserverpb.Cluster/MemberRemove", "cluster/member/remove", "member remove"),
+        ("etcdserverpb.Cluster/MemberUpdate", "cluster/member/update", "member update"),
+        ("etcdserverpb.Cluster/MemberPromote", "cluster/member/promote", "member promote"),
+        ("etcdserverpb.Maintenance/MoveLeader", "maintenance/transfer-leadership", "member transfer"),
+        ("etcdserverpb.Maintenance/Snapshot", "maintenance/snapshot", "snapshot save"),
+        ("etcdserverpb.Maintenance/HashKV", "maintenance/hashkv", "cluster verify"),
+        ("etcdserverpb.Maintenance/Downgrade", "maintenance/downgrade", "status"),
+        ("etcdserverpb.Auth/UserAdd", "auth/user/add", "tls client"),
+        ("v3lockpb.Lock/Unlock", "lock/unlock", "lock"),
+        ("v3electionpb.Election/Leader", "election/leader", "elect"),
+    ],
 )
-def test_a_refusal_names_the_method_and_a_command_that_exists(method: str) -> None:
-    error = refusals.refusal(method)
-    assert error.code is Code.UNIMPLEMENTED
-    assert method in error.text
-    (command,) = re.findall(r"use (raftctl(?: [a-z]+)+)", error.text)
-    assert f"# {command}\n" in (ROOT / "docs/reference/raftctl.md").read_text()
+def test_a_refusal_names_the_call_and_a_command_that_exists(method: str, path: str, wanted: str) -> None:
+    for call in (f"/{method}", f"/v3/{path}"):
+        error = refusals.refusal(call)
+        assert error.code is Code.UNIMPLEMENTED
+        assert call in error.text
+        assert f" raftctl {wanted}" in error.text
+    assert f"# raftctl {wanted}\n" in (ROOT / "docs/reference/raftctl.md").read_text()

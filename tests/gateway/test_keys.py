@@ -7,7 +7,7 @@ import pytest
 
 from raftnode.gateway import evaluation
 from raftnode.gateway.caller import ANONYMOUS
-from raftnode.gateway.keys import COMPACTED, LEASE, MARK, TRANSIENT
+from raftnode.gateway.keys import COMPACTED, TRANSIENT
 from raftnode.gateway.messages import (
     CompactionRequest,
     Compare,
@@ -25,6 +25,7 @@ from raftnode.gateway.messages import (
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from raftnode.wire.codes import Refusal
+from raftnode.wire.gateway import LEASE, MARK
 from tests.gateway.services import EVERYTHING, Gateways, error_of, keys, put, read, txn, under, with_gateways
 
 COMPACTED_TEXT = "mvcc: required revision has been compacted"

@@ -89,8 +89,8 @@ async def test_a_gateway_deletes_the_keys_of_ended_leases_before_it_serves(gatew
         gateways.write(kv.Transact([], [kv.Put(key, b""), kv.Put(mark_key(1 + number % 2, key), b"")]))
     gateways.write(kv.PutExpiring(lease_key(2), b"60 ", 60_000))
     service = await gateways.start()
-    assert service.gauges()["keys"] == 0
-    assert service.gauges()["leases"] == 1
+    assert not service.store.mirror.keys
+    assert list(service.store.mirror.leases) == [2]
 
 
 @with_gateways

@@ -7,10 +7,22 @@ import pytest
 from raftnode.gateway import messages as etcd
 from raftnode.gateway.caller import Caller
 from raftnode.gateway.errors import Code, EtcdError
-from raftnode.gateway.keys import OWN, lease_key
-from raftnode.gateway.service import Service
+from raftnode.gateway.keys import lease_key
+from raftnode.wire.gateway import OWN
 from raftnode.wire.identity import ROLES
-from tests.gateway.services import EVERYTHING, Gateways, grant, keep_alive, keys, put, txn, under, with_gateways
+from tests.gateway.services import (
+    CALLS_BY_METHOD,
+    EVERYTHING,
+    Gateways,
+    Service,
+    grant,
+    keep_alive,
+    keys,
+    put,
+    txn,
+    under,
+    with_gateways,
+)
 
 READERS, WRITERS, OPERATORS = {"reader", "writer", "admin"}, {"writer", "admin"}, {"operator", "admin"}
 LEASE = 7
@@ -49,8 +61,7 @@ async def is_allowed(gateways: Gateways, service: Service, caller: Caller, name:
 
 
 def test_the_table_has_every_call() -> None:
-    public = {name for name in vars(Service) if not name.startswith("_")}
-    assert {name for name, _, _ in CALLS} == public - {"health", "gauges"}
+    assert {name for name, _, _ in CALLS} == set(CALLS_BY_METHOD) - {"authenticate"}
 
 
 @pytest.mark.parametrize("role", ROLES)

@@ -4,13 +4,13 @@ import asyncio
 import io
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AsyncExitStack, asynccontextmanager, closing
+from contextlib import AbstractContextManager, AsyncExitStack, asynccontextmanager, closing, nullcontext
 
 import pytest
 
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.network.listener import Listener
-from raftnode.gateway import calls, connection, server
+from raftnode.gateway import calls, connection, http1, server
 from raftnode.gateway import messages as m
 from raftnode.gateway.caller import Caller
 from raftnode.gateway.limits import SMALL_BYTES
@@ -23,14 +23,17 @@ VALUE_BYTES = 24 << 20
 
 
 class Rig:
-    """A server whose puts wait for `may_answer`."""
+    """A server whose puts wait for `may_answer`. It is also the service and its store."""
 
     def __init__(self, stack: AsyncExitStack) -> None:
         self.log = io.StringIO()
         self.is_asked, self.may_answer = asyncio.Event(), asyncio.Event()
         self.listener = stack.enter_context(closing(Listener("127.0.0.1:0")))
-        self.serving: asyncio.Task[None]
+        self.task: asyncio.Task[None]
         self._stack = stack
+
+    def serving(self) -> AbstractContextManager["Rig"]:
+        return nullcontext(self)
 
     async def put(self, caller: Caller, request: m.PutRequest) -> m.PutResponse:
         self.is_asked.set()
@@ -54,13 +57,13 @@ async def _serving() -> AsyncIterator[Rig]:
         tested = server.Server(rig, None, LogWriter("gateway", wall_clock=time.time, stream=rig.log))
         await rig.listener.bind(tested.protocol)
         await rig.listener.serve()
-        rig.serving = asyncio.create_task(tested.serve(rig.listener))
+        rig.task = asyncio.create_task(tested.serve(rig.listener))
         try:
             yield rig
         finally:
             rig.may_answer.set()
-            rig.serving.cancel()
-            await asyncio.wait([rig.serving])
+            rig.task.cancel()
+            await asyncio.wait([rig.task])
 
 
 def _run(story: Callable[[Rig], Awaitable[None]]) -> str:
@@ -75,8 +78,10 @@ def _run(story: Callable[[Rig], Awaitable[None]]) -> str:
 
 
 @pytest.fixture(autouse=True)
-def _quick_checks(monkeypatch: pytest.MonkeyPatch) -> None:
+def _quick_checks_and_played_calls(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(server, "CHECK_S", 0.01)
+    for path, handler in (("/v3/kv/put", Rig.put), ("/v3/kv/range", Rig.range)):
+        monkeypatch.setitem(http1._CALLS, path, http1._CALLS[path]._replace(handler=handler))
 
 
 def test_a_connection_beyond_the_limit_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -130,8 +135,8 @@ def test_a_stop_answers_the_calls_in_progress() -> None:
     async def story(rig: Rig) -> None:
         waiting = await rig.send(PUT % 0)
         await rig.is_asked.wait()
-        rig.serving.cancel()
-        assert not (await asyncio.wait([rig.serving], timeout=0.05))[0]
+        rig.task.cancel()
+        assert not (await asyncio.wait([rig.task], timeout=0.05))[0]
         rig.may_answer.set()
         assert (await waiting.read()).startswith(b"HTTP/1.1 200")
 

@@ -155,13 +155,13 @@ async def test_ids_refusals_and_cancellation(gateways: Gateways, monkeypatch: py
     await put(service, b"p")
     assert (await watching.next()).watch_id == 2
     await watching.responses.aclose()
-    assert service.gauges()["watchers"] == 0
+    assert service.store.watches.count == 0
 
 
 @with_gateways
 async def test_a_write_does_not_look_at_idle_watchers(gateways: Gateways, monkeypatch: pytest.MonkeyPatch) -> None:
     service = await gateways.start()
-    stream = watches.Stream(service._store.watches, ANONYMOUS)
+    stream = watches.Stream(service.store.watches, ANONYMOUS)
     for number in range(500):
         stream.create(WatchCreateRequest(b"p/%d" % number))
         stream.create(WatchCreateRequest(**under(b"p/%d/" % number)))

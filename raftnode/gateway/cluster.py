@@ -1,0 +1,62 @@
+"""The calls about the cluster: MemberList, Status, Alarm and Defragment."""
+
+from typing import Final
+
+from raftnode.gateway import messages as etcd
+from raftnode.gateway.caller import Caller
+from raftnode.gateway.errors import no_leader
+from raftnode.gateway.refusals import refusal
+from raftnode.gateway.store import TIMEOUT_S, Store
+from raftnode.wire.client import GetStatus
+from raftnode.wire.identity import Right
+
+VERSION: Final = "3.5.21"
+"""The version of etcd that the gateway reports. Clients choose their paths and features by it."""
+_LEARNERS: Final = ("learner", "observer")
+
+
+async def member_list(store: Store, caller: Caller, request: etcd.MemberListRequest) -> etcd.MemberListResponse:
+    """List the nodes, each with the URL of its gateway."""
+    caller.require(Right.CONNECT)
+    # Patroni asks every gateway before it demotes its primary. Waiting would use up the rest of its lease.
+    if store.problem():
+        raise no_leader()
+    await store.sync()
+    members, scheme = [], store.url.partition(":")[0]
+    for each in await store.client.members(timeout=TIMEOUT_S):
+        urls = [url] if (url := store.mirror.urls.get(each.id)) else []
+        members.append(etcd.Member(each.id, each.name, [f"{scheme}://{each.address}"], urls, each.kind in _LEARNERS))
+    return etcd.MemberListResponse(store.header(), members)
+
+
+async def status(store: Store, caller: Caller, request: etcd.StatusRequest) -> etcd.StatusResponse:
+    """Return the status of a node that answers. It needs no leader."""
+    caller.require(Right.CONNECT)
+    node = (await store.client.call(GetStatus(0), timeout=TIMEOUT_S)).status
+    size = max(store.mirror.size, 1)  # Clients divide by it.
+    return etcd.StatusResponse(
+        store.header(),
+        version=VERSION,
+        dbSize=size,
+        dbSizeInUse=size,
+        leader=node.leader_id or 0,
+        raftIndex=node.commit_index,
+        raftTerm=node.term,
+        raftAppliedIndex=node.applied_index,
+        errors=[no_leader().text] if store.problem() or not node.leader_id else [],
+        isLearner=any(each.id == store.member and each.kind in _LEARNERS for each in node.members),
+    )
+
+
+async def alarm(store: Store, caller: Caller, request: etcd.AlarmRequest) -> etcd.Response:
+    """List no alarms, because nodes have none."""
+    caller.require(Right.CONNECT)
+    if request.action is not etcd.AlarmAction.GET:
+        raise refusal("setting or clearing an alarm")
+    return etcd.Response(store.header())
+
+
+async def defragment(store: Store, caller: Caller, request: etcd.DefragmentRequest) -> etcd.Response:
+    """Do nothing, because the store is in memory."""
+    caller.require(Right.OPERATE)
+    return etcd.Response(store.header())
