@@ -32,7 +32,7 @@ _CALLS = {
     etcd.TxnRequest: ("kv/txn", "KV/Txn", etcd.TxnResponse),
     etcd.WatchRequest: ("watch", "Watch/Watch", etcd.WatchResponse),
     etcd.LeaseGrantRequest: ("lease/grant", "Lease/LeaseGrant", etcd.LeaseGrantResponse),
-    etcd.LeaseRevokeRequest: ("lease/revoke", "Lease/LeaseRevoke", etcd.LeaseRevokeResponse),
+    etcd.LeaseRevokeRequest: ("lease/revoke", "Lease/LeaseRevoke", etcd.Response),
     etcd.LeaseKeepAliveRequest: ("lease/keepalive", "Lease/LeaseKeepAlive", etcd.LeaseKeepAliveResponse),
     etcd.LeaseLeasesRequest: ("lease/leases", "Lease/LeaseLeases", etcd.LeaseLeasesResponse),
 }
