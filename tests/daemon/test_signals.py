@@ -18,6 +18,7 @@ from raftnode.daemon.signals import hand_over, handled, take_signals
 from raftnode.provisioning.format import format_node
 from raftnode.storage.data_dir import DataDir
 from tests.replica.fakes import Node, running, until
+from tests.support.processes import free_ports
 
 
 @pytest.fixture
@@ -40,7 +41,8 @@ def test_a_node_that_still_opens_its_log_stops_on_sigterm(
 ) -> None:
     """Exit 0, with a line, and without its lock; also if whoever started it had blocked the signal."""
     file = tmp_path / "cluster.toml"
-    file.write_text('[cluster]\nname = "one"\n[[node]]\nid = 1\nname = "n1"\naddress = "127.0.0.1:7001"\n')
+    address = f"127.0.0.1:{free_ports(1)[0]}"
+    file.write_text(f'[cluster]\nname = "one"\n[[node]]\nid = 1\nname = "n1"\naddress = "{address}"\n')
     format_node(ClusterFile.load(file), "n1", tmp_path / "d")
     monkeypatch.setattr(server, "open_storage", lambda *_: os.kill(os.getpid(), signal.SIGTERM))
     with pytest.raises(SystemExit) as ended:

@@ -20,13 +20,12 @@ from raftnode.wire.kv import Put, encode
 from raftnode.wire.peer import encode_member_context
 
 OLD_CLUSTER = "0ld-c1u5ter"
+ADDRESSES = {node: f"127.0.0.1:700{node}" for node in range(1, 10)}
 
 
 def configuration() -> Configuration:
     """Return three voters, n1 to n3."""
-    return make_configuration(
-        [1, 2, 3], contexts={i: encode_member_context(f"n{i}", f"127.0.0.1:700{i}") for i in (1, 2, 3)}
-    )
+    return make_configuration([1, 2, 3], contexts={i: encode_member_context(f"n{i}", ADDRESSES[i]) for i in (1, 2, 3)})
 
 
 def log_entries(count: int) -> list[LogEntry]:
@@ -63,7 +62,7 @@ def make_data_dir(
         cluster_name="demo",
         node_id=node,
         node_name=f"n{node}",
-        address=f"127.0.0.1:700{node}",
+        address=ADDRESSES[node],
         capacity="voter",
         configuration=configuration(),
         origin=origin,

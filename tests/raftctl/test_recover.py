@@ -24,6 +24,7 @@ from raftnode.wire.peer import encode_member_context
 from tests.raftctl.conftest import Cli
 from tests.raftctl.data_dirs import OLD_CLUSTER, configuration, flip, log_entries, make_data_dir, make_snapshot, tree
 from tests.support.permissions import LOOK_UP, OPEN, deny
+from tests.support.processes import free_ports
 
 SEGMENT = "wal/segment-000000000001.wal"
 
@@ -32,6 +33,14 @@ SEGMENT = "wal/segment-000000000001.wal"
 def data_dir(tmp_path: Path) -> Path:
     """60 entries, of which 45 are known to be committed and 30 are in a snapshot; its path needs quotes."""
     return make_data_dir(tmp_path / "it's n1", entries=60, snapshot=30, commit=45)
+
+
+@pytest.fixture
+def addresses(monkeypatch: pytest.MonkeyPatch) -> dict[int, str]:
+    """Give the members reserved ports. The script of `recover` kills any program that listens on a survivor's port."""
+    found = {node: f"127.0.0.1:{port}" for node, port in enumerate(free_ports(3), 1)}
+    monkeypatch.setattr("tests.raftctl.data_dirs.ADDRESSES", found)
+    return found
 
 
 def save(cli: Cli, file: Path, data_dir: Path, *options: str) -> Any:
@@ -298,9 +307,10 @@ def test_a_running_node_is_seen_without_touching_its_lock(data_dir: Path, cli: C
 
 
 def test_the_printed_commands_make_the_new_cluster(
-    data_dir: Path, tmp_path: Path, cli: Cli, monkeypatch: pytest.MonkeyPatch
+    addresses: dict[int, str], tmp_path: Path, cli: Cli, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """recover: as they are printed below the table, from the same directory, with the path as it was given."""
+    data_dir = make_data_dir(tmp_path / "it's n1", entries=60, snapshot=30, commit=45)
     monkeypatch.chdir(tmp_path)
     (tmp_path / "demo-recovered").mkdir()
     got = cli("recover", data_dir.name)
@@ -317,7 +327,7 @@ def test_the_printed_commands_make_the_new_cluster(
     assert shlex.split(commands[-1])[:3] == ["raftctl", "cluster", "up"]
     file = load_cluster_file(shlex.split(commands[-1])[-1])
     assert file.given_id not in ("", OLD_CLUSTER)
-    assert [(n.name, n.address) for n in file.nodes] == [(f"n{i}", f"127.0.0.1:700{i}") for i in (1, 2, 3)]
+    assert [(n.name, n.address) for n in file.nodes] == [(f"n{i}", addresses[i]) for i in (1, 2, 3)]
     for node in file.nodes:
         assert read_identity(node.data_path).cluster_id == file.id
         assert rebuild(node.data_path).index > 2**50
@@ -389,6 +399,7 @@ def test_standard_output_is_a_script(tmp_path: Path, cli: Cli) -> None:
     assert all(line.startswith("#") for line in both.splitlines() if line)
 
 
+@pytest.mark.usefixtures("addresses")
 def test_a_path_that_begins_with_a_dash_is_no_option(tmp_path: Path, cli: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
     """recover: neither for raftctl nor for cp; the script is read by a shell."""
     monkeypatch.chdir(tmp_path)
