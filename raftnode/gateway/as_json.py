@@ -12,7 +12,7 @@ from functools import cache
 from typing import Any, Final, TypeVar
 
 from raftnode.gateway.errors import invalid, too_large
-from raftnode.gateway.limits import PartCounter
+from raftnode.gateway.limits import DEPTH_MAX, PARTS_MAX
 from raftnode.gateway.messages import Message
 from raftnode.gateway.schema import Field, fields_of
 
@@ -45,12 +45,14 @@ def from_json(kind: type[M], body: bytes) -> Iterator[M]:
 
     Raises EtcdError.
     """
-    counter = PartCounter()
+    # Each part follows one of these characters, and base64 has none of them.
+    if sum(map(body.count, b",[{")) > PARTS_MAX:
+        raise too_large()
     try:
         text, at = body.decode("utf-8-sig").strip() or "{}", 0
         while at < len(text):
             given, at = _DECODER.raw_decode(text, at)
-            yield _message(kind, given, counter, 0)
+            yield _message(kind, given, 0)
             if space := _SPACE.match(text, at):
                 at = space.end()
     except RecursionError:
@@ -65,8 +67,9 @@ def _by_name(kind: type[Message]) -> dict[str, Field]:
     return names | {re.sub("_(.)", lambda match: match[1].upper(), name): field for name, field in names.items()}
 
 
-def _message(kind: type[M], given: object, counter: PartCounter, depth: int) -> M:
-    counter.count(depth)
+def _message(kind: type[M], given: object, depth: int) -> M:
+    if depth > DEPTH_MAX:
+        raise too_large()
     if not isinstance(given, dict):
         raise ValueError(f"a {kind.__name__} must be an object")
     fields, values = _by_name(kind), {}
@@ -74,19 +77,18 @@ def _message(kind: type[M], given: object, counter: PartCounter, depth: int) -> 
         if value is None or (field := fields.get(name)) is None:
             continue
         if not field.is_list:
-            values[field.name] = _value(field, value, counter, depth)
+            values[field.name] = _value(field, value, depth)
         elif isinstance(value, list):
-            values[field.name] = [_value(field, item, counter, depth) for item in value]
+            values[field.name] = [_value(field, item, depth) for item in value]
         else:
             raise ValueError(f"{name} must be a list")
     return kind(**values)
 
 
-def _value(field: Field, value: Any, counter: PartCounter, depth: int) -> Any:
+def _value(field: Field, value: Any, depth: int) -> Any:
     kind, given = field.kind, type(value)
     if field.is_message:
-        return _message(kind, value, counter, depth + 1)
-    counter.count(depth)
+        return _message(kind, value, depth + 1)
     if kind is bytes:
         try:
             return base64.b64decode(value + "=" * (-len(value) % 4), b"-_", validate=True)

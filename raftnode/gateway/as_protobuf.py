@@ -3,6 +3,8 @@
 The library's classes are made from the annotations in messages.py, so each message has one definition.
 """
 
+from collections.abc import Iterator
+from itertools import count
 from typing import Any, Final, TypeVar
 
 import msgspec
@@ -13,8 +15,8 @@ from google.protobuf.message import DecodeError
 from google.protobuf.message_factory import GetMessages
 
 from raftnode.gateway import messages
-from raftnode.gateway.errors import invalid
-from raftnode.gateway.limits import PartCounter
+from raftnode.gateway.errors import invalid, too_large
+from raftnode.gateway.limits import DEPTH_MAX, PARTS_MAX
 from raftnode.gateway.messages import Message
 from raftnode.gateway.schema import fields_of
 
@@ -50,14 +52,15 @@ def to_protobuf(message: Message) -> bytes:
 def from_protobuf(kind: type[M], data: bytes) -> M:
     """Return the message in these bytes. Raises EtcdError."""
     try:
-        return msgspec.convert(_values(_CLASSES[kind.__name__].FromString(data), PartCounter(), 0), kind)
+        return msgspec.convert(_values(_CLASSES[kind.__name__].FromString(data), count(), 0), kind)
     except (DecodeError, msgspec.ValidationError) as error:
         raise invalid(f"invalid protobuf request: {error}") from None
 
 
-def _values(parsed: Any, counter: PartCounter, depth: int) -> Any:
+def _values(parsed: Any, counter: Iterator[int], depth: int) -> Any:
     """Return a message, list or value of the library as built-in types."""
-    counter.count(depth)
+    if next(counter) > PARTS_MAX or depth > DEPTH_MAX:
+        raise too_large()
     if isinstance(parsed, int | bytes | str):
         return parsed
     if hasattr(parsed, "ListFields"):

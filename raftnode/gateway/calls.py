@@ -64,7 +64,7 @@ class Calls:
 
     async def answer(self, call: Call, connection: Connection, token: str, request: m.Message) -> m.Message:
         """Return the response of a unary call. Raises EtcdError."""
-        with self._counted(call), self.service.serving() as store:
+        with self.service.serving() as store:
             if isinstance(request, m.AuthenticateRequest):
                 caller = connection.log_in(request.name, request.password)
             else:
@@ -76,7 +76,7 @@ class Calls:
         self, call: Call, connection: Connection, token: str, requests: AsyncIterator[m.Message]
     ) -> AsyncGenerator[m.Message, None]:
         """Yield the responses of a streaming call. Raises EtcdError."""
-        with self._counted(call), self.service.serving() as store:
+        with self.service.serving() as store:
             async with aclosing(call.handler(store, connection.caller(token), requests)) as responses:
                 async for response in responses:
                     yield response
@@ -88,7 +88,8 @@ class Calls:
             await self._drained.wait()
 
     @contextmanager
-    def _counted(self, call: Call) -> Iterator[None]:
+    def counted(self, call: Call) -> Iterator[None]:
+        """Count a call from its arrival until it is answered. Raises EtcdError if the gateway has no room for it."""
         status = "CANCELLED"
         self.in_progress += 1
         self._unary += not call.is_stream

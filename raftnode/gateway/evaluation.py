@@ -10,11 +10,14 @@ from msgspec.structs import replace
 from raftnode.gateway import messages as etcd
 from raftnode.gateway.errors import Code, EtcdError, duplicate_key, invalid, too_many_operations
 from raftnode.gateway.keys import COMPACTED, TRANSIENT, Span, lease_key, mark_key
+from raftnode.gateway.limits import RESPONSE_BYTES_MAX
 from raftnode.gateway.messages import CompareTarget, KeyValue
 from raftnode.gateway.mirror import Mirror, overlaid, written
 from raftnode.wire import kv
+from raftnode.wire.gateway import OWN
 
-RESPONSE_BYTES_MAX: Final = 128 * 1024 * 1024
+SCANNED_MAX: Final = 100_000
+"""A request may read all keys twice, and this many more keys or changes. Meanwhile, all other requests wait."""
 KEY_OVERHEAD_BYTES: Final = 64
 
 # In the order of etcd's enums.
@@ -60,7 +63,7 @@ class Evaluation:
         self.writes: dict[bytes, KeyValue | None] = {}
         self._transient: list[tuple[bytes, bytes, int]] = []
         self._conditions: dict[kv.Condition, None] = {}
-        self._response_bytes = 0
+        self._response_bytes = self._scanned = 0
 
     def command(self) -> kv.Transact:
         """Return the command that does the writes if nothing that decided them has changed. Raises EtcdError."""
@@ -106,11 +109,11 @@ class Evaluation:
     def delete_range(self, request: etcd.DeleteRangeRequest) -> etcd.DeleteRangeResponse:
         """Evaluate a deletion."""
         span = Span.of(request.key, request.range_end)
-        before = self._mirror.scan(span, self._at)
+        before = self.stored(span)
         # The deletion of one key is right whatever happens to that key first, so other writers cannot delay it.
         if not (span.is_single and before):
             self._depend_on(span, before)
-        found = self._scan(span)
+        found = self._with_writes(span, before)
         for item in found:
             if item.key in self.writes:
                 self._transient.append((item.key, item.value, item.lease))
@@ -124,9 +127,9 @@ class Evaluation:
             compacted = mirror.compacted if self._is_plan else 0
             check_revision(request.revision, max(mirror.readable_from, compacted), self._at)
             self._conditions[kv.ModRevisionIs(COMPACTED, mirror.compacted_at)] = None
-            found = mirror.scan(span, request.revision)
+            found = self.stored(span, request.revision)
         else:
-            found = self._scan(span)
+            found = self._with_writes(span, self.stored(span))
         count = len(found)
         found = [] if request.count_only else _filtered(found, request)
         if request.sort_order or request.sort_target:
@@ -136,6 +139,14 @@ class Evaluation:
         if request.keys_only:
             shown = [replace(item, value=b"") for item in shown]
         return etcd.RangeResponse(self._header(), self._counted(shown), len(shown) < len(found), count)
+
+    def stored(self, span: Span, revision: int = 0) -> list[KeyValue]:
+        """Return the keys of a span before the request, or at a past revision. Raises EtcdError."""
+        found = self._mirror.scan(span, revision or self._at)
+        self._scanned += len(found) + sum(1 for _ in self._mirror.changes_after(revision or self._at))
+        if self._is_plan and self._scanned > SCANNED_MAX + 2 * len(self._mirror.keys):
+            raise too_many_operations()
+        return found
 
     # Their parts.
 
@@ -166,7 +177,7 @@ class Evaluation:
 
     def _holds(self, compare: etcd.Compare) -> bool:
         span = Span.of(compare.key, compare.range_end)
-        found = self._mirror.scan(span, self._at)
+        found = self.stored(span)
         if span.is_single and found and compare.target is CompareTarget.CREATE:
             # Other writes to the key must not make the holder of a lock start again.
             self._conditions[kv.CreateRevisionIs(span.start, found[0].create_revision)] = None
@@ -180,7 +191,7 @@ class Evaluation:
     def _check_put(self, request: etcd.PutRequest) -> KeyValue | None:
         """Return the key before the request. Raises EtcdError if the put needs a key or a lease that is missing."""
         span = Span.of(request.key)
-        found = self._mirror.scan(span, self._at)
+        found = self.stored(span)
         if request.ignore_value or request.ignore_lease:
             if not found:
                 raise invalid("key not found")
@@ -196,16 +207,15 @@ class Evaluation:
 
     def _depend_on(self, span: Span, found: list[KeyValue]) -> None:
         """Add the condition that a span still has just these keys."""
-        if span.is_single:
+        if span.is_single and not span.start.startswith(OWN):
             self._conditions[kv.ModRevisionIs(span.start, found[0].mod_revision if found else 0)] = None
             return
         for part in span.without_own():
             count = sum(part.has(item.key) for item in found)
             self._conditions[kv.RangeIs(part.start, part.end, count, self._at)] = None
 
-    def _scan(self, span: Span) -> list[KeyValue]:
-        own = {key: new for key, new in self.writes.items() if span.has(key)}
-        return overlaid(self._mirror.scan(span, self._at), own)
+    def _with_writes(self, span: Span, stored: list[KeyValue]) -> list[KeyValue]:
+        return overlaid(stored, {key: new for key, new in self.writes.items() if span.has(key)})
 
     def _counted(self, items: list[KeyValue]) -> list[KeyValue]:
         self._response_bytes += sum(len(item.key) + len(item.value) + KEY_OVERHEAD_BYTES for item in items)

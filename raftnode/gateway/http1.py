@@ -75,7 +75,9 @@ class Http1:
         token = str(headers.get(b"authorization", b""), "latin-1").removeprefix("Bearer ")
         self._is_head = request.method == b"HEAD"
         try:
-            if int(headers.get(b"content-length", 0)) > REQUEST_BYTES_MAX:
+            # h11 limits only a head that arrives in several reads.
+            head_bytes = len(request.target) + sum(len(name) + len(value) for name, value in request.headers)
+            if head_bytes > HEADER_BYTES_MAX or int(headers.get(b"content-length", 0)) > REQUEST_BYTES_MAX:
                 raise too_large()
             self._connection.admit(token)
             while isinstance(event := await self._next_event(), h11.Data):
@@ -95,9 +97,11 @@ class Http1:
         elif method != b"POST":
             self._reply(HTTPStatus.METHOD_NOT_ALLOWED, b"Method Not Allowed\n", b"text/plain")
         elif call.is_stream:
-            await self._stream_until_closed(call, token, list(from_json(call.request, body)))
+            with self._calls.counted(call):
+                await self._stream_until_closed(call, token, list(from_json(call.request, body)))
         else:
-            response = await self._calls.answer(call, self._connection, token, next(from_json(call.request, body)))
+            with self._calls.counted(call):
+                response = await self._calls.answer(call, self._connection, token, next(from_json(call.request, body)))
             data = msgspec.json.encode(to_json(response))
             with self._connection.sending(len(data)):
                 self._reply(HTTPStatus.OK, data)

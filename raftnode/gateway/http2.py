@@ -16,7 +16,7 @@ from raftnode.gateway.as_protobuf import from_protobuf, to_protobuf
 from raftnode.gateway.calls import CALLS, Call, Calls
 from raftnode.gateway.connection import Connection
 from raftnode.gateway.errors import Code, EtcdError, invalid, too_large, too_many_requests
-from raftnode.gateway.limits import HEADER_BYTES_MAX, REQUEST_BYTES_MAX, STREAMS_MAX
+from raftnode.gateway.limits import HEADER_BYTES_MAX, REQUEST_BYTES_MAX, SMALL_BYTES, STREAMS_MAX
 from raftnode.gateway.messages import Message
 from raftnode.gateway.refusals import refusal
 
@@ -25,6 +25,11 @@ _HEADERS: Final = [(b":status", b"200"), (b"content-type", b"application/grpc")]
 _PREFIX_BYTES: Final = 5
 """Each message follows a flag for compression and its length."""
 _WINDOW_BYTES: Final = 1 << 20
+
+
+class _H2Connection(H2Connection):
+    MAX_CLOSED_STREAMS = 4 * STREAMS_MAX
+    """h2's default would keep 11 MiB for each connection that has made many calls."""
 
 
 class _Stream:
@@ -103,7 +108,7 @@ class Http2:
             validate_outbound_headers=False,
             normalize_outbound_headers=False,
         )
-        self._h2 = H2Connection(config)
+        self._h2 = _H2Connection(config)
         limits = {
             SettingCodes.MAX_CONCURRENT_STREAMS: STREAMS_MAX,
             SettingCodes.MAX_HEADER_LIST_SIZE: HEADER_BYTES_MAX,
@@ -165,21 +170,24 @@ class Http2:
         try:
             if (call := _CALLS.get(path)) is None:
                 raise refusal(path)
-            if call.is_stream:
-                answers = self._calls.stream(call, self._connection, token, stream.requests(call))
-                async with aclosing(answers) as responses:
-                    async for response in responses:
-                        await self._send(stream, response)
-            elif (request := await stream.next_request(call)) is None:
-                raise invalid("the request is missing")
-            else:
-                await self._send(stream, await self._calls.answer(call, self._connection, token, request))
+            with self._calls.counted(call):
+                await self._respond(call, stream, token)
         except EtcdError as error:
             status = [(b"grpc-status", b"%d" % error.code), (b"grpc-message", quote(error.text, " :,/").encode())]
         self._h2.send_headers(stream.id, status if stream.has_headers else _HEADERS + status, end_stream=True)
         if not stream.has_ended:
             self._h2.reset_stream(stream.id)
         self._flush_soon()
+
+    async def _respond(self, call: Call, stream: _Stream, token: str) -> None:
+        if call.is_stream:
+            async with aclosing(self._calls.stream(call, self._connection, token, stream.requests(call))) as responses:
+                async for response in responses:
+                    await self._send(stream, response)
+        elif (request := await stream.next_request(call)) is None:
+            raise invalid("the request is missing")
+        else:
+            await self._send(stream, await self._calls.answer(call, self._connection, token, request))
 
     async def _send(self, stream: _Stream, response: Message) -> None:
         if not stream.has_headers:
@@ -193,6 +201,9 @@ class Http2:
                 if size > 0:
                     self._h2.send_data(stream.id, bytes(rest[:size]))
                     rest = rest[size:]
+                    # A large response counts until its client takes it, and `drain()` sees only written bytes.
+                    if len(data) > SMALL_BYTES:
+                        self._flush()
                     self._flush_soon()
                     await self._connection.drain()
                 else:

@@ -62,6 +62,9 @@ async def delete_range(store: Store, caller: Caller, request: etcd.DeleteRangeRe
         step = _delete_prefix
     else:
         return await store.transact(lambda evaluation: evaluation.delete_range(request))
+    if request.prev_kv:
+        # This raises an error if the response would be too large.
+        await read(store, caller, etcd.RangeRequest(request.key, request.range_end))
     total, more = etcd.DeleteRangeResponse(), True
     while more:
         with after_write() if total.deleted else nullcontext():
@@ -86,10 +89,13 @@ async def _delete_prefix(store: Store, request: etcd.DeleteRangeRequest) -> tupl
 
 async def _delete_first(store: Store, request: etcd.DeleteRangeRequest) -> tuple[etcd.DeleteRangeResponse, bool]:
     """Delete the first keys of all. DeletePrefix would also delete the gateway's own keys."""
-    await store.sync()
-    rest = store.mirror.scan(Span.of(request.key, request.range_end), store.mirror.revision)[kv.OPERATIONS_MAX :]
-    first = etcd.DeleteRangeRequest(request.key, rest[0].key if rest else request.range_end, request.prev_kv)
-    return await store.transact(lambda evaluation: evaluation.delete_range(first)), bool(rest)
+
+    def delete(evaluation: Evaluation) -> tuple[etcd.DeleteRangeResponse, bool]:
+        rest = evaluation.stored(Span.of(request.key, request.range_end))[kv.OPERATIONS_MAX :]
+        first = etcd.DeleteRangeRequest(request.key, rest[0].key if rest else request.range_end, request.prev_kv)
+        return evaluation.delete_range(first), bool(rest)
+
+    return await store.transact(delete)
 
 
 async def watch(

@@ -27,14 +27,15 @@ async def grant(store: Store, caller: Caller, request: etcd.LeaseGrantRequest) -
     lease, ttl = request.ID or secrets.randbits(62) + 1, max(request.TTL, TTL_MIN_S)
     if ttl * 1000 > kv.TTL_MS_MAX:
         raise EtcdError(Code.OUT_OF_RANGE, "too large lease TTL")
-    if request.ID:
-        await _current(store, lease)
+    exists = EtcdError(Code.FAILED_PRECONDITION, "lease already exists")
+    if request.ID and await _current(store, lease):
+        raise exists
     while True:
         value = f"{ttl} {caller.name}"
         try:
             done = await store.client.put(lease_key(lease), value, ttl=ttl, expected_revision=0, timeout=TIMEOUT_S)
         except Conflict:
-            raise EtcdError(Code.FAILED_PRECONDITION, "lease already exists") from None
+            raise exists from None
         except Refused as error:
             if error.code is not ErrorCode.BAD_REQUEST or error.detail <= ttl * 1000:
                 raise

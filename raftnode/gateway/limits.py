@@ -1,8 +1,6 @@
-"""The limits on what arrives from the network. docs/reference/gateway.md lists them."""
+"""The limits on connections, requests and responses. docs/reference/gateway.md lists them."""
 
 from typing import Final
-
-from raftnode.gateway.errors import too_large
 
 CONNECTIONS_MAX: Final = 4096
 STREAMS_MAX: Final = 256
@@ -18,6 +16,8 @@ SMALL_BYTES: Final = 4 << 10
 """A connection always has room for this much, so leases are renewed. An unidentified one has room for no more."""
 STALLED_S: Final = 30.0
 """How long a larger request may stand still while memory is short."""
+RESPONSE_BYTES_MAX: Final = 128 << 20
+"""The keys and values of one response."""
 UNSENT_BYTES_MAX: Final = 256 << 20
 """The bytes of all responses that wait for their clients. A single response may be larger."""
 UNIDENTIFIED_S: Final = 10.0
@@ -26,16 +26,3 @@ DEPTH_MAX: Final = 40
 """Messages within messages. Each nested transaction takes two levels."""
 PARTS_MAX: Final = 8192
 """The fields and list items of one request."""
-
-
-class PartCounter:
-    """Stops a decoder before a request of many tiny parts takes much time or memory."""
-
-    def __init__(self) -> None:
-        self._parts = 0
-
-    def count(self, depth: int) -> None:
-        """Count one part at this depth. Raises EtcdError."""
-        self._parts += 1
-        if self._parts > PARTS_MAX or depth > DEPTH_MAX:
-            raise too_large()

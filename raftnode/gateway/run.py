@@ -21,6 +21,7 @@ from raftnode.gateway.server import HAS_GRPC, Server
 from raftnode.gateway.service import Service
 from raftnode.gateway.tls import GatewayTls
 from raftnode.wire.address import parse_address
+from raftnode.wire.tls import CredentialsError
 
 PORT: Final = 2379
 RETRY_S: Final = 0.5
@@ -118,6 +119,6 @@ async def _open(service: Service, log: LogWriter) -> None:
         except NotAllowed as error:
             advice = "check --node, and that --credentials has a certificate with the role writer for all keys"
             raise NotAllowedError("the cluster refuses the gateway", error.reason, advice) from None
-        except ClientError as error:
+        except (ClientError, CredentialsError) as error:
             repeated.line("warn", "gateway.waiting", "", ("cause", type(error).__name__), reason=str(error))
         await asyncio.sleep(RETRY_S)

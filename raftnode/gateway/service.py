@@ -9,6 +9,7 @@ from raftnode.client import AsyncClient, ClientError
 from raftnode.gateway.errors import etcd_error, no_leader
 from raftnode.gateway.store import TIMEOUT_S, Store
 from raftnode.wire.client import GetStatus
+from raftnode.wire.tls import CredentialsError
 
 CHECK_S: Final = 1.0
 SWEEP_S: Final = 10.0
@@ -28,7 +29,10 @@ class Service:
         self._is_cut_off = False
 
     async def open(self, unless: str = "") -> bool:
-        """Copy the node's cluster, unless it has this id. Return whether `store` is new. Raises ClientError."""
+        """Copy the node's cluster, unless it has this id. Return whether `store` is new.
+
+        Raises ClientError or CredentialsError.
+        """
         client, store = self._connect(), None
         try:
             status = (await client.call(GetStatus(0), timeout=TIMEOUT_S)).status
@@ -66,7 +70,7 @@ class Service:
             await asyncio.sleep(pause_s)
             try:
                 await step()
-            except ClientError as error:
+            except (ClientError, CredentialsError) as error:
                 self.store.failure = str(error)
                 await asyncio.sleep(RETRY_S)
 

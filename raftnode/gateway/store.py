@@ -256,16 +256,14 @@ class Store:
         stale = [(mark_key(lease, key), revision) for lease, key, revision in self.mirror.stale_marks()]
         if self.mirror.transient_at:
             stale.append((TRANSIENT, self.mirror.transient_at))
-        while stale and (count := await self._delete_unchanged(stale)):
-            del stale[:count]
+        await self._delete_unchanged(stale)
 
-    async def _delete_unchanged(self, keys: list[tuple[bytes, int]]) -> int:
-        """Delete the first keys in one transaction, if they still have these revisions. Return how many."""
-        batch = keys[: kv.OPERATIONS_MAX]
-        while sum(len(key) for key, _ in batch) > kv.CHANGED_KEY_BYTES_MAX:
-            batch.pop()
-        done = await self.write(
-            kv.Transact([kv.ModRevisionIs(*each) for each in batch], [kv.Delete(key) for key, _ in batch])
-        )
-        await self.sync()
-        return len(batch) if done else 0
+    async def _delete_unchanged(self, keys: list[tuple[bytes, int]]) -> None:
+        """Delete keys in batches. Stop at a batch in which a key no longer has the given revision."""
+        while batch := keys[: kv.OPERATIONS_MAX]:
+            while sum(len(key) for key, _ in batch) > kv.CHANGED_KEY_BYTES_MAX:
+                batch.pop()
+            command = kv.Transact([kv.ModRevisionIs(*each) for each in batch], [kv.Delete(key) for key, _ in batch])
+            done = await self.write(command)
+            await self.sync()
+            keys = keys[len(batch) :] if done else []

@@ -15,6 +15,7 @@ from raftnode.gateway import messages as etcd
 from raftnode.gateway.caller import Caller
 from raftnode.gateway.errors import Code, EtcdError, invalid
 from raftnode.gateway.keys import Span
+from raftnode.gateway.limits import RESPONSE_BYTES_MAX
 from raftnode.gateway.mirror import UNKNOWN, Change, Mirror
 from raftnode.wire.identity import Right
 
@@ -24,7 +25,7 @@ PROGRESS_S: Final = 5.0
 REPLIES_MAX: Final = 64
 """A stream reads no further requests while this many replies wait for its client."""
 SCANNED_MAX: Final = 1000
-RESPONSE_BYTES: Final = 256 * 1024
+BATCH_BYTES: Final = 256 * 1024
 """A response ends with the revision at which it has scanned this many changes, or has this many bytes."""
 INDEXED_BYTES_MAX: Final = 128
 NO_WATCH: Final = -1
@@ -260,19 +261,22 @@ class Stream:
         events: list[etcd.Event] = []
         size = 0
         for scanned, change in enumerate(mirror.changes_after(watcher.after)):
-            if change.revision > watcher.after and (scanned >= SCANNED_MAX or size >= RESPONSE_BYTES):
+            if change.revision > watcher.after and (scanned >= SCANNED_MAX or size >= BATCH_BYTES):
                 self.behind[watcher] = None
                 break
             watcher.after = change.revision
             if not watcher.wants(change):
                 continue
             old = change.old if watcher.wants_previous else None
+            size += len(change.new.key) + len(change.new.value) + (len(old.value) if old else 0)
+            if size > RESPONSE_BYTES_MAX:
+                self.cancel(watcher.number, change.revision + 1)
+                return None
             if change.new.version == UNKNOWN or (old is not None and old.version == UNKNOWN):
                 self.cancel(watcher.number, max(mirror.readable_from + 1, mirror.compacted))
                 return None
             kind = etcd.EventType.PUT if change.new.version else etcd.EventType.DELETE
             events.append(etcd.Event(kind, change.new, old))
-            size += change.size
         if not events:
             return None
         return etcd.WatchResponse(self._watches.header(watcher.after), watcher.number, events=events)

@@ -1,7 +1,9 @@
 """Members, status and health: a gateway that is cut off says so, and never serves the copy of a former cluster."""
 
 import asyncio
+from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -74,6 +76,21 @@ async def test_a_bug_in_the_background_ends_the_service(gateways: Gateways, monk
     with pytest.raises(ExceptionGroup) as failed:
         await service.run()
     assert failed.group_contains(ZeroDivisionError)
+
+
+@with_gateways
+async def test_it_survives_an_election_while_its_tls_files_are_unusable(
+    gateways: Gateways, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.setattr(service_module, "CHECK_S", 0.02)
+    service, address = await gateways.start(), gateways.cluster.nodes[1].address
+    with monkeypatch.context() as patch:
+        patch.setattr(service, "_connect", connect := Mock(wraps=lambda: AsyncClient(address, credentials=tmp_path)))
+        patch.setattr(store, "TIMEOUT_S", 0.1)
+        gateways.cluster.leader = 0
+        await until(lambda: connect.called)
+    gateways.cluster.leader = 1
+    assert await keys(service) == []
 
 
 def replace_cluster(gateways: Gateways, cluster_id: str) -> None:

@@ -63,6 +63,11 @@ def test_invalid_protobuf_is_an_invalid_argument(data: bytes) -> None:
     assert refused.value.code is Code.INVALID_ARGUMENT
 
 
+def test_unknown_json_fields_count_as_parts() -> None:
+    with pytest.raises(EtcdError, match="request is too large"):
+        next(from_json(m.PutRequest, msgspec.json.encode({"unknown": [0] * PARTS_MAX})))
+
+
 def _nested(depth: int) -> m.TxnRequest:
     return m.TxnRequest(success=[m.RequestOp(request_txn=_nested(depth - 1))] if depth else [])
 

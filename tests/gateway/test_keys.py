@@ -25,7 +25,7 @@ from raftnode.gateway.messages import (
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from raftnode.wire.codes import Refusal
-from raftnode.wire.gateway import LEASE, MARK
+from raftnode.wire.gateway import LEASE, MARK, member_key
 from tests.gateway.services import EVERYTHING, Gateways, error_of, keys, put, read, txn, under, with_gateways
 
 COMPACTED_TEXT = "mvcc: required revision has been compacted"
@@ -221,3 +221,44 @@ async def test_foreign_keys_among_the_gateways_own_are_ignored(gateways: Gateway
         gateways.write(kv.Put(key, b"\xff"))
     await put(before, b"a")
     assert await keys(before) == await keys(await gateways.start(2)) == [b"a"]
+
+
+@with_gateways
+async def test_a_txn_that_reads_all_keys_again_and_again_is_refused(
+    gateways: Gateways, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """With 100,000 keys, 500 such reads stopped a gateway for a minute, and the leases of other clients expired."""
+    monkeypatch.setattr(evaluation, "SCANNED_MAX", 10)
+    service = await gateways.start()
+    revisions = [await put(service, b"%d" % number) for number in range(20)]
+    for each in (RangeRequest(**EVERYTHING, limit=1), RangeRequest(b"a", revision=revisions[0])):
+        assert (await service.txn(ANONYMOUS, txn([], [each] * 2))).succeeded
+        assert "too many operations" in await error_of(service.txn(ANONYMOUS, txn([], [each] * 3)))
+
+
+@with_gateways
+async def test_deleting_all_keys_survives_a_put_that_overtakes_it(gateways: Gateways) -> None:
+    service = await gateways.start()
+    for number in range(200):
+        gateways.write(kv.Put(b"p/%03d" % number, b""))
+    gateways.before_next_write(kv.Put(b"a", b""))
+    assert (await service.delete_range(ANONYMOUS, DeleteRangeRequest(**EVERYTHING))).deleted == 201
+
+
+@pytest.mark.parametrize("span", [under(b"p/"), EVERYTHING], ids=["prefix", "all"])
+@with_gateways
+async def test_a_deletion_whose_response_would_be_too_large_deletes_nothing(
+    gateways: Gateways, monkeypatch: pytest.MonkeyPatch, span: dict[str, bytes]
+) -> None:
+    monkeypatch.setattr(evaluation, "RESPONSE_BYTES_MAX", 200_000)
+    service = await gateways.start()
+    for number in range(200):
+        gateways.write(kv.Put(b"p/%03d" % number, bytes(1000)))
+    assert "too large" in await error_of(service.delete_range(ANONYMOUS, DeleteRangeRequest(**span, prev_kv=True)))
+    assert len(await keys(service, **span, keys_only=True)) == 200
+
+
+@with_gateways
+async def test_a_comparison_does_not_see_the_gateways_own_keys(gateways: Gateways) -> None:
+    service = await gateways.start()
+    assert (await service.txn(ANONYMOUS, txn([Compare(key=member_key(1))], [PutRequest(b"a")]))).succeeded

@@ -15,6 +15,7 @@ from raftnode.gateway.messages import (
     LeaseRevokeRequest,
     LeaseTimeToLiveRequest,
 )
+from raftnode.gateway.mirror import Mirror
 from raftnode.gateway.store import Store
 from raftnode.wire import client as wire
 from raftnode.wire import kv
@@ -113,3 +114,26 @@ async def test_a_put_with_a_lease_removes_the_ttl_that_a_client_of_the_nodes_gav
     gateways.write(kv.PutExpiring(b"a", b"", 6000))
     await put(service, b"a", lease=await grant(service))
     assert gateways.cluster.machine.times.find(b"a")[0] == 0
+
+
+@with_gateways
+async def test_a_lease_that_ends_during_a_grant_of_its_id_leaves_no_keys_to_the_new_one(gateways: Gateways) -> None:
+    service = await gateways.start()
+    await put(service, b"a", lease=await grant(service, 7))
+    gateways.before_next_write(kv.Delete(lease_key(7)))
+    assert await error_of(grant(service, 7)) == "lease already exists"
+
+
+@with_gateways
+async def test_the_keys_of_an_ended_lease_are_not_listed_again_for_each_batch(
+    gateways: Gateways, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Store, "follow", lambda _: asyncio.Event().wait())
+    service, listed, orphans = await gateways.start(), [], Mirror.orphans
+    await grant(service, 7)
+    for key in (b"%d" % number for number in range(300)):
+        gateways.write(kv.Transact([], [kv.Put(key, b""), kv.Put(mark_key(7, key), b"")]))
+    monkeypatch.setattr(Mirror, "orphans", lambda *given: listed.extend(found := orphans(*given)) or found)
+    await service.lease_revoke(ANONYMOUS, LeaseRevokeRequest(7))
+    assert len(listed) == 300
+    assert await keys(service) == []

@@ -7,13 +7,17 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractContextManager, AsyncExitStack, asynccontextmanager, closing, nullcontext
 
 import pytest
+from h2.events import ResponseReceived
+from h2.settings import SettingCodes
 
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.network.listener import Listener
-from raftnode.gateway import calls, connection, http1, server
+from raftnode.gateway import calls, connection, http1, http2, server
 from raftnode.gateway import messages as m
 from raftnode.gateway.caller import Caller
-from raftnode.gateway.limits import SMALL_BYTES
+from raftnode.gateway.limits import HEADER_BYTES_MAX, SMALL_BYTES
+from tests.gateway.frames import Frames
+from tests.gateway.services import until
 
 VERSION = b"GET /version HTTP/1.1\r\nHost: x\r\n\r\n"
 PUT = b"POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n"
@@ -80,8 +84,10 @@ def _run(story: Callable[[Rig], Awaitable[None]]) -> str:
 @pytest.fixture(autouse=True)
 def _quick_checks_and_played_calls(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(server, "CHECK_S", 0.01)
-    for path, handler in (("/v3/kv/put", Rig.put), ("/v3/kv/range", Rig.range)):
-        monkeypatch.setitem(http1._CALLS, path, http1._CALLS[path]._replace(handler=handler))
+    handlers = {m.PutRequest: Rig.put, m.RangeRequest: Rig.range}
+    for protocol in (http1, http2):
+        played = {path: call._replace(handler=handlers.get(call.request)) for path, call in protocol._CALLS.items()}
+        monkeypatch.setattr(protocol, "_CALLS", played)
 
 
 def test_a_connection_beyond_the_limit_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -117,6 +123,38 @@ def test_a_call_beyond_the_limit_is_refused(monkeypatch: pytest.MonkeyPatch) -> 
         assert b"429" in await (await rig.send(PUT % 0)).readline()
 
     monkeypatch.setattr(calls, "CALLS_MAX", 1)
+    _run(story)
+
+
+def test_a_grpc_call_counts_while_its_request_is_missing(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def story(rig: Rig) -> None:
+        frames = Frames().call("KV/Put", b"", end=False).call("KV/Put", b"", end=False)
+        reader, events = await rig.send(frames.data_to_send()), []
+        while not (responses := [each for each in events if isinstance(each, ResponseReceived)]):
+            events = frames.receive_data(await reader.read(1000))
+        assert (responses[0].stream_id, dict(responses[0].headers)[b"grpc-status"]) == (3, b"8")
+
+    monkeypatch.setattr(calls, "CALLS_MAX", 1)
+    _run(story)
+
+
+def test_large_headers_are_refused_also_if_they_arrive_at_once() -> None:
+    async def story(rig: Rig) -> None:
+        reader = await rig.send(b"GET /version HTTP/1.1\r\nHost: %s\r\n\r\n" % (b"a" * HEADER_BYTES_MAX))
+        assert b"400" in await reader.readline()
+
+    _run(story)
+
+
+def test_a_grpc_client_with_a_large_window_is_a_slow_reader_too(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def story(rig: Rig) -> None:
+        frames = Frames()
+        frames.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: 1 << 30})
+        frames.increment_flow_control_window(1 << 30)
+        await rig.send(frames.call("KV/Range", bytes(5)).call("KV/Range", bytes(5)).data_to_send())
+        await until(lambda: "cause=slow" in rig.log.getvalue())
+
+    monkeypatch.setattr(connection, "UNSENT_BYTES_MAX", 2 * VALUE_BYTES)
     _run(story)
 
 

@@ -170,3 +170,17 @@ async def test_a_write_does_not_look_at_idle_watchers(gateways: Gateways, monkey
     await asyncio.gather(put(service, b"p/other"), put(service, b"p/7/a"))
     await read(service)
     assert [watcher.span.start for watcher in asked] == [b"p/7/"]
+
+
+@with_gateways
+async def test_a_revision_that_is_too_large_for_a_response_cancels_the_watch(
+    gateways: Gateways, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(watches, "RESPONSE_BYTES_MAX", 5000)
+    service = await gateways.start()
+    for number in range(10):
+        await put(service, b"p/%d" % number, bytes(1000))
+    large, small = [await gateways.watch(service, **under(b"p/"), prev_kv=wanted) for wanted in (True, False)]
+    revision = gateways.write(kv.DeletePrefix(b"p/"))
+    assert (await large.next()).compact_revision > revision
+    assert len(await small.events(10)) == 10
