@@ -3,7 +3,7 @@
 A request passes these modules in turn:
 
     server.py      accepts its connection; connection.py identifies the caller, with the files of tls.py
-    http1.py       reads JSON over HTTP/1.1; http2.py reads gRPC, or no_http2.py refuses it; limits.py bounds both
+    http1.py       reads JSON over HTTP/1.1; frames.py and http2.py read gRPC; limits.py bounds both
     messages.py    has etcd's messages, which as_json.py and as_protobuf.py encode
     calls.py       finds the call's handler in keyspace.py, leases.py or cluster.py
     evaluation.py  answers it from mirror.py, the copy of all keys, and plans its writes

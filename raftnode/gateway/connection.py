@@ -138,13 +138,12 @@ class Connection:
         """Return the owner of a token, given as etcd's user name and password. Raises EtcdError."""
         if self._security is None:
             raise EtcdError(Code.FAILED_PRECONDITION, "authentication is not enabled")
-        failed = invalid("authentication failed, invalid user ID or password")
-        try:
+        # `caller()` has its own errors, and etcd has one for every failed login.
+        with suppress(EtcdError):
             if token and token.isascii() and (caller := self.caller(token)).name == name:
                 return caller
-        except EtcdError:
-            raise failed from None
-        raise failed
+        self._log_denied("", f"its login failed: no valid token of {name[:100]!r} has this password")
+        raise invalid("authentication failed, invalid user ID or password")
 
     def admit(self, token: str) -> None:
         """Lift the limits of an unidentified client if the token is valid. If it is not, `caller()` refuses it."""

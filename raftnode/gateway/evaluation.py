@@ -8,7 +8,7 @@ from msgspec import msgpack
 from msgspec.structs import replace
 
 from raftnode.gateway import messages as etcd
-from raftnode.gateway.errors import Code, EtcdError, duplicate_key, invalid, too_many_operations
+from raftnode.gateway.errors import Code, EtcdError, duplicate_key, invalid
 from raftnode.gateway.keys import COMPACTED, TRANSIENT, Span, lease_key, mark_key
 from raftnode.gateway.limits import RESPONSE_BYTES_MAX
 from raftnode.gateway.messages import CompareTarget, KeyValue
@@ -19,6 +19,8 @@ from raftnode.wire.gateway import OWN
 SCANNED_MAX: Final = 100_000
 """A request may read all keys twice, and this many more keys or changes. Meanwhile, all other requests wait."""
 KEY_OVERHEAD_BYTES: Final = 64
+
+_TOO_MANY: Final = "too many operations in txn request"
 
 # In the order of etcd's enums.
 _TARGETS: Final = ("version", "create_revision", "mod_revision", "value", "lease")
@@ -80,7 +82,7 @@ class Evaluation:
             then.append(kv.Put(TRANSIENT, msgpack.encode(self._transient)))
         when = list(self._conditions)
         if max(len(when), len(then)) > kv.OPERATIONS_MAX:
-            raise too_many_operations()
+            raise invalid(f"{_TOO_MANY}: a request can write {kv.OPERATIONS_MAX} keys, and depend on as many")
         if sum(condition.count for condition in when if isinstance(condition, kv.RangeIs)) > kv.RANGE_KEYS_MAX:
             raise EtcdError(Code.UNIMPLEMENTED, f"a txn that writes can compare at most {kv.RANGE_KEYS_MAX} keys")
         return kv.Transact(when, then)
@@ -145,7 +147,7 @@ class Evaluation:
         found = self._mirror.scan(span, revision or self._at)
         self._scanned += len(found) + sum(1 for _ in self._mirror.changes_after(revision or self._at))
         if self._is_plan and self._scanned > SCANNED_MAX + 2 * len(self._mirror.keys):
-            raise too_many_operations()
+            raise invalid(f"{_TOO_MANY}: it reads too many keys")
         return found
 
     # Their parts.

@@ -1,4 +1,4 @@
-"""JSON over HTTP/1.1, as etcd's own JSON gateway serves it, and the paths /health, /version and /metrics."""
+"""JSON over HTTP/1.1, as etcd's own JSON gateway serves it, and the probes such as /health."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
@@ -23,6 +23,7 @@ LINGER_S: Final = 2.0
 """How long to discard the rest of a refused request. Closing at once would reset the connection and lose the answer."""
 
 _JSON: Final = b"application/json"
+_TEXT: Final = b"text/plain"
 _END: Final = h11.EndOfMessage()
 _VERSIONS: Final = ("v3", "v3beta", "v3alpha")
 _CALLS: Final = {f"/{v}/{path}": call for call in CALLS for path in call.paths.split() for v in _VERSIONS}
@@ -92,10 +93,11 @@ class Http1:
             self._connection.release(len(body))
 
     async def _route(self, method: bytes, path: str, token: str, body: bytes) -> None:
-        if (call := _CALLS.get(path)) is None:
+        call = _CALLS.get(path)
+        if method == b"CONNECT" or (call is not None and method != b"POST"):
+            self._reply(HTTPStatus.METHOD_NOT_ALLOWED, b"Method Not Allowed\n", _TEXT)
+        elif call is None:
             self._probe(path)
-        elif method != b"POST":
-            self._reply(HTTPStatus.METHOD_NOT_ALLOWED, b"Method Not Allowed\n", b"text/plain")
         elif call.is_stream:
             with self._calls.counted(call):
                 await self._stream_until_closed(call, token, list(from_json(call.request, body)))
@@ -108,19 +110,23 @@ class Http1:
                 await self._connection.drain()
 
     def _probe(self, path: str) -> None:
+        reason = self._calls.service.store.problem()
+        status = HTTPStatus.SERVICE_UNAVAILABLE if reason else HTTPStatus.OK
         if path == "/version":
             versions = {"etcdserver": VERSION, "etcdcluster": VERSION.rpartition(".")[0] + ".0"}
             self._reply(HTTPStatus.OK, msgspec.json.encode(versions))
         elif path == "/health":
-            reason = self._calls.service.store.problem()
-            health = msgspec.json.encode({"health": "false" if reason else "true", "reason": reason})
-            self._reply(HTTPStatus.SERVICE_UNAVAILABLE if reason else HTTPStatus.OK, health)
+            self._reply(status, msgspec.json.encode({"health": "false" if reason else "true", "reason": reason}))
+        elif path == "/readyz":
+            self._reply(status, f"{reason or 'ok'}\n".encode(), _TEXT)
+        elif path == "/livez":
+            self._reply(HTTPStatus.OK, b"ok\n", _TEXT)
         elif path == "/metrics":
             self._reply(HTTPStatus.OK, self._metrics(), b"text/plain; version=0.0.4; charset=utf-8")
         elif path.startswith(("/v2", "/v3")):
             raise refusal(path)
         else:
-            self._reply(HTTPStatus.NOT_FOUND, b"Not Found\n", b"text/plain")
+            self._reply(HTTPStatus.NOT_FOUND, b"Not Found\n", _TEXT)
 
     async def _stream_until_closed(self, call: Call, token: str, requests: list[Message]) -> None:
         """Stream the responses, and meanwhile read: otherwise an idle watch would outlive its client."""

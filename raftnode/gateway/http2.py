@@ -1,6 +1,7 @@
 """gRPC over HTTP/2. It needs the libraries h2 and protobuf, which the extra `etcd` installs."""
 
 import asyncio
+import zlib
 from collections.abc import AsyncIterator
 from contextlib import aclosing
 from typing import Final
@@ -16,6 +17,7 @@ from raftnode.gateway.as_protobuf import from_protobuf, to_protobuf
 from raftnode.gateway.calls import CALLS, Call, Calls
 from raftnode.gateway.connection import Connection
 from raftnode.gateway.errors import Code, EtcdError, invalid, too_large, too_many_requests
+from raftnode.gateway.frames import PREFACE, FrameReader
 from raftnode.gateway.limits import HEADER_BYTES_MAX, REQUEST_BYTES_MAX, SMALL_BYTES, STREAMS_MAX
 from raftnode.gateway.messages import Message
 from raftnode.gateway.refusals import refusal
@@ -84,15 +86,28 @@ class _Stream:
                 return None
             self._changed.clear()
             await self._changed.wait()
-        if self._buffer[0]:
-            raise EtcdError(Code.UNIMPLEMENTED, "compressed requests are not supported")
-        data, self._taken = bytes(self._buffer[_PREFIX_BYTES:end]), end
+        is_compressed, data, self._taken = self._buffer[0], bytes(self._buffer[_PREFIX_BYTES:end]), end
         del self._buffer[:end]
+        if is_compressed:
+            data = _decompressed(data)
+            self._connection.hold(len(data))
+            self._taken += len(data)
         return from_protobuf(call.request, data)
 
     async def requests(self, call: Call) -> AsyncIterator[Message]:
         while (request := await self.next_request(call)) is not None:
             yield request
+
+
+def _decompressed(data: bytes) -> bytes:
+    gzip = zlib.decompressobj(16 + zlib.MAX_WBITS)
+    try:
+        data = gzip.decompress(data, REQUEST_BYTES_MAX)
+    except zlib.error:
+        raise EtcdError(Code.UNIMPLEMENTED, "a request can be compressed only with gzip") from None
+    if not gzip.eof:
+        raise too_large() if len(data) == REQUEST_BYTES_MAX else invalid("the request is incomplete")
+    return data
 
 
 class Http2:
@@ -120,16 +135,17 @@ class Http2:
         self._window_grew = asyncio.Event()
         self._will_flush = False
 
-    async def serve(self, received: bytes) -> None:
-        """Answer calls until the connection ends. `received` has its first bytes."""
+    async def serve(self, reader: FrameReader) -> None:
+        """Answer calls until the connection ends."""
         self._h2.initiate_connection()
+        self._h2.receive_data(PREFACE)
         self._h2.increment_flow_control_window(_WINDOW_BYTES)
         try:
             async with asyncio.TaskGroup() as tasks:
-                while received and self._receive(received, tasks):
+                while frames := await reader.read():
+                    self._receive(b"".join(frames), tasks)
                     self._flush_soon()
                     await self._connection.drain()
-                    received = await self._connection.receive()
                 for _, task in self._streams.values():
                     task.cancel()
         except* ProtocolError as errors:
@@ -137,8 +153,7 @@ class Http2:
         finally:
             self._flush()
 
-    def _receive(self, data: bytes, tasks: asyncio.TaskGroup) -> bool:
-        """Handle the client's frames, and return whether the connection goes on."""
+    def _receive(self, data: bytes, tasks: asyncio.TaskGroup) -> None:
         for event in self._h2.receive_data(data):
             match event:
                 case events.RequestReceived():
@@ -153,9 +168,6 @@ class Http2:
                     found[1].cancel()
                 case events.WindowUpdated() | events.RemoteSettingsChanged():
                     self._window_grew.set()
-                case events.ConnectionTerminated():
-                    return False
-        return True
 
     def _open(self, stream_id: int, headers: dict[bytes, bytes], tasks: asyncio.TaskGroup) -> None:
         token = str(headers.get(b"token") or headers.get(b"authorization", b""), "latin-1").removeprefix("Bearer ")

@@ -117,8 +117,10 @@ async def _open(service: Service, log: LogWriter) -> None:
             await service.open()
             return
         except NotAllowed as error:
-            advice = "check --node, and that --credentials has a certificate with the role writer for all keys"
-            raise NotAllowedError("the cluster refuses the gateway", error.reason, advice) from None
+            # The text of the error has advice for programs, and that of its denial has none.
+            reason = str(error.denial or error.reason)
+            advice = "check --node; with TLS, give --credentials the directory from `raftctl tls gateway NODE`"
+            raise NotAllowedError("the cluster refuses the gateway", reason, advice) from None
         except (ClientError, CredentialsError) as error:
             repeated.line("warn", "gateway.waiting", "", ("cause", type(error).__name__), reason=str(error))
         await asyncio.sleep(RETRY_S)

@@ -14,9 +14,9 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 from raftnode.daemon.log import LogWriter, RepeatedLog
 from raftnode.daemon.network.connection_limit import connections_possible
 from raftnode.daemon.network.listener import Listener
-from raftnode.gateway import no_http2
 from raftnode.gateway.calls import Calls
 from raftnode.gateway.connection import Connection, Memory
+from raftnode.gateway.frames import NO_GRPC, PREFACE, FrameReader, refuse_calls
 from raftnode.gateway.http1 import Http1
 from raftnode.gateway.limits import CONNECTIONS_MAX
 from raftnode.gateway.service import Service
@@ -37,7 +37,6 @@ DRAIN_S: Final = 5.0
 """How long a stop waits for the calls in progress."""
 KEEPALIVE_S: Final = 15
 """The silence before TCP probes a client, and between probes."""
-_HTTP2: Final = b"PRI "
 
 
 class Server:
@@ -112,17 +111,17 @@ class Server:
 
     async def _serve_protocol(self, connection: Connection) -> None:
         received = b""
-        while len(received) < len(_HTTP2):
+        while PREFACE.startswith(received) and received != PREFACE:
             if not (data := await connection.receive()):
                 return
             received += data
-        if not received.startswith(_HTTP2):
+        if not received.startswith(PREFACE):
             await Http1(connection, self._calls, lambda: generate_latest(self)).serve(received)
         elif HAS_GRPC:
-            await Http2(connection, self._calls).serve(received)
+            await Http2(connection, self._calls).serve(FrameReader(connection, received))
         else:
-            self._log.line("warn", "gateway.no_grpc", connection.remote, ("reason", no_http2.REASON))
-            await no_http2.refuse_calls(connection, received)
+            self._log.line("warn", "gateway.no_grpc", connection.remote, ("reason", NO_GRPC))
+            await refuse_calls(connection, FrameReader(connection, received))
 
     def _log_closed(self, connection: Connection, cause: str, reason: str) -> None:
         self._refused += 1
@@ -131,19 +130,18 @@ class Server:
     def collect(self) -> Iterator[Metric]:
         """Yield the metrics, for Prometheus's library."""
         store = self._calls.service.store
-        gauges = {
-            "healthy": int(not store.problem()),
-            "revision": store.mirror.revision,
-            "keys": len(store.mirror.keys),
-            "leases": len(store.mirror.leases),
-            "watchers": store.watches.count,
-            "connections": len(self._connections),
-            "calls_in_progress": self._calls.in_progress,
-            "request_bytes": self._memory.requests,
-            "response_bytes": self._memory.responses,
-        }
-        for name, value in gauges.items():
-            yield GaugeMetricFamily(f"raftnode_gateway_{name}", f"The gateway's {name.replace('_', ' ')}.", value)
+        for name, value, meaning in (
+            ("healthy", int(not store.problem()), "1 if /health answers 200, otherwise 0."),
+            ("revision", store.mirror.revision, "The revision of the gateway's copy of the store."),
+            ("keys", len(store.mirror.keys), "The keys in the gateway's copy."),
+            ("leases", len(store.mirror.leases), "The leases in the gateway's copy."),
+            ("watchers", store.watches.count, "Open watches."),
+            ("connections", len(self._connections), "Open connections."),
+            ("calls_in_progress", self._calls.in_progress, "Calls in progress, with watches."),
+            ("request_bytes", self._memory.requests, "The bytes of the requests in progress."),
+            ("response_bytes", self._memory.responses, "The bytes of responses that wait for their clients."),
+        ):
+            yield GaugeMetricFamily(f"raftnode_gateway_{name}", meaning, value)
         yield CounterMetricFamily(
             "raftnode_gateway_connections_refused", "Connections refused or ended.", self._refused
         )

@@ -8,6 +8,7 @@ from raftnode.config.settings import SettingsError
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.tls.files import UnusableFiles, stamp_of
 from raftnode.daemon.tls.security import Security
+from raftnode.wire.gateway import GATEWAY_SUFFIX, gateway_identity
 from raftnode.wire.identity import CLIENT
 from raftnode.wire.tls import CA_FILE, Credentials, CredentialsError
 
@@ -58,6 +59,9 @@ class GatewayTls:
             credentials = Credentials(self._directory)
             if credentials.is_anonymous or credentials.certificate.identity.kind != CLIENT:
                 raise CredentialsError("it needs its own client.crt and client.key, and never uses a node's key")
+            owner = credentials.certificate.identity
+            if owner != gateway_identity(owner.cluster, owner.name.removesuffix(GATEWAY_SUFFIX)):
+                raise CredentialsError(f"this is the certificate of {owner}, not of a writer NODE-gateway for all keys")
             access = AccessList.load(self._directory / ACCESS_FILE)
         except (CredentialsError, SettingsError, OSError) as error:
             raise UnusableFiles(

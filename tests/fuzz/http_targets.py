@@ -143,7 +143,14 @@ def _request(line: bytes, *messages: m.Message, headers: bytes = b"") -> bytes:
 
 def _http1_seeds() -> list[bytes]:
     """Return each request with another one after it, which depends on the state that the first one leaves."""
-    probes = b"GET /health", b"HEAD /version", b"GET /metrics?a", b"GET /v3/kv/put", b"PUT /v2/keys/a", b"CONNECT x:1"
+    probes = (
+        b"GET /health",
+        b"HEAD /version",
+        b"GET /metrics?a",
+        b"GET /v3/kv/put",
+        b"PUT /v2/keys/a",
+        b"CONNECT /health",
+    )
     requests = [
         *map(_request, probes),
         _request(b"POST /v3/auth/user/add"),

@@ -14,6 +14,7 @@ from raftnode.gateway.caller import ANONYMOUS
 from raftnode.gateway.errors import Code, EtcdError
 from raftnode.gateway.messages import AlarmAction, AlarmRequest, MemberListRequest, StatusRequest
 from raftnode.wire import kv
+from raftnode.wire.gateway import member_key
 from tests.gateway.services import Gateways, Service, error_of, keys, put, until, with_gateways
 from tests.support.fake_node import FakeCluster, FakeNode
 from tests.support.paths import ROOT
@@ -29,6 +30,17 @@ async def test_members_have_the_urls_of_their_gateways(gateways: Gateways) -> No
     status = await service.status(ANONYMOUS, StatusRequest())
     assert (status.header.member_id, status.leader, status.raftTerm, status.errors) == (2, 1, 7, [])
     assert "raftctl doctor" in await error_of(service.alarm(ANONYMOUS, AlarmRequest(AlarmAction.ACTIVATE)))
+
+
+@with_gateways
+async def test_a_gateway_restores_its_url_after_another_has_replaced_it(
+    gateways: Gateways, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(service_module, "SWEEP_S", 0.02)
+    service = await gateways.start()
+    gateways.write(kv.Put(member_key(1), b"http://other"))
+    await until(lambda: "gateway.url_restored" in gateways.events)
+    assert (await service.member_list(ANONYMOUS, MemberListRequest())).members[0].clientURLs == ["http://g1"]
 
 
 @with_gateways

@@ -7,7 +7,7 @@ import socket
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
 
@@ -102,11 +102,13 @@ def test_a_failed_grpc_call_leaves_its_connection_usable(
     asyncio.run(run())
 
 
-def _exchange(gateway: Gateway, frames: Frames, until: type[events.Event], count: int = 1) -> list[Any]:
+def _exchange(
+    gateway: Gateway, frames: Frames, until: type[events.Event], count: int = 1, after: bytes = b""
+) -> list[Any]:
     """Send the frames, and return the first events of a type. Fewer than `count` mean that the connection has ended."""
     found: list[Any] = []
     with gateway.socket() as connection:
-        connection.sendall(frames.data_to_send())
+        connection.sendall(frames.data_to_send() + after)
         while len(found) < count and (data := connection.recv(1 << 16)):
             found += [event for event in frames.receive_data(data) if isinstance(event, until)]
     return found
@@ -136,13 +138,51 @@ def test_the_headers_of_a_grpc_call_are_limited(gateway: Gateway) -> None:
     assert closed.error_code == ErrorCodes.ENHANCE_YOUR_CALM
 
 
-def test_a_compressed_grpc_request_is_refused_and_the_next_call_is_served(gateway: Gateway) -> None:
-    put = m.PutRequest(b"compressed")
-    frames = Frames().call("KV/Put", prefixed(put, is_compressed=True), ("grpc-encoding", "gzip"))
-    frames.call("KV/Put", prefixed(put))
-    responses = {each.stream_id: dict(each.headers) for each in _exchange(gateway, frames, events.ResponseReceived, 2)}
-    assert int(responses[1][b"grpc-status"]) == Status.UNIMPLEMENTED.value
-    assert b"grpc-status" not in responses[3]
+def _frame(kind: int, size: int) -> bytes:
+    """Return a frame of stream 1, without flags."""
+    return size.to_bytes(3) + bytes((kind, 0, 0, 0, 0, 1)) + bytes(size)
+
+
+@pytest.mark.parametrize(
+    "sent",
+    [_frame(1, 16_000) + _frame(9, 16_000) * 4, _frame(1, 2**24 - 1)[: 5 * HEADER_BYTES_MAX]],
+    ids=["continuations", "one frame"],
+)
+def test_large_grpc_headers_are_refused_before_their_end(gateway: Gateway, sent: bytes) -> None:
+    """The connection ends with an EOF or a reset. Otherwise, `recv()` raises TimeoutError."""
+    with gateway.socket() as connection, suppress(ConnectionError):
+        connection.sendall(Frames().data_to_send() + sent)
+        while connection.recv(1 << 16):
+            pass
+
+
+def test_the_method_connect_gets_a_response(gateway: Gateway) -> None:
+    with gateway.socket() as connection:
+        connection.sendall(b"CONNECT /version HTTP/1.1\r\nHost: x\r\n\r\n")
+        assert connection.recv(10) == b"HTTP/1.1 4"
+
+
+@pytest.mark.parametrize(
+    ("body", "status"),
+    [
+        (prefixed(m.PutRequest(b"a", bytes(100_000)), is_compressed=True), Status.OK),
+        (prefixed(m.PutRequest(b"a", bytes(REQUEST_BYTES_MAX)), is_compressed=True), Status.INVALID_ARGUMENT),
+        (b"\1" + prefixed(m.PutRequest(b"a"))[1:], Status.UNIMPLEMENTED),
+    ],
+    ids=["gzip", "too large", "not gzip"],
+)
+def test_a_grpc_request_may_be_compressed(gateway: Gateway, body: bytes, status: Status) -> None:
+    frames = Frames().call("KV/Put", body, ("grpc-encoding", "gzip"))
+    (end,) = _exchange(gateway, frames, events.TrailersReceived if status is Status.OK else events.ResponseReceived)
+    assert int(dict(end.headers)[b"grpc-status"]) == status.value
+    wait_until(lambda: gateway.metric("request_bytes") == 0)
+
+
+def test_a_call_is_answered_after_the_goaway_of_its_client(gateway: Gateway) -> None:
+    """grpc-js sends GOAWAY when a watch is canceled, and waits for its other calls."""
+    frames = Frames().call("KV/Put", prefixed(m.PutRequest(b"a")))
+    goaway = b"\0\0\x08\x07" + bytes(13)
+    assert _exchange(gateway, frames, events.TrailersReceived, after=goaway)
 
 
 def test_json_errors_have_the_form_of_etcd(gateway: Gateway) -> None:
@@ -152,6 +192,13 @@ def test_json_errors_have_the_form_of_etcd(gateway: Gateway) -> None:
     assert gateway.post("/v3/cluster/member/add", {})[0] == gateway.post("/v2/keys/a", {})[0] == 501
     assert gateway.post("/health", {}) == (200, {"health": "true", "reason": ""})
     assert gateway.post("/version", {})[1]["etcdcluster"] == "3.5.0"
+
+
+@pytest.mark.parametrize("path", ["/readyz", "/livez"])
+def test_it_has_the_probes_of_etcd(gateway: Gateway, path: str) -> None:
+    with gateway.connect() as connection:
+        connection.request("GET", path)
+        assert connection.getresponse().read() == b"ok\n"
 
 
 def test_a_json_watch_ends_with_its_connection(gateway: Gateway) -> None:

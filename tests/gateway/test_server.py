@@ -30,11 +30,14 @@ class Rig:
     """A server whose puts wait for `may_answer`. It is also the service and its store."""
 
     def __init__(self, stack: AsyncExitStack) -> None:
-        self.log = io.StringIO()
+        self.log, self.store = io.StringIO(), self
         self.is_asked, self.may_answer = asyncio.Event(), asyncio.Event()
         self.listener = stack.enter_context(closing(Listener("127.0.0.1:0")))
         self.task: asyncio.Task[None]
         self._stack = stack
+
+    def problem(self) -> str:
+        return ""
 
     def serving(self) -> AbstractContextManager["Rig"]:
         return nullcontext(self)

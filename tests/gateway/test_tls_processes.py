@@ -12,8 +12,10 @@ from grpclib import GRPCError, Status
 
 from raftnode.client.connections.tls import TlsConfig
 from raftnode.config.access_file import Token, render_revoked, render_token
+from raftnode.daemon.tls.files import UnusableFiles
 from raftnode.gateway import messages as m
 from raftnode.gateway.limits import SMALL_BYTES
+from raftnode.gateway.tls import GatewayTls
 from raftnode.testing.nodes import NodeProcesses, reserved_ports
 from raftnode.wire.identity import CLIENT, Identity
 from tests.gateway.processes import Gateway, running_gateway, unary, wait_until
@@ -26,7 +28,7 @@ OUTSIDE = {"key": "Yg=="}
 @pytest.fixture(scope="module")
 def gateway(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Gateway]:
     path = tmp_path_factory.mktemp("tls")
-    own = authority().issue(path / "gateway", "raft://test/client/gateway?role=writer")
+    own = authority().issue(path / "gateway", "raft://test/client/n1-gateway?role=writer")
     tokens = (Token(Identity("", CLIENT, n, ("writer",), (b"a/",)), _digest(n)) for n in ("ci", "leaked"))
     (own / "access.toml").write_text("".join(map(render_token, tokens)))
     with reserved_ports(1) as (port,):
@@ -87,6 +89,7 @@ def test_a_token_is_the_password_in_json(gateway: Gateway) -> None:
     tls = _tls(gateway)
     for name, password in (("ci", "wrong"), ("other", "secret-ci"), ("ci", "\ud800"), ("ci", "")):
         assert gateway.post("/v3/auth/authenticate", {"name": name, "password": password}, tls)[0] == 400
+    wait_until(lambda: "its login failed" in gateway.log.read_text())
     token = gateway.post("/v3/auth/authenticate", {"name": "ci", "password": "secret-ci"}, tls)[1]["token"]
     assert gateway.post("/v3/kv/put", PUT | {"value": "a" * 2 * SMALL_BYTES}, tls, token)[0] == 200
     assert gateway.post("/v3/kv/put", OUTSIDE, tls, token)[0] == 403
@@ -136,3 +139,12 @@ def test_unusable_files_leave_the_previous_ones_in_use(gateway: Gateway) -> None
         assert gateway.post("/v3/kv/put", PUT, _tls(gateway), "secret-ci")[0] == 200
     finally:
         file.write_text(before)
+
+
+@pytest.mark.parametrize("uri", ["admin?role=admin", "n1-gateway?role=writer&prefix=a/"])
+def test_a_gateway_does_not_start_with_the_certificate_of_another_client(tmp_path: Path, uri: str) -> None:
+    """It would register its URL, and then all clients would reject its certificate."""
+    authority().issue(tmp_path, f"raft://test/client/{uri}")
+    with pytest.raises(UnusableFiles) as refused:
+        GatewayTls(tmp_path, None)
+    assert "raftctl tls gateway" in refused.value.next_step
