@@ -1,18 +1,20 @@
 """--install: copies TLS files to the nodes and gateways over ssh, and waits until they use them."""
 
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
-from raftctl.commands.tls.places import NodeMachine, find_places, own_cluster_file, status_credentials
+from raftctl.commands.tls.places import NodeMachine, NodeMachines, find_places, own_cluster_file, status_credentials
 from raftctl.recovery.rescue import HOST
 from raftctl.view.fetch import UNKNOWN_TLS_DIR
 from raftnode.cli_common.advice import raftctl
 from raftnode.cli_common.errors import UnknownOutcomeError
 from raftnode.client.deadline import Deadline
+from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.values import rfc3339
 from raftnode.wire.gateway import GATEWAY_SUFFIX
 from raftnode.wire.identity import NODE
@@ -27,6 +29,18 @@ POLL_S: Final = 0.5
 RELOAD_S: Final = 12.0
 """A node reloads changed files within this time."""
 WAIT_S: Final = 30.0
+
+
+@dataclass(frozen=True)
+class _Reload:
+    """The nodes and gateways at the end of the wait."""
+
+    places: NodeMachines
+    in_use: list[str]
+    plain: list[str]
+    """The names of those that run without TLS."""
+    pending: dict[str, str]
+    """By name: why the new files may not be in use."""
 
 
 def install(ctx: CommandContext, pki: "Pki", cluster_file: str, names: Sequence[str] = (), files: str = "*") -> None:
@@ -49,26 +63,15 @@ def install(ctx: CommandContext, pki: "Pki", cluster_file: str, names: Sequence[
     failed = {place.name: reason for place, reason in zip(targets, reasons, strict=True) if reason}
     if copied := [place.name for place in targets if place.name not in failed]:
         ctx.note(f"installed on {', '.join(copied)}; waiting for the reload")
-    deadline, reload = Deadline(ctx.common["timeout"] or WAIT_S), Deadline(RELOAD_S)
-    in_use: list[str] = []
-    while True:
-        places = find_places(ctx, pki, file)
-        awaited = [places.place(name) for name in names or places.servers if name not in (*failed, *in_use)]
-        # A stopped gateway reads its files when it starts.
-        awaited = [place for place in awaited if not place.is_stopped]
-        plain = [place.name for place in awaited if place.mode == "off"]
-        pending = {p.name: why for p in awaited if p.name not in plain and (why := _not_in_use(pki, p, files, reload))}
-        # A node that has confirmed the files need not answer again.
-        in_use += [place.name for place in awaited if place.name not in (*pending, *plain)]
-        if not pending or not deadline.pause(POLL_S):
-            break
-    failed |= pending
+    reload = _wait_for_reload(ctx, pki, file, names, files, skipped=failed)
+    failed |= reload.pending
+    places, plain = reload.places, reload.plain
     if plain and files == pki.access_file.name:
         failed |= dict.fromkeys(plain, "it runs without TLS, and admits everyone")
     elif plain:
         ctx.note(f"warning: TLS is off on {', '.join(plain)}; see MOVE A RUNNING CLUSTER TO TLS in raft-operations(7)")
-    if in_use:
-        ctx.note(f"in use on {', '.join(sorted(in_use))}")
+    if reload.in_use:
+        ctx.note(f"in use on {', '.join(sorted(reload.in_use))}")
     if failed or not targets:
         gateways = [name.removesuffix(GATEWAY_SUFFIX) for name in failed if name in places.gateways]
         others = [name for name in failed if name not in places.gateways]
@@ -106,6 +109,30 @@ def _copy(pki: "Pki", place: NodeMachine, files: str, user: str) -> str:
         return str(error) if isinstance(error, OSError) else f"the copy did not finish within {COPY_S:g} s"
     said = " ".join(done.stderr.decode(errors="replace").split())
     return (said or f"the copy exited with {done.returncode}") if done.returncode else ""
+
+
+def _wait_for_reload(
+    ctx: CommandContext,
+    pki: "Pki",
+    file: ClusterFile | None,
+    names: Sequence[str],
+    files: str,
+    skipped: Collection[str],
+) -> _Reload:
+    """Ask these nodes and gateways, or else all, until they use the installed files or the timeout ends."""
+    deadline, reload = Deadline(ctx.common["timeout"] or WAIT_S), Deadline(RELOAD_S)
+    in_use: list[str] = []
+    while True:
+        places = find_places(ctx, pki, file)
+        awaited = [places.place(name) for name in names or places.servers if name not in (*skipped, *in_use)]
+        # A stopped gateway reads its files when it starts.
+        awaited = [place for place in awaited if not place.is_stopped]
+        plain = [place.name for place in awaited if place.mode == "off"]
+        pending = {p.name: why for p in awaited if p.name not in plain and (why := _not_in_use(pki, p, files, reload))}
+        # A node that has confirmed the files need not answer again.
+        in_use += [place.name for place in awaited if place.name not in (*pending, *plain)]
+        if not pending or not deadline.pause(POLL_S):
+            return _Reload(places, in_use, plain, pending)
 
 
 def _not_in_use(pki: "Pki", place: NodeMachine, files: str, reload: Deadline) -> str:
