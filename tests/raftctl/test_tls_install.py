@@ -102,6 +102,14 @@ def test_a_revoked_gateway_gets_no_files_until_it_is_renewed(cli: Cli, gateway: 
     assert (gateway / "access.toml").exists()
 
 
+def test_the_gateway_of_a_removed_node_is_to_be_revoked(cli: Cli, nodes: FakeCluster, gateway: Path) -> None:
+    """The advice was to install its files again, which failed in the same way."""
+    assert cli("tls gateway n4 --host etcd.test").code == 0
+    done = cli("tls revoke 0123456789 --install")
+    assert done.advice == ["--credentials pki/admin tls revoke n4-gateway --install --pki pki"]
+    assert cli(done.advice[0]).code == 0
+
+
 def test_a_client_is_no_gateway_whatever_its_name(cli: Cli, nodes: FakeCluster) -> None:
     assert cli("tls client n1-gateway --role writer").code == 0
     assert cli("tls gateway n1").error == "E_EXISTS"

@@ -11,7 +11,7 @@ from raftctl.cli.context import CommandContext
 from raftctl.commands.tls.places import NodeMachine, NodeMachines, find_places, own_cluster_file, status_credentials
 from raftctl.recovery.rescue import HOST
 from raftctl.view.fetch import UNKNOWN_TLS_DIR
-from raftnode.cli_common.advice import raftctl
+from raftnode.cli_common.advice import advise, join, raftctl
 from raftnode.cli_common.errors import UnknownOutcomeError
 from raftnode.client.deadline import Deadline
 from raftnode.config.cluster_file import ClusterFile
@@ -73,16 +73,10 @@ def install(ctx: CommandContext, pki: "Pki", cluster_file: str, names: Sequence[
     if reload.in_use:
         ctx.note(f"in use on {', '.join(sorted(reload.in_use))}")
     if failed or not targets:
-        gateways = [name.removesuffix(GATEWAY_SUFFIX) for name in failed if name in places.gateways]
-        others = [name for name in failed if name not in places.gateways]
-        again = raftctl("tls node", *(others or ["NODE"]), *install_options(ctx, pki))
-        if gateways:
-            for_gateways = raftctl("tls gateway", *gateways, *install_options(ctx, pki))
-            again = again + "; " + for_gateways if others else for_gateways
         raise UnknownOutcomeError(
             f"the new files may not be in use on {', '.join(failed) or 'the nodes'}",
             "; ".join(filter(None, (*(f"{name}: {reason}" for name, reason in failed.items()), places.silent))),
-            "fix that, then install them: " + again,
+            _next_step(places, failed, install_options(ctx, pki)),
             code="E_NOT_COPIED",
         )
 
@@ -93,10 +87,22 @@ def install_options(ctx: CommandContext, pki: "Pki") -> tuple[object, ...]:
     return "--install", *(("--user", user) if user else ()), *pki.option
 
 
+def _next_step(places: NodeMachines, failed: Collection[str], options: Sequence[object]) -> str:
+    """Return the advice for the nodes and gateways that may not use the new files."""
+    gateways = {name: name.removesuffix(GATEWAY_SUFFIX) for name in failed if name in places.gateways}
+    removed = [name for name, node in gateways.items() if not places.silent and node not in places.found]
+    nodes = [name for name in failed if name not in gateways]
+    kept = [node for name, node in gateways.items() if name not in removed]
+    again = [raftctl("tls node", *(nodes or ["NODE"]), *options)] if nodes or not gateways else []
+    again += [raftctl("tls gateway", *kept, *options)] if kept else []
+    steps = [advise(f"if {gateways[name]} was removed", "tls revoke", name, *options) for name in removed]
+    return join("; ", [*steps, "fix that, then install them: " + join("; ", again)] if again else steps)
+
+
 def _copy(pki: "Pki", place: NodeMachine, files: str, user: str) -> str:
     """Run the command that copies the files to a node. Return why it failed; "" if it did not."""
     if place.node is not None and place.host == HOST:
-        return f"{place.node.name} is not a known member; if it was removed, revoke {place.name}"
+        return f"{place.node.name} is not a known member"
     if place.host == HOST or place.target == UNKNOWN_TLS_DIR:
         return "its machine or its TLS directory is unknown"
     if files == "*" and place.name not in pki.current:
