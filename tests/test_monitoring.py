@@ -1,14 +1,16 @@
-"""examples/clusters/monitoring: what Prometheus and Grafana are given fits what the nodes export."""
+"""examples/clusters/monitoring: what Prometheus and Grafana are given fits what the nodes and gateways export."""
 
 import json
 import re
 import shutil
 import subprocess
 from pathlib import Path
+from unittest.mock import MagicMock
 
 import pytest
 import yaml
 
+from raftnode.gateway.server import Server
 from raftnode.metrics import describe
 from tests.support.paths import ROOT
 
@@ -22,6 +24,8 @@ def test_the_dashboard_and_the_alerts_ask_only_for_metrics_that_exist() -> None:
     queries += re.findall(r"expr: (.*?)\n      [ a-z]{4}", (MONITORING / "alerts.yml").read_text(), re.DOTALL)
     asked = {name for query in queries for name in re.findall(r"\braftnode_\w+", query)}
     exported = {name for name, _ in describe()}
+    gateway = Server(MagicMock(), None, MagicMock())
+    exported |= {sample.name for family in gateway.collect() for sample in family.samples}
     assert len(queries) > 20
     assert {name.removesuffix("_bucket") for name in asked} <= exported
 
@@ -39,6 +43,8 @@ def series(name: str, values: str, label: str = "") -> dict[str, str]:
 TIMINGS = [
     ("RaftNodeDown", 60, [series("up", "0x9")]),
     ("RaftAllNodesDown", 60, [series("up", "0x9")]),
+    ("RaftGatewayDown", 60, [{"series": 'up{job="raft-gateway"}', "values": "0x9"}]),
+    ("RaftGatewayDown", 120, [series("raftnode_gateway_healthy", "1 0x9")]),
     ("RaftNoLeader", 10, [series("raftnode_has_leader", "0x9")]),
     (
         "RaftToleratesNoFailure",

@@ -75,6 +75,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate of {{ $labels.node }} of {{ $labels.cluster }} ends in {{ $value | humanizeDuration }}."
+      - alert: RaftGatewayDown
+        expr: up{job="raft-gateway"} == 0 or raftnode_gateway_healthy == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The etcd gateway at {{ $labels.instance }} does not answer, or reaches no leader."
   # For a nightly backup. Only the node that served a backup reports it, and that node may be down.
   - name: raft-backups
     interval: 1m

@@ -9,3 +9,10 @@ scrape_configs:
     scrape_interval: 5s
     static_configs:
       - targets: ["127.0.0.1:9701", "127.0.0.1:9702", "127.0.0.1:9703"]
+  # List the etcd gateways, such as "10.0.0.11:2379", and copy pki/ca.crt beside this file. If you run none, delete the job.
+  - job_name: raft-gateway
+    scrape_interval: 5s
+    scheme: https
+    tls_config: {ca_file: ca.crt}
+    static_configs:
+      - targets: []
