@@ -257,12 +257,14 @@ if [ $gateway = yes ]; then
   for node in "${nodes[@]}"; do raftctl tls gateway "$node" -f "$file" --install "${login[@]}" >/dev/null; done
   in_parallel start_gateway "see why with journalctl --unit raftnode-gateway there, and run this again" "${nodes[@]}"
   say "clients of etcd connect to each machine's port 2379, with a certificate from: raftctl tls client NAME --role writer"
+elif [ ${#new[@]} -gt 0 ] && [ ${#old[@]} -gt 0 ] && [ -d "$pki/${old[0]}-gateway" ]; then
+  say "no gateway was started for ${new[*]}; to start one, run this again with --gateway"
 fi
 
 raftctl status
 for node in $others; do say "$node is a member, but not in $file; to remove it: raftctl member remove $node"; done
 if [ $upgrade = yes ]; then
-  say "running nodes keep their version until they restart: $(quoted "$here/rolling-restart.sh")"
+  say "running nodes and gateways keep their version until they restart: $(quoted "$here/rolling-restart.sh")"
 elif [ -n "$package" ] && [ ${#receiving[@]} -lt ${#nodes[@]} ]; then
   say "machines that already had a node keep their programs; --upgrade installs the package there too"
 fi

@@ -15,7 +15,8 @@
 #
 #   NAME               restart these members only
 #   --restart COMMAND  how to restart a node, and return when the new process runs: a line for bash, with the node's $NAME,
-#                      $HOST and $ADDRESS (host:port) (default: ssh "$HOST" sudo systemctl restart raftnode)
+#                      $HOST and $ADDRESS (host:port) (default: ssh "$HOST" sudo systemctl restart raftnode, and then
+#                      the same for raftnode-gateway if it runs)
 #   --since TIME       leave out nodes that were started after this time, such as 14:30 or "10 minutes ago"
 #   --timeout SECONDS  how long a node may take to work again (default: 300)
 set -euo pipefail
@@ -23,7 +24,7 @@ set -euo pipefail
 . "$(dirname "$0")/common.bash"
 
 # shellcheck disable=SC2016 # expanded for each node
-restart='ssh "$HOST" sudo systemctl restart raftnode'
+restart='ssh "$HOST" "set -e; sudo systemctl restart raftnode; if systemctl -q is-active raftnode-gateway; then sudo systemctl restart raftnode-gateway; fi"'
 begun=$(date +%s%3N)
 timeout=300
 names=()

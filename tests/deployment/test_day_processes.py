@@ -8,6 +8,7 @@ import shutil
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -28,11 +29,30 @@ DEPLOY = "cd checkout; examples/clusters/deploy.sh ~/prod/cluster.toml"
 NODE = '\n[[node]]\nid = {0}\nname = "n{0}"\naddress = "10.0.0.1{0}:7001"\ndata_dir = "/var/lib/raftnode"\n'
 PROCESS = "systemctl show --property MainPID --property NRestarts raftnode"
 STATE = f"{PROCESS}; sudo find /etc/raftnode /etc/systemd /usr/lib/raftctl/current /var/lib/raftnode/tls -printf %p%T@"
-ETCD_READER = """
-import ssl, urllib.request
+GATEWAY = "systemctl show --property MainPID --value raftnode-gateway"
+JSON_READER = """
+import base64, json, ssl, sys, urllib.request
 tls = ssl.create_default_context(cafile="ca.crt")
 tls.load_cert_chain("client.crt", "client.key")
-print(urllib.request.urlopen("https://10.0.0.11:2379/v3/kv/range", b'{"key": "Z3JlZXRpbmc="}', context=tls).read())
+answer = urllib.request.urlopen(f"https://{sys.argv[1]}:2379/v3/kv/range", b'{"key": "Z3JlZXRpbmc="}', context=tls)
+print(base64.b64decode(json.load(answer)["kvs"][0]["value"]).decode())
+"""
+GRPC_READER = r"""
+import socket, ssl, h2.connection, h2.events
+tls = ssl.create_default_context(cafile="ca.crt")
+tls.load_cert_chain("client.crt", "client.key")
+tls.set_alpn_protocols(["h2"])
+stream = tls.wrap_socket(socket.create_connection(("10.0.0.11", 2379)), server_hostname="10.0.0.11")
+http = h2.connection.H2Connection()
+http.initiate_connection()
+target = {":method": "POST", ":scheme": "https", ":authority": "etcd", ":path": "/etcdserverpb.KV/Range"}
+http.send_headers(1, [*target.items(), ("content-type", "application/grpc")])
+http.send_data(1, b"\0\0\0\0\x0a\x0a\x08greeting", end_stream=True)
+stream.sendall(http.data_to_send())
+events = []
+while not any(isinstance(event, h2.events.StreamEnded) for event in events) and (data := stream.recv(65536)):
+    events += http.receive_data(data)
+print([getattr(event, "data", event) for event in events])
 """
 WRITER = """
 import time
@@ -138,7 +158,7 @@ def test_a_cluster_from_bare_machines_to_its_restoration(boot: Boot, ops: Machin
 
     nodes.pop("n3").destroy()
     nodes["n5"] = bare(boot(15))
-    replace_n3(ops, nodes["n5"])
+    replace_n3(ops, nodes)
     assert_healthy(ops, *nodes)
 
     restore(ops, nodes)
@@ -147,32 +167,55 @@ def test_a_cluster_from_bare_machines_to_its_restoration(boot: Boot, ops: Machin
     assert "formatted" not in ops.type(DEPLOY)
 
 
-def test_gateways_are_added_to_a_running_cluster(boot: Boot, ops: Machine) -> None:
-    nodes = [boot(10 + number) for number in (1, 2, 3)]
+def test_gateways_are_added_and_then_operated_like_nodes(boot: Boot, ops: Machine) -> None:
+    nodes = {f"n{number}": boot(10 + number) for number in (1, 2, 3)}
     ops.type(f"cd checkout\n{blocks(README)[2]}")
-    before = [machine.type(PROCESS) for machine in nodes]
+    before = [machine.type(PROCESS) for machine in nodes.values()]
     step("add gateways", ops, f"{DEPLOY} --gateway")
-    assert [machine.type(PROCESS) for machine in nodes] == before
-    nodes[0].type("sudo -u raft-gateway cat /var/lib/raftnode/tls/node.key", code=1)
+    assert [machine.type(PROCESS) for machine in nodes.values()] == before
+    nodes["n1"].type("sudo -u raft-gateway cat /var/lib/raftnode/tls/node.key", code=1)
 
     ops.type("cd prod; raftctl tls client app --role writer; raftctl kv put greeting hello")
-    ask = f"cd prod/pki/app; python3 -c {shlex.quote(ETCD_READER)}"
-    assert "aGVsbG8=" in ops.type(ask)
+    ask = f"cd prod/pki/app; python3 -c {shlex.quote(JSON_READER)}"
+    assert ops.type(f"{ask} 10.0.0.11") == "hello\n"
+
+    running = nodes["n1"].type(GATEWAY)
+    nodes["n3"].type("sudo systemctl stop raftnode-gateway")
+    step("restart", ops, f"cd checkout; {documented('maintenance', 'examples/clusters/rolling-restart.sh')}")
+    assert nodes["n1"].type(GATEWAY) not in (running, "0\n")
+    assert nodes["n3"].type(GATEWAY) == "0\n"
+
+    nodes.pop("n3").destroy()
+    nodes["n5"] = boot(15)
+    replace_n3(ops, nodes)
+    lines = "; ".join(map(for_n5, ("raftctl tls revoke n3-gateway", "CHECKOUT/examples", "raftctl tls revoke n3 ")))
+    step("replace its gateway", ops, f"cd prod; {lines}")
+
+    before = [machine.type(GATEWAY) for machine in nodes.values()]
+    restore(ops, nodes)
+    for machine in nodes.values():
+        wait_until(partial(ops.type, f"{ask} {machine.address} 2>/dev/null || true"), "a gateway's answer")
+        assert ops.type(f"{ask} {machine.address}") == "hello\n"
+    assert [machine.type(GATEWAY) for machine in nodes.values()] == before
+
     ops.type("cd prod; raftctl tls renew n1-gateway --install; raftctl tls revoke app --install")
-    ops.type(ask, code=1)
+    ops.type(f"{ask} 10.0.0.11", code=1)
 
 
-def replace_n3(ops: Machine, new: Machine) -> None:
-    def for_n5(start: str) -> str:
-        line = documented("membership", start)
-        return line.replace("n4", "n5").replace("10.0.0.14", "10.0.0.15").replace("CHECKOUT", "~/checkout")
+def for_n5(start: str) -> str:
+    """Return a command of the page on membership, for n5 in place of n4."""
+    line = documented("membership", start)
+    return line.replace("n4", "n5").replace("10.0.0.14", "10.0.0.15").replace("CHECKOUT", "~/checkout")
 
+
+def replace_n3(ops: Machine, nodes: dict[str, Machine]) -> None:
     text = ops.type("cat prod/cluster.toml")
     ops.write("prod/cluster.toml", re.sub(r"\n\[\[node]]\nid = 3\n[^[]*", "\n", text) + NODE.format(5))
     step("copy to a new machine", ops, f"cd prod; {for_n5('raftctl tls node n4')}; {for_n5('scp -r cluster.toml')}")
     script = "sudo /usr/share/doc/raftctl/examples/clusters/replace-dead-node.sh"
-    step("replace a dead node", new, f"{for_n5('sudo apt install')} --yes; {for_n5(script)}; {for_n5('rm -r n4')}")
-    ops.type("raftctl context set prod -e 10.0.0.11:7001,10.0.0.12:7001,10.0.0.14:7001,10.0.0.15:7001")
+    lines = f"{for_n5('sudo apt install')} --yes; {for_n5(script)}; {for_n5('rm -r n4')}"
+    step("replace a dead node", nodes["n5"], lines)
+    ops.type("raftctl context set prod -e " + ",".join(f"{machine.address}:7001" for machine in nodes.values()))
 
 
 def restore(ops: Machine, nodes: dict[str, Machine]) -> None:
@@ -240,19 +283,21 @@ def test_a_package_leaves_a_running_node_and_its_data_alone(
     ops.type(f"(set -m; {DEPLOY} --package {package} >../log 2>&1 & echo $! >../pid)")
     wait_until(lambda: "n1: installing" in ops.type("cat log"), "the installation")
     ops.type("kill -- -$(cat pid)")
-    ops.type(f"{DEPLOY} --package {package}; raftctl kv put greeting hello")
+    ops.type(f"{DEPLOY} --package {package} --gateway; raftctl kv put greeting hello")
 
-    before = node.type(PROCESS)
+    before = node.type(f"{PROCESS}; {GATEWAY}")
     ops.type("sed -i '1i raise SystemExit(99)' checkout/raftnode/metrics.py")
     package = ops.type(f"checkout/packaging/build.sh {option}").split()[-1]
     assert "n1: installing" in ops.type(f"{DEPLOY} --upgrade --package {package}")
     node.type(r"""printf '[http]\nlisten = "127.0.0.1:9100"\n' | sudo tee /var/lib/raftnode/node.toml""")
     scrape = "import urllib.request as r; print(r.urlopen('http://127.0.0.1:9100/metrics').read().decode())"
     assert "# HELP raft" in node.type(f'sudo systemctl reload raftnode; python3 -c "{scrape}"')
-    assert node.type(PROCESS) == before
+    python = f"/usr{'/local' if option else ''}/lib/raftctl/current/bin/python"
+    assert "hello" in ops.type(f"cd prod/pki/admin; {python} -c {shlex.quote(GRPC_READER)}")
+    assert node.type(f"{PROCESS}; {GATEWAY}") == before
 
     if not option:
-        node.type("sudo dpkg --purge raftctl; test ! -e /usr/lib/raftctl; ! systemctl is-active raftnode")
+        node.type("sudo dpkg --purge raftctl; test ! -e /usr/lib/raftctl; ! systemctl is-active raftnode{,-gateway}")
         # The node of this package cannot serve metrics.
         node.type("sudo truncate --size 0 /var/lib/raftnode/node.toml")
         ops.type(f"{DEPLOY} --package {package}")
