@@ -82,7 +82,8 @@ class Evaluation:
             then.append(kv.Put(TRANSIENT, msgpack.encode(self._transient)))
         when = list(self._conditions)
         if max(len(when), len(then)) > kv.OPERATIONS_MAX:
-            raise invalid(f"{_TOO_MANY}: a request can write {kv.OPERATIONS_MAX} keys, and depend on as many")
+            most = kv.OPERATIONS_MAX
+            raise invalid(f"{_TOO_MANY}: a request can write {most} keys ({most // 2} with leases), and compare {most}")
         if sum(condition.count for condition in when if isinstance(condition, kv.RangeIs)) > kv.RANGE_KEYS_MAX:
             raise EtcdError(Code.UNIMPLEMENTED, f"a txn that writes can compare at most {kv.RANGE_KEYS_MAX} keys")
         return kv.Transact(when, then)
