@@ -11,7 +11,8 @@ Until then, every node can return to the older version. Step 1 only prevents tha
 been replaced by an older version since, so a leader sends the entry only to a node that has said that it knows it.
 
 Level 2 adds commands to the key-value store. Level 3 changes how an embedded machine keeps values, so any call raises
-it. If a member lacks level 3, a call without corrections runs at the lower level.
+it. If a member lacks level 3, a call without corrections runs at the lower level. In the key-value store, level 3 adds
+the condition on a range, which only the gateway sends.
 """
 
 from collections.abc import Callable, Sequence
