@@ -22,7 +22,7 @@ from raftnode.gateway.as_json import to_json
 from raftnode.gateway.messages import PutRequest, PutResponse, RangeRequest, RangeResponse
 from tests.benchmarks.costs import cluster_of, processor_time
 from tests.benchmarks.etcd import running_etcd
-from tests.gateway.processes import Codec, running_gateway, unary
+from tests.gateway.processes import Codec, Gateway, running_gateway, unary, wait_until
 
 CALLERS, CALLS_EACH, ROUNDS, WATCHERS = 32, 100, 3, 1000
 CALLS = {
@@ -76,6 +76,15 @@ def cost(load: Callable[[int], None], servers: Servers) -> float:
     return (sum(map(processor_time, servers.pids)) - before) / (CALLERS * CALLS_EACH) * 1e6
 
 
+def cost_beside(watchers: int, gateway: Gateway, servers: Servers) -> float:
+    """Return the microseconds for one put in JSON, while idle watchers are open."""
+    with contextlib.ExitStack() as watches:
+        for _ in range(watchers):
+            watches.enter_context(gateway.watch("aWRsZQ=="))  # the key "idle"
+        wait_until(lambda: gateway.metric("watchers") == watchers)
+        return cost(partial(by_json, "Put"), servers)
+
+
 def main(program: str = "etcd") -> None:
     with contextlib.ExitStack() as stack:
         path = Path(stack.enter_context(tempfile.TemporaryDirectory()))
@@ -92,12 +101,9 @@ def main(program: str = "etcd") -> None:
                 own, other = map(statistics.median, zip(*rounds, strict=True))
                 print(f"| {method}, {protocol} | {own:,.0f} µs | {other:,.0f} µs | {own / other:.2f} |", flush=True)
 
-        for watchers in (1, WATCHERS):
-            with contextlib.ExitStack() as watches:
-                for _ in range(watchers):
-                    watches.enter_context(gateway.watch("aWRsZQ=="))  # the key "idle"
-                put = statistics.median(cost(partial(by_json, "Put"), ours) for _ in range(ROUNDS))
-            print(f"Put, JSON, idle watchers: {watchers}: {put:,.0f} µs", flush=True)
+        rounds = [[cost_beside(count, gateway, ours) for count in (1, WATCHERS)] for _ in range(3 * ROUNDS)]
+        few, many = map(statistics.median, zip(*rounds, strict=True))
+        print(f"Put, JSON: {few:,.0f} µs beside one idle watcher, and {many:,.0f} µs beside {WATCHERS:,}")
 
 
 if __name__ == "__main__":
