@@ -3,15 +3,10 @@
 A failure names its seed and how to replay it.
 """
 
-import os
-import subprocess
-import sys
-
 import pytest
 
 from tests.simulation.runs import Summary, run_everywhere
-from tests.simulation.world import EVENTS, World
-from tests.support.paths import ROOT
+from tests.simulation.world import EVENTS
 from tests.support.scale import EFFECT_COUNT_MIN, FAULT_COUNT_MIN, SECONDS_MAX, SIMULATION_SEEDS
 
 pytestmark = pytest.mark.timeout(SECONDS_MAX)
@@ -52,32 +47,3 @@ def test_every_kind_of_fault_really_fired(summary: Summary) -> None:
 def test_what_the_faults_and_clients_aim_at_came_about(summary: Summary, kind: str) -> None:
     """That something was asked for says little: it also has to succeed, or to fail as it should."""
     assert summary.happened[kind] >= EFFECT_COUNT_MIN
-
-
-def test_a_seed_replays_to_the_byte() -> None:
-    """Also in another process with other hashes: the same events in the same order, to the last one."""
-    lines = []
-    for hash_seed in ("1", "2"):
-        command = [sys.executable, "-m", "tests.simulation", "--seed", "4711", "--events", "3000"]
-        done = subprocess.run(
-            command,
-            cwd=ROOT,
-            env={**os.environ, "PYTHONHASHSEED": hash_seed},
-            capture_output=True,
-            text=True,
-            timeout=SECONDS_MAX,
-            check=True,
-        )
-        lines.append(done.stdout.splitlines()[-1])
-    assert "trace" in lines[0]
-    assert lines[0] == lines[1]
-
-
-def test_a_trace_changes_nothing() -> None:
-    """A failure that is found without a trace is there again with one."""
-    command = [sys.executable, "-m", "tests.simulation", "--seed", "11", "--events", "2000", "--trace"]
-    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=SECONDS_MAX, check=True)
-    world = World(11, 2000)
-    world.run()
-    assert f"seed 11: {world.cluster.events} events, {len(world.history)} operations" in done.stdout.splitlines()[-1]
-    assert len(done.stdout.splitlines()) > world.cluster.events

@@ -39,11 +39,16 @@ def nodes(cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator
     assert cli("cluster init --tls --name demo", "it's $far").code == 0
     Path("it's $far/pki").rename("pki")
     Path("contexts.toml").unlink()
+    loaded: dict[tuple[bytes, ...], Credentials] = {}
 
     def answer(node: int, request: object) -> wire.StatusResult | None:
         if not isinstance(request, wire.GetStatus):
             return None
-        own, access = Credentials(data(node) / "tls"), AccessList.load(data(node) / "tls" / "access.toml")
+        access = AccessList.load(data(node) / "tls" / "access.toml")
+        files = tuple((data(node) / "tls" / name).read_bytes() for name in ("ca.crt", "node.crt", "node.key"))
+        if files not in loaded:
+            loaded[files] = Credentials(data(node) / "tls")
+        own = loaded[files]
         trusted = [ca.serial for ca in own.trusted]
         tls = wire.TlsStatus("required", access=access.digest, serial=own.certificate.serial, trusted=trusted)
         return wire.StatusResult(0, msgspec.structs.replace(cluster.status(node), tls=tls))
