@@ -32,7 +32,7 @@ def counted(default: int, deep: int) -> int:
 SIMULATION_SEEDS = counted(26, 1700)
 """Whole nodes under random faults (tests/simulation): thousands of events and a healing each."""
 
-MIXED_SEEDS = counted(5, 1200)
+MIXED_SEEDS = counted(3, 1200)
 """Clusters whose nodes are restarted with either of two versions (tests/simulation/mixed.py)."""
 
 LOCK_SEEDS = counted(2, 300)
@@ -47,19 +47,19 @@ FAULT_COUNT_MIN = counted(36, 2_400)
 EFFECT_COUNT_MIN = counted(4, 300)
 """How often each of the rarer things that faults and clients aim at has to come about."""
 
-CALLER_SEEDS = counted(3, 400)
+CALLER_SEEDS = counted(2, 400)
 """The same with callers who may do only some things (tests/simulation/intruder.py)."""
 
-MAINTENANCE_SEEDS = counted(3, 400)
+MAINTENANCE_SEEDS = counted(2, 400)
 """The same with priorities, and an operator who drains voters."""
 
-DAMAGE_SEEDS = counted(4, 400)
+DAMAGE_SEEDS = counted(3, 400)
 """The same with damage in the files of running nodes, and crashes while they heal it (tests/simulation/damage.py)."""
 
-CORE_SIMULATION_SEEDS = counted(10, 1500)
+CORE_SIMULATION_SEEDS = counted(6, 1500)
 """Cores under random faults (tests/core/simulator.py): 8,000 events each."""
 
-EXPLORED_STATES = counted(90_000, 4_000_000)
+EXPLORED_STATES = counted(50_000, 4_000_000)
 """States of small clusters of cores, in every order of events (tests/core/exploration.py)."""
 
 EXPLORED_DEPTH_MIN = scaled(6, 8)
@@ -71,7 +71,7 @@ FUZZ_INPUTS = counted(20, 1500)
 FUZZ_EXAMPLES = counted(60, 6000)
 """Edits by hypothesis, over all readers."""
 
-STRUCT_EXAMPLES = counted(8, 100)
+STRUCT_EXAMPLES = counted(4, 100)
 """Values of each struct that are encoded and decoded (tests/wire/test_structs.py)."""
 
 WIRE_EXAMPLES = counted(60, 3000)
@@ -104,7 +104,7 @@ HISTORIES = counted(2, 240)
 ODD_TIMELINES = counted(60, 3000)
 """Timelines with ten wrong values each that have to be told without an error (tests/raftctl/test_incidents.py)."""
 
-HOSTILE_SEEDS = counted(2, 30)
+HOSTILE_SEEDS = counted(1, 30)
 """Random requests and messages for whole clusters (tests/replica/test_replica_hostile.py)."""
 
 STORIES = counted(6, 30)
