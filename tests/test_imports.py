@@ -194,7 +194,9 @@ def _imports(node: ast.AST, lazy: bool = False) -> Iterator[Import]:
                     yield Import(f"{module}.{name.name}", child.lineno, lazy)
             case ast.ImportFrom():
                 yield Import("(relative)", child.lineno, lazy)
-            case ast.FunctionDef() | ast.AsyncFunctionDef() | ast.Lambda():
+            case ast.expr():
+                pass  # an expression contains no statement
+            case ast.FunctionDef() | ast.AsyncFunctionDef():
                 yield from _imports(child, True)
             case _:
                 yield from _imports(child, lazy)

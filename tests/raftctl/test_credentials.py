@@ -32,6 +32,7 @@ from raftnode.wire.hello import (
     Rejected,
 )
 from raftnode.wire.identity import Identity
+from raftnode.wire.tls import Credentials
 from tests.raftctl.command_lines import ARGUMENTS
 from tests.raftctl.conftest import Cli
 from tests.raftctl.data_dirs import log_entries, make_snapshot
@@ -59,20 +60,22 @@ def alice(tmp_path: Path) -> Path:
     return authority().issue(tmp_path / "alice", "raft://demo/client/alice?role=operator&role=reader")
 
 
-@pytest.fixture
-def node_credentials(tmp_path: Path) -> dict[int, Path]:
-    return {i: authority().issue(tmp_path / f"n{i}", f"raft://demo/node/n{i}") for i in (1, 2, 3)}
+@pytest.fixture(scope="module")
+def node_credentials(tmp_path_factory: pytest.TempPathFactory) -> dict[int, Credentials]:
+    """Loaded once, because that takes longer than most commands."""
+    folder = tmp_path_factory.mktemp("nodes")
+    return {i: Credentials(authority().issue(folder / f"n{i}", f"raft://demo/node/n{i}")) for i in (1, 2, 3)}
 
 
 @pytest.fixture
-def secured(node_credentials: dict[int, Path], monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeCluster]:
+def secured(node_credentials: dict[int, Credentials], monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeCluster]:
     """Three scripted nodes that speak TLS only, which RAFTCTL_ENDPOINTS names."""
     with FakeCluster(credentials=node_credentials) as nodes:
         monkeypatch.setenv("RAFTCTL_ENDPOINTS", nodes.endpoints)
         yield nodes
 
 
-def refusing(credentials: Path | None, rejects: Rejected | str = "") -> FakeNode:
+def refusing(credentials: Path | Credentials | None, rejects: Rejected | str = "") -> FakeNode:
     return FakeNode(lambda _: wire.StatusResult(0, make_status(1, [])), credentials=credentials, rejects=rejects)
 
 
@@ -262,7 +265,7 @@ def test_a_command_does_not_wait_for_credentials(cli: Cli, alice: Path, name: st
     ],
 )
 def test_a_node_that_refuses_is_exit_9(
-    cli: Cli, alice: Path, node_credentials: dict[int, Path], code: str, error: str, says: str
+    cli: Cli, alice: Path, node_credentials: dict[int, Credentials], code: str, error: str, says: str
 ) -> None:
     """The error says who refuses whom, the node's reason, and the command that helps."""
     with refusing(node_credentials[1], Rejected(code, "the reason in words")) as node:
@@ -323,7 +326,7 @@ def test_a_printed_command_keeps_the_credentials(secured: FakeCluster, cli: Cli,
     assert f"raftctl --credentials {alice} whoami" in got.err
 
 
-def test_a_printed_command_finds_the_authority(cli: Cli, alice: Path, node_credentials: dict[int, Path]) -> None:
+def test_a_printed_command_finds_the_authority(cli: Cli, alice: Path, node_credentials: dict[int, Credentials]) -> None:
     """Where the credentials in use lie beside its key, as `cluster init --tls` leaves them."""
     (alice.parent / "ca.key").touch()
     with refusing(node_credentials[1], Rejected(REJECT_TLS_EXPIRED, "late")) as node:

@@ -5,6 +5,7 @@ tests/faults/test_doctor_processes.py plants faults in real nodes.
 
 import contextlib
 import errno
+import functools
 import json
 import os
 import re
@@ -133,8 +134,9 @@ def slow() -> Durations:
     return durations
 
 
+@functools.cache
 def flapping() -> Facts:
-    """Return healthy facts, except that leaders took turns."""
+    """Return healthy facts, except that leaders took turns. They are only to be read."""
     cluster, leader = quiet_cluster()
     took_turns(cluster, leader)
     events = timeline(cluster)

@@ -65,7 +65,7 @@ class FakeNode:
         node_id: int = 1,
         rejects: str | Rejected = "",
         cluster_id: str = CLUSTER_ID,
-        credentials: Path | None = None,
+        credentials: Path | Credentials | None = None,
         listen: tuple[str, int] = ("127.0.0.1", 0),
         version: str = __version__,
     ) -> None:
@@ -75,7 +75,7 @@ class FakeNode:
         self.hellos: list[Hello] = []
         self.refused = 0
         """How many came with TLS where none is spoken, or the other way round."""
-        self._credentials = None if credentials is None else Credentials(credentials)
+        self._credentials = Credentials(credentials) if isinstance(credentials, Path) else credentials
         self._welcome: Welcome | Rejected = Welcome(
             PROTOCOL_VERSION, cluster_id, node_id, "instance", f"n{node_id}", version
         )
@@ -233,8 +233,8 @@ class FakeCluster:
 
     The leader decides about members and transfers by raftnode's own code: see `tests.support.leader`.
 
-    With `credentials`, the directory of each node, they speak TLS. `version` is the one that their Welcome names;
-    nodes of 0.1.0 name none. `level` is the feature level: locks need 2.
+    With `credentials`, those of each node or their directory, they speak TLS. `version` is the one that their Welcome
+    names; nodes of 0.1.0 name none. `level` is the feature level: locks need 2.
 
     `interfere` may be set to a function (node id, request) that gives a reply instead of the usual one, or None.
     """
@@ -244,7 +244,7 @@ class FakeCluster:
         count: int = 3,
         leader: int = 1,
         cluster_id: str = CLUSTER_ID,
-        credentials: Mapping[int, Path] = MappingProxyType({}),
+        credentials: Mapping[int, Path | Credentials] = MappingProxyType({}),
         version: str = __version__,
         level: int = 1,
     ) -> None:

@@ -463,20 +463,19 @@ def _sectors(write: _Write) -> Iterator[_Write]:
 
 
 def _blank(data: bytes | bytearray) -> bool:
-    return data.count(0) == len(data)
+    return data == bytes(len(data))
 
 
 def _apply(data: bytearray, change: _Change) -> None:
-    match change:
-        case _Write(offset, new):
-            if len(data) < offset:
-                data.extend(bytes(offset - len(data)))
-            data[offset : offset + len(new)] = new
-        case _Extend(size):
-            data.extend(bytes(max(size - len(data), 0)))
-        case _Truncate(size):
-            del data[size:]
-            data.extend(bytes(size - len(data)))
+    if isinstance(change, _Write):
+        offset, new = change.offset, change.data
+        if len(data) < offset:
+            data.extend(bytes(offset - len(data)))
+        data[offset : offset + len(new)] = new
+        return
+    if isinstance(change, _Truncate):
+        del data[change.size :]
+    data.extend(bytes(max(change.size - len(data), 0)))
 
 
 def _rename(names: dict[str, _Inode], change: _NameChange) -> None:
