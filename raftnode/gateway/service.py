@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from typing import Final
 
-from raftnode.client import AsyncClient, ClientError
+from raftnode.client import AsyncClient, ClientError, NodeStatus
 from raftnode.gateway.errors import etcd_error, no_leader
 from raftnode.gateway.store import TIMEOUT_S, Store
 from raftnode.wire import kv
@@ -39,8 +39,7 @@ class Service:
         try:
             status = (await client.call(GetStatus(0), timeout=TIMEOUT_S)).status
             if status.cluster_id != unless:
-                member = next((each.id for each in status.members if each.address == self._node), status.node_id)
-                self.store = store = await Store.open(client, status, member, self._url)
+                self.store = store = await Store.open(client, status, self._member(status, status.node_id), self._url)
             return store is not None
         finally:
             if store is None:
@@ -86,7 +85,7 @@ class Service:
             self._log("warn", "gateway.url_restored", url=store.url, found=found)
 
     async def _confirm(self) -> None:
-        """Let the leader confirm the mirror. If it does not, see whether the node now belongs to another cluster."""
+        """Let the leader confirm the mirror. Open the store again if the node has another cluster, or another id."""
         old = self.store
         try:
             await old.sync()
@@ -96,9 +95,15 @@ class Service:
         except ClientError:
             if not await self.open(unless="" if old.is_replaced else old.status.cluster_id):
                 raise
-            new = self.store
+        else:
+            if self._member(status, old.member) != old.member:
+                await self.open()
+        if (new := self.store) is not old:
             self._log("warn", "gateway.reloaded", cluster_id=new.status.cluster_id, revision=new.mirror.revision)
             await old.close()
+
+    def _member(self, status: NodeStatus, default: int) -> int:
+        return next((each.id for each in status.members if each.address == self._node), default)
 
     async def _check_health(self) -> None:
         """End the watches of a gateway that is cut off, so that their clients try another."""

@@ -6,6 +6,7 @@ from typing import Any
 from unittest.mock import Mock
 
 import pytest
+from msgspec.structs import replace
 
 from raftnode.client import AsyncClient
 from raftnode.gateway import refusals, store
@@ -41,6 +42,17 @@ async def test_a_gateway_restores_its_url_after_another_has_replaced_it(
     gateways.write(kv.Put(member_key(1), b"http://other"))
     await until(lambda: "gateway.url_restored" in gateways.events)
     assert (await service.member_list(ANONYMOUS, MemberListRequest())).members[0].clientURLs == ["http://g1"]
+
+
+@with_gateways
+async def test_a_gateway_follows_its_node_to_a_new_id(gateways: Gateways, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A node that has lost its disk joins again with the same address."""
+    monkeypatch.setattr(service_module, "CHECK_S", 0.02)
+    service, members = await gateways.start(3), gateways.cluster.members
+    members[2] = replace(members[2], id=4)
+    await until(lambda: "gateway.reloaded" in gateways.events)
+    found = await service.member_list(ANONYMOUS, MemberListRequest())
+    assert (found.header.member_id, found.members[2].clientURLs) == (4, ["http://g3"])
 
 
 @with_gateways
