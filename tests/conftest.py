@@ -1,14 +1,17 @@
-"""What holds for every test: to which run it belongs, how signals act, and where garbage is looked for."""
+"""What holds for every test: its run, its signals, the ports that are closed, and where garbage is looked for."""
 
 import gc
 import signal
+import socket
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 from hypothesis import HealthCheck, settings
 
+from raftnode.testing.nodes import reserved_ports
 from tests.support.scale import scaled
 
 pytest_plugins = ["tests.compatibility.plugin"]
@@ -77,6 +80,23 @@ def freeze_survivors() -> None:
     """Leave the collected tests and their reports out of later searches for garbage; forked children copy less, too."""
     gc.collect()
     gc.freeze()
+
+
+@pytest.fixture(autouse=True, scope="session")
+def _nothing_listens_on_the_default_ports() -> Iterator[None]:
+    """Send connections for the ports of `cluster init` to a closed port. A developer's cluster may listen on them."""
+
+    def redirected(connect: Callable[..., object]) -> Callable[..., object]:
+        def to_closed_port(own: socket.socket, address: Any) -> object:
+            is_default = isinstance(address, tuple) and address[1] in range(7001, 7010)
+            return connect(own, (address[0], closed, *address[2:]) if is_default else address)
+
+        return to_closed_port
+
+    with reserved_ports(1) as (closed,), pytest.MonkeyPatch.context() as patch:
+        for name in ("connect", "connect_ex"):
+            patch.setattr(socket.socket, name, redirected(getattr(socket.socket, name)))
+        yield
 
 
 @pytest.fixture(autouse=True)
