@@ -72,12 +72,13 @@ class Http1:
         return event
 
     async def _serve_request(self, request: h11.Request) -> None:
-        headers, body = dict(request.headers), bytearray()
+        lines, body = list(request.headers), bytearray()
+        headers = dict(lines)
         token = str(headers.get(b"authorization", b""), "latin-1").removeprefix("Bearer ")
         self._is_head = request.method == b"HEAD"
         try:
             # h11 limits only a head that arrives in several reads.
-            head_bytes = len(request.target) + sum(len(name) + len(value) for name, value in request.headers)
+            head_bytes = len(request.target) + sum(len(name) + len(value) for name, value in lines)
             if head_bytes > HEADER_BYTES_MAX or int(headers.get(b"content-length", 0)) > REQUEST_BYTES_MAX:
                 raise too_large()
             self._connection.admit(token)
