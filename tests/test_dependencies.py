@@ -14,7 +14,7 @@ from tests.support.paths import ROOT
 from tests.support.processes import free_ports
 from tests.support.scale import DEEP
 
-EXTRAS = ("speed", "tls")
+EXTRAS = ("speed", "tls", "etcd")
 
 pytestmark = [
     pytest.mark.skipif(not DEEP, reason="the deep run does this: it installs packages"),
@@ -50,6 +50,7 @@ def test_the_lowest_allowed_versions_run_the_main_commands(tmp_path: Path) -> No
     run("pip", "install", "--quiet", "--constraint", "lowest.txt", "--editable", f"{ROOT}[{','.join(EXTRAS)}]")
     assert "Commands:" in run("raftctl", "--help")
     assert "--cluster-file" in run("raftnode", "format", "--help")
+    run("python", "-c", "import raftnode.gateway.http2")  # This builds protobuf's classes.
     run("raftctl", "cluster", "init", "demo", "--name", "demo", "--nodes", "1", "--base-port", str(port), "--tls")
     with (tmp_path / "demo" / "data" / "n1" / "node.toml").open("a") as settings:
         settings.write(f'[http]\nlisten = "127.0.0.1:{http_port}"\n')
