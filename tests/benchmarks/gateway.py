@@ -24,7 +24,7 @@ from tests.benchmarks.costs import cluster_of, processor_time
 from tests.benchmarks.etcd import running_etcd
 from tests.gateway.processes import Codec, Gateway, running_gateway, unary, wait_until
 
-CALLERS, CALLS_EACH, ROUNDS, WATCHERS = 32, 100, 3, 1000
+CALLERS, CALLS_EACH, ROUNDS, WATCHERS = 32, 100, 9, 1000
 CALLS = {
     "Put": (lambda key: PutRequest(key=key, value=bytes(256)), PutResponse),
     "Range": (lambda key: RangeRequest(key=key), RangeResponse),
@@ -101,7 +101,7 @@ def main(program: str = "etcd") -> None:
                 own, other = map(statistics.median, zip(*rounds, strict=True))
                 print(f"| {method}, {protocol} | {own:,.0f} µs | {other:,.0f} µs | {own / other:.2f} |", flush=True)
 
-        rounds = [[cost_beside(count, gateway, ours) for count in (1, WATCHERS)] for _ in range(3 * ROUNDS)]
+        rounds = [[cost_beside(count, gateway, ours) for count in (1, WATCHERS)] for _ in range(ROUNDS)]
         few, many = map(statistics.median, zip(*rounds, strict=True))
         print(f"Put, JSON: {few:,.0f} µs beside one idle watcher, and {many:,.0f} µs beside {WATCHERS:,}")
 
