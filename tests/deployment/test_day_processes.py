@@ -196,7 +196,8 @@ def test_gateways_are_added_and_then_operated_like_nodes(boot: Boot, ops: Machin
     for machine in nodes.values():
         wait_until(partial(ops.type, f"{ask} {machine.address} 2>/dev/null || true"), "a gateway's answer")
         assert ops.type(f"{ask} {machine.address}") == "hello\n"
-    assert [machine.type(GATEWAY) for machine in nodes.values()] == before
+    for machine, process in zip(nodes.values(), before, strict=True):
+        assert machine.type(GATEWAY) == process, machine.type("sudo journalctl --unit raftnode-gateway")
 
     ops.type("cd prod; raftctl tls renew n1-gateway --install; raftctl tls revoke app --install")
     ops.type(f"{ask} 10.0.0.11", code=1)

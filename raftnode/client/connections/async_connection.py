@@ -62,7 +62,7 @@ async def _greet(connected: socket.socket, address: str, guard: ClusterGuard, de
     welcomed = False
     try:
         async with asyncio.timeout(deadline.remaining()):
-            await asyncio.get_running_loop().create_connection(lambda: connection, sock=connected)
+            await connection.attach()
             await connection.welcomed
         if connection.has_ended:
             raise ConnectionFailed(address, "the node closed the connection")
@@ -162,6 +162,15 @@ class AsyncConnection(asyncio.Protocol):
         for number, answer in self._waiting.items():
             if answer in late:
                 self._detector.extend(number, late[answer])
+
+    async def attach(self) -> None:
+        """Hand the socket to the event loop."""
+        try:
+            await self._loop.create_connection(lambda: self, sock=self._socket)
+        except BaseException:
+            # The loop has closed the transport. uvloop's then raises on a write, although `is_closing()` is false.
+            self._transport = None
+            raise
 
     def close(self) -> None:
         """Close the connection. Calls under way fail."""
