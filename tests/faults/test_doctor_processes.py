@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
+from raftctl.incidents.elections import MARGIN_S
 from raftnode.client.deadline import Deadline
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.values import rfc3339
@@ -268,6 +269,8 @@ def test_nothing_is_said_of_faults_that_have_ended(tmp_path: Path) -> None:
             cluster.wait_leader()
             cluster.start(leader)
             cluster.wait_follows(leader)
+            # Within the margin for the nodes' clocks, three kills look like one restart of the whole cluster.
+            cluster.wait_for("the margin", lambda up, n=leader: n in up and up[n].uptime_ms > MARGIN_S * 1000)
         assert "leader.flapping" in {finding["code"] for finding in examine(cluster)}
         deadline = Deadline(PATIENCE)
         while urgent := [finding for finding in examine(cluster) if finding["severity"] != "note"]:
