@@ -4,6 +4,7 @@ Begin with machine.py and node.py, which programs use. blocking.py has the node 
 
     the node        options.py, lifecycle.py and thread.py run it; local.py and network.py carry its calls
     a call          adapter.py applies it; signature.py and results.py encode it; isolation.py sets its context
+    direct calls    direct_calls.py keeps them from changing one node's state
     exact values    values.py encodes them; equality.py compares them; corrections.py restores what msgpack loses
     snapshots       snapshot.py and fields.py
     upgrades        version.py and declarations.py describe a class; transition.py makes calls during an upgrade

@@ -22,6 +22,7 @@ from typing import Final, Generic, NoReturn, TypeVar
 import msgspec
 
 from raftnode.embedded import results
+from raftnode.embedded.direct_calls import DirectCalls
 from raftnode.embedded.errors import is_local
 from raftnode.embedded.fields import reload_inexact
 from raftnode.embedded.isolation import DECIMAL_CONTEXT, OWNERS, isolated
@@ -82,6 +83,7 @@ class Adapter(Generic[M]):
         self.obstacle: Callable[[int], str | None] = lambda version: None
         self.keep_alive: Callable[[], None] = lambda: None
         self.losses = Losses()
+        self.direct_calls = DirectCalls(newest)
         self._signatures = {each.method: each for each in newest.commands.values()}
         self._machine = machine
         self._version: Version | None = None
@@ -202,7 +204,8 @@ class Adapter(Generic[M]):
 
     def raise_level(self, level: int) -> None:
         """Keep values exactly from here on. All nodes do this at the same place in the log."""
-        self.level = max(self.level, level)
+        if level > self.level:
+            self.level, self.losses = level, Losses()
 
     def reload(self) -> None:
         """Make the state that of a node that has just loaded a snapshot below EXACT_LEVEL."""
@@ -243,7 +246,8 @@ class Adapter(Generic[M]):
     def _run(self, signature: Signature, arguments: msgspec.Struct) -> bytes:
         self.change_count += 1
         self._is_shown = self._state is self._machine
-        return results.returned(signature.name, signature.result, signature.run(self._state, arguments), self.level)
+        value = signature.run(self._state, arguments)
+        return results.returned(signature.name, signature.result, value, self.level, self.losses)
 
     def _raised(self, error: Exception) -> bytes:
         try:
@@ -265,7 +269,7 @@ class Adapter(Generic[M]):
                 )
             self._install(wanted, self._migrated(wanted) if self._version else wanted.new(), self.level)
         if self._is_upgrade(call):
-            return results.returned(UPGRADE, _VERSION, self.version, self.level)
+            return results.returned(UPGRADE, _VERSION, self.version, self.level, self.losses)
         return self._apply(index, command)
 
     def _is_upgrade(self, call: Call) -> bool:

@@ -9,8 +9,9 @@ from typing import Any
 
 from raftnode.core.types import LogEntry
 from raftnode.embedded.adapter import Adapter
+from raftnode.embedded.results import Converted
 from raftnode.machine.protocol import Loader
-from raftnode.machine.sessions.machine import Applied, SessionMachine
+from raftnode.machine.sessions.machine import Applied, Result, SessionMachine
 from raftnode.wire.entries import LevelEntry, decode_level
 
 
@@ -27,7 +28,10 @@ class ProgramMachine(SessionMachine):
     def apply_commands(self, entries: list[LogEntry]) -> list[Applied]:
         """Apply all these commands with one switch of threads."""
         outcomes: list[Applied] = self._in_program(lambda: [self.apply(entry.index, entry.data) for entry in entries])
-        return outcomes
+        return [
+            Result(each.result.answer) if type(each) is Result and type(each.result) is Converted else each
+            for each in outcomes
+        ]
 
     def apply_level(self, index: int, data: bytes) -> LevelEntry:
         entry = decode_level(data)

@@ -19,6 +19,7 @@ from raftnode.embedded.structure import (
     attributes,
     children,
     extras,
+    fields_of,
     is_mutable,
     place_of,
     sorted_members,
@@ -35,6 +36,11 @@ class Difference(NamedTuple):
     path: Path
     one: Any
     other: Any
+
+    @property
+    def is_unequal(self) -> bool:
+        """Whether `==` sees it too."""
+        return self.other is not ABSENT and bool(self.one != self.other)
 
     def text(self, root: object, first_index: int = 0) -> str:
         """Return a clause such as `["a"] is the int 1, but the float 1.0`. `root` is the first of the two values."""
@@ -64,6 +70,25 @@ def difference(one: object, other: object) -> str:
                 instead = "two" if root is one else "one"
                 return f"{place_of(root, first)} and {place_of(root, path)} are {text}, but {instead}"
     return ""
+
+
+def is_equal(one: Any, other: Any, *, any_sequence: bool = False) -> bool:
+    """Return `one == other`, except that NaN equals NaN and that objects without `__eq__` compare by their fields.
+
+    A value that cannot be kept exactly must pass this weaker test. With `any_sequence`, a tuple may equal a list.
+    """
+    if one == other:
+        return True
+    if isinstance(one, list | tuple) and isinstance(other, list | tuple):
+        is_comparable = any_sequence or type(one) is type(other)
+    elif isinstance(one, dict):
+        is_comparable = isinstance(other, dict)
+    else:
+        is_comparable = type(one) is type(other) and bool(fields_of(type(one)))
+    if not is_comparable:
+        return bool(one != one and other != other)
+    left, right = children(one), children(other)
+    return len(left) == len(right) and all(is_equal(left[at], right[at], any_sequence=any_sequence) for at in left)
 
 
 def aliases(

@@ -1,8 +1,8 @@
 """Saves and loads the annotated fields of a machine: the default of `Machine.dump()` and `Machine.load()`.
 
 A long list or dictionary takes several pieces. Each piece is read back before it is given, because a snapshot replaces
-the log: it must load, and give the state that the other nodes have. If several places hold one mutable object, a last
-piece without a name lists them.
+the log: it must load, and give a state equal to that of the other nodes. If several places hold one mutable object, a
+last piece without a name lists them.
 """
 
 import copy
@@ -15,15 +15,16 @@ from typing import Any, Final
 import msgspec
 
 from raftnode.embedded.corrections import Correction
-from raftnode.embedded.equality import Difference, aliases, differences
-from raftnode.embedded.notices import Losses, warn
-from raftnode.embedded.structure import ABSENT, Path, changed, children, encode, place_of
-from raftnode.embedded.values import UNFIT, Codec, Packed, Use
+from raftnode.embedded.equality import aliases, differences, is_equal
+from raftnode.embedded.notices import BELOW_LEVEL, Losses, warn
+from raftnode.embedded.structure import Path, changed, children, encode, ordered, place_of
+from raftnode.embedded.values import UNFIT, Codec, Inexact, Packed, Use
 from raftnode.wire.calls import EXACT_LEVEL
 
 ITEMS_AT_ONCE: Final = 1024
 
 _SHARED: Final = "an object in two places"
+_MAY_DIVERGE: Final = "nodes diverge if a command depends on the difference, so correct the annotation or the value"
 
 
 class Piece(msgspec.Struct, frozen=True, array_like=True):
@@ -52,15 +53,16 @@ def dump_fields(
 ) -> Iterator[bytes]:
     """Give the fields as they are at this call, whatever changes later. Raises ValueError, now or later.
 
-    Below EXACT_LEVEL, it gives and refuses just what version 0.2.0 does, and notes in `losses` what that drops.
+    It notes in `losses` what the pieces lack. Without `losses`, it refuses such a state from EXACT_LEVEL on.
+    Below that level, it gives and refuses just what version 0.2.0 does.
     Until it returns, it calls `keep_alive` every few milliseconds.
     """
     is_exact, codecs = level >= EXACT_LEVEL, codecs_of(type(machine))
-    pack = _pack_exact if is_exact else partial(_pack_inexact, losses)
+    pack = partial(_pack_exact if is_exact else _pack_inexact, losses)
     parts: list[Iterable[bytes]] = []
     for name, codec in codecs.items():
         value = getattr(machine, name)
-        if codec.is_flat:
+        if codec.has_immutable_items(value):
             parts.append(_dump(name, codec, copy.copy(value), pack))
         else:
             for piece in _dump(name, codec, value, pack):
@@ -68,12 +70,30 @@ def dump_fields(
                 keep_alive()
     if is_exact or (losses is not None and losses.is_new(_SHARED)):
         shared = aliases(machine, [name for name, codec in codecs.items() if not codec.is_flat], keep_alive)
+        if shared and is_exact and losses is not None:
+            shared = _loadable(machine, shared, {name for name in codecs if not losses.is_new(f"the field {name}")})
         if shared and is_exact:
             parts.append([encode(("", False, shared))])
         elif shared and losses is not None:
             places = (place_of(machine, path)[1:] for path in next(iter(shared.items())))
-            losses.note(_SHARED, f"{' and '.join(places)} are two objects after loading")
+            losses.note(_SHARED, f"{' and '.join(places)} are two objects after loading", BELOW_LEVEL)
     return chain.from_iterable(parts)
+
+
+def _loadable(machine: msgspec.Struct, shared: dict[Path, Path], inexact: set[str]) -> dict[Path, Path]:
+    """Return `shared` without the places that the fields `inexact` lose, such as a further field of a subclass."""
+    codecs = codecs_of(type(machine))
+
+    @cache
+    def inside(path: Path) -> dict[Any, Any]:
+        if not path:
+            return {name: codecs[name].decode(encode(ordered(getattr(machine, name)))) for name in inexact}
+        return children(inside(path[:-1]).get(path[-1]))
+
+    def exists(path: Path) -> bool:
+        return path[0] not in inexact or path[-1] in inside(path[:-1])
+
+    return {path: first for path, first in shared.items() if exists(path) and exists(first)}
 
 
 def reload_inexact(machine: msgspec.Struct) -> None:
@@ -86,10 +106,10 @@ def reload_inexact(machine: msgspec.Struct) -> None:
                 loaded = dict(item for pair in value.items() for item in _reloaded(codec, dict([pair])).items())
             else:
                 loaded = [item for each in value for item in _reloaded(codec, [each])]
-        if found := differences(value, loaded):
+        if loss := _first_loss(value, loaded):
             warn(
                 f"the field {name} is converted permanently, as a snapshot of version 0.2.0 may have done on another "
-                f"node: the value{found[0].text(value)} from now on"
+                f"node: {loss} from now on"
             )
         setattr(machine, name, loaded)
 
@@ -100,31 +120,44 @@ def _reloaded(codec: Codec, value: Any) -> Any:
         loaded = codec.decode(encode(value))
     except (*UNFIT, RecursionError):
         return value
+    if loaded == value:
+        return loaded
     # A time in a repeated hour equals no time in UTC. It may come from a time that another node had in UTC.
     others = [each for each in differences(value, loaded) if not type(each.one) is type(each.other) is datetime]
-    return value if loaded != value and any(map(_is_unequal, others)) else loaded
+    return value if any(each.is_unequal for each in others) else loaded
 
 
-def _pack_exact(name: str, codec: Codec, value: object, start: int) -> Packed:
-    return codec.pack(value, Use.STATE, start)
+def _pack_exact(losses: Losses | None, name: str, codec: Codec, value: object, start: int) -> Packed:
+    try:
+        return codec.pack(value, Use.STATE, start)
+    except Inexact as loss:
+        if losses is None:
+            raise
+        losses.note(f"the field {name}", str(loss), _MAY_DIVERGE)
+        loaded = codec.unpack(*loss.nearest)
+    # `cluster verify` compares these bytes with those of a node that has loaded them.
+    try:
+        return codec.pack(loaded, Use.STATE, start)
+    except Inexact as loss:
+        return loss.nearest
 
 
 def _pack_inexact(losses: Losses | None, name: str, codec: Codec, value: object, start: int) -> Packed:
     loaded, what = codec.decode(encode(value)), f"the field {name}"
-    if loaded != value and (wrong := next(filter(_is_unequal, differences(value, loaded)), None)):
+    if not is_equal(value, loaded) and (wrong := next((d for d in differences(value, loaded) if d.is_unequal), None)):
         raise ValueError(f"the value{wrong.text(value, start)} after loading")
-    if (
-        losses is not None
-        and losses.is_new(what)
-        and not codec.is_plain(value)
-        and (found := differences(value, loaded))
-    ):
-        losses.note(what, f"the value{found[0].text(value, start)} after loading")
+    is_wanted = losses is not None and losses.is_new(what) and not codec.is_plain(value)
+    if losses is not None and is_wanted and (loss := _first_loss(value, loaded, start)):
+        losses.note(what, f"{loss} after loading", BELOW_LEVEL)
     return codec.encode(loaded), ()
 
 
-def _is_unequal(found: Difference) -> bool:
-    return found.other is not ABSENT and found.one != found.other
+def _first_loss(value: object, loaded: object, start: int = 0) -> str:
+    """Return a clause for a warning; empty: nothing is lost."""
+    try:
+        return next((f"the value{each.text(value, start)}" for each in differences(value, loaded)), "")
+    except UNFIT as error:
+        return f"an attribute allows no comparison ({error}), and may differ"
 
 
 def _dump(name: str, codec: Codec, value: Any, pack: Callable[[str, Codec, Any, int], Packed]) -> Iterator[bytes]:

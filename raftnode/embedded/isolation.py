@@ -7,6 +7,7 @@ from contextvars import Context, ContextVar
 from functools import cache
 from typing import Any, Final
 
+from raftnode.embedded.notices import Losses
 from raftnode.wire.calls import EXACT_LEVEL
 
 DECIMAL_CONTEXT: Final = decimal.Context(
@@ -24,7 +25,10 @@ DECIMAL_CONTEXT: Final = decimal.Context(
 _level: Final = ContextVar("raftnode.embedded.level", default=0)
 """The feature level at which a node runs this code; 0: the program runs it."""
 
-OWNERS: Final["weakref.WeakValueDictionary[int, object]"] = weakref.WeakValueDictionary()
+LOSSES: Final[ContextVar[Losses | None]] = ContextVar("raftnode.embedded.losses")
+"""Where `Machine.dump()` notes what it cannot keep. It is None while an entry is applied, which must lose nothing."""
+
+OWNERS: Final["weakref.WeakValueDictionary[int, Any]"] = weakref.WeakValueDictionary()
 """The adapter of each machine, by the machine's id(). Two adapters would run each command twice on it."""
 
 
@@ -32,6 +36,7 @@ OWNERS: Final["weakref.WeakValueDictionary[int, object]"] = weakref.WeakValueDic
 def _template(level: int) -> Context:
     context = Context()
     context.run(_level.set, level)
+    context.run(LOSSES.set, None)
     return context
 
 
@@ -51,6 +56,6 @@ def current_level() -> int:
     return _level.get() or EXACT_LEVEL
 
 
-def is_off_limits(machine: object) -> bool:
-    """Return whether a node has this machine, and the code that asks was not started by a node."""
-    return not _level.get() and id(machine) in OWNERS
+def bypassed_owner(machine: object) -> Any:
+    """Return the adapter that has this machine, if the code that asks was not started by a node; else None."""
+    return None if _level.get() else OWNERS.get(id(machine))

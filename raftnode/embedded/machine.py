@@ -13,7 +13,8 @@ import msgspec
 
 from raftnode.embedded.defaults import copy_defaults
 from raftnode.embedded.fields import dump_fields, load_field
-from raftnode.embedded.isolation import current_level, is_off_limits
+from raftnode.embedded.isolation import LOSSES, bypassed_owner, current_level
+from raftnode.embedded.notices import Losses
 from raftnode.embedded.signature import Signature, declared_parameters
 
 Method = TypeVar("Method", bound=Callable[..., Any])
@@ -30,7 +31,8 @@ def command(method: Method) -> Method:
     If it raises an exception, its changes up to that point remain, on every node alike. So check first, and change
     afterwards.
 
-    Calling it on `node.machine` raises TypeError. Other commands, and tests of a machine without a node, can call it.
+    A direct call on `node.machine` runs on a copy of the state, and raises TypeError if it changes that copy. Other
+    commands, and tests of a machine without a node, can call it like any method.
 
     Raises TypeError if the method is async, or if an annotation is missing or not supported.
     """
@@ -44,21 +46,12 @@ def command(method: Method) -> Method:
 
     @wraps(method)
     def guarded(self: object, /, *args: object, **kwargs: object) -> object:
-        if is_off_limits(self):
-            raise TypeError(_direct_call(f"{type(self).__name__}.{method.__name__}", args, kwargs))
+        if (owner := bypassed_owner(self)) is not None:
+            return owner.direct_calls.run(self, method, args, kwargs)
         return method(self, *args, **kwargs)
 
     setattr(guarded, _MARK, True)
     return cast(Method, guarded)
-
-
-def _direct_call(title: str, args: tuple[object, ...], kwargs: dict[str, object]) -> str:
-    given = [*map(repr, args), *(f"{name}={value!r}" for name, value in kwargs.items())]
-    shown = ", ".join([title, *given] if sum(map(len, given)) <= 100 else [title, "..."])
-    return (
-        f"{title} is a command, and a direct call would change only this node's copy; "
-        f"call it through the node: await node.apply({shown}), or without await on a BlockingNode"
-    )
 
 
 class Machine(msgspec.Struct):
@@ -124,7 +117,7 @@ class Machine(msgspec.Struct):
         The pieces must depend only on the state. The program does other work between two pieces. Before a command
         runs, the node reads all remaining pieces into memory, unless `frozen_copy()` gave it a copy.
         """
-        return dump_fields(self, current_level())
+        return dump_fields(self, current_level(), LOSSES.get(Losses()))
 
     def load(self, piece: bytes) -> None:
         """Add a piece of `dump()` to the state. The node calls it on a new machine, for each piece in order."""

@@ -1,8 +1,14 @@
 """The warnings about a machine, which go to the logger LOGGER."""
 
 import logging
+from typing import Final
 
 from raftnode.embedded.errors import LOGGER
+
+BELOW_LEVEL: Final = (
+    "the cluster keeps values as version 0.2.0 does, until the first call after all members have started with a later "
+    "version"
+)
 
 
 def warn(text: str) -> None:
@@ -11,7 +17,7 @@ def warn(text: str) -> None:
 
 
 class Losses:
-    """Warns once for each field or argument that loses something, because the cluster is below EXACT_LEVEL."""
+    """Warns once for each field, argument or result that is not kept exactly."""
 
     def __init__(self) -> None:
         self._warned: set[str] = set()
@@ -20,11 +26,8 @@ class Losses:
         """Return whether a loss of `what` would be logged. Otherwise it is not worth looking for one."""
         return what not in self._warned
 
-    def note(self, what: str, loss: str) -> None:
-        """Log what a field or an argument loses, unless that was done."""
+    def note(self, what: str, loss: str, advice: str = "correct the annotation or the value") -> None:
+        """Log what a value loses, unless that was done."""
         if self.is_new(what):
             self._warned.add(what)
-            warn(
-                f"{what} is not kept exactly: {loss}; the cluster keeps values as version 0.2.0 does, until the first "
-                "call after all members have started with a later version"
-            )
+            warn(f"{what} is not kept exactly: {loss}; {advice}")

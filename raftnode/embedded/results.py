@@ -6,8 +6,9 @@ import msgspec
 
 from raftnode.embedded.corrections import Correction
 from raftnode.embedded.errors import CommandFailed, Raised, ZoneMissing, pack_error, unpack_error
+from raftnode.embedded.notices import Losses
 from raftnode.embedded.structure import encode
-from raftnode.embedded.values import UNFIT, Codec, Use
+from raftnode.embedded.values import UNFIT, Codec, Inexact, Packed, Use
 from raftnode.machine.protocol import CommandRefused
 from raftnode.wire.calls import EXACT_LEVEL
 
@@ -23,19 +24,39 @@ _CORRECTED: Final = b"\x04"  # a value and its corrections, from EXACT_LEVEL on
 _corrected: Final = msgspec.msgpack.Decoder(tuple[msgspec.Raw, list[Correction]])
 
 
-def returned(name: str, codec: Codec, value: object, level: int) -> bytes:
+class Converted(bytes):
+    """The result of a command whose value had to be converted, such as a subclass of the annotated dataclass.
+
+    The bytes are the error that version 0.3.0 records, and the caller gets `answer`. The size of remembered results
+    decides whether a session's next write is applied, so it must be the same in every version with this feature level.
+    A snapshot has only the bytes.
+    """
+
+    answer: bytes
+
+
+def returned(name: str, codec: Codec, value: object, level: int, losses: Losses) -> bytes:
     """Return the result of the command `name`, which has returned `value`."""
-    kind = _RETURNED
     try:
-        if level < EXACT_LEVEL:
-            # A float may be an int here, and a float on a node that has loaded a snapshot.
-            data = codec.encode(codec.decode(encode(value)) if codec.has_floats else value)
-        else:
-            data, corrections = codec.pack(value, Use.RESULT)
-            if corrections:
-                kind, data = _CORRECTED, encode((msgspec.Raw(data), corrections))
+        if level >= EXACT_LEVEL:
+            return _of_packed(name, codec.pack(value, Use.RESULT))
+        # A float may be an int here, and a float on a node that has loaded a snapshot.
+        return _of_packed(name, (codec.encode(codec.decode(encode(value)) if codec.has_floats else value), ()))
     except UNFIT as error:
-        return _LOST + _unfit(name, error).encode(errors="replace")
+        result = _LOST + _unfit(name, error).encode(errors="replace")
+        if isinstance(error, Inexact):
+            losses.note(f"the result of {name}", str(error))
+            result = Converted(
+                raised(cause, "") if isinstance(cause := error.__cause__, NotImplementedError) else result
+            )
+            result.answer = _of_packed(name, error.nearest)
+        return result
+
+
+def _of_packed(name: str, packed: Packed) -> bytes:
+    kind, (data, corrections) = _RETURNED, packed
+    if corrections:
+        kind, data = _CORRECTED, encode((msgspec.Raw(data), corrections))
     if len(data) > RESULT_BYTES_MAX:
         reason = f"its result has {len(data)} bytes, and the limit is {RESULT_BYTES_MAX}"
         return _LOST + f"{name} was applied, but {reason}".encode()
@@ -62,6 +83,8 @@ def is_exception(result: bytes) -> bool:
 
 def read_result(name: str, codec: Codec, result: bytes, home: str) -> Any:
     """Return the value of a result, or raise its exception, CommandRefused or CommandFailed."""
+    if type(result) is Converted:
+        result = result.answer
     kind, data = result[:1], result[1:]
     if kind == _REFUSED:
         raise CommandRefused(data.decode(errors="replace"))

@@ -13,8 +13,9 @@ from raftnode.embedded.corrections import Correction, corrected
 from raftnode.embedded.declarations import Declaration, declare, order_of, text_of
 from raftnode.embedded.errors import ZoneMissing
 from raftnode.embedded.kinds import is_json
+from raftnode.embedded.notices import Losses
 from raftnode.embedded.structure import encode
-from raftnode.embedded.values import UNFIT, Codec, Packed, Use
+from raftnode.embedded.values import UNFIT, Codec, Inexact, Packed, Use
 from raftnode.wire.calls import first_change
 
 
@@ -37,6 +38,7 @@ class Signature:
         self.name = name
         self.method = method
         self._title = title = method.__qualname__
+        self._losses = Losses()
         self._signature = inspect.signature(method)
         parameters = declared_parameters(method)
         hints = typing.get_type_hints(method, include_extras=True)
@@ -137,6 +139,9 @@ class Signature:
         codec = self.parameters[name]
         try:
             return codec.pack(value, Use.ARGUMENT)
+        except Inexact as loss:
+            self._losses.note(f"the argument {name} of {self._title}", str(loss))
+            return loss.nearest
         except (*UNFIT, RecursionError, ZoneMissing) as error:
             wanted = "Json" if is_json(codec.kind) else inspect.formatannotation(codec.annotation)
             raise TypeError(f"{self._title}: {name} must be {wanted}: {error}") from None

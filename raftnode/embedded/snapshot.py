@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from raftnode.core.errors import SerializationError
 from raftnode.embedded.errors import SnapshotTooNew, is_local
 from raftnode.embedded.fields import dump_fields
-from raftnode.embedded.isolation import isolated
+from raftnode.embedded.isolation import LOSSES, isolated
 from raftnode.embedded.machine import Machine
 from raftnode.embedded.notices import Losses
 from raftnode.embedded.structure import encode
@@ -57,6 +57,7 @@ class Dump:
         self.reads_state = False
         try:
             if version.has_own_dump:
+                run(LOSSES.set, losses)
                 copy = run(state.frozen_copy)
                 self.reads_state = copy is None
                 pieces = run((state if copy is None else copy).dump)

@@ -10,6 +10,7 @@ import msgspec
 
 from raftnode.client.errors import Refused
 from raftnode.embedded.adapter import Adapter
+from raftnode.embedded.notices import BELOW_LEVEL
 from raftnode.embedded.structure import encode
 from raftnode.machine.protocol import CommandRefused
 from raftnode.wire.calls import EXACT_LEVEL, read_call
@@ -55,5 +56,5 @@ def _without_corrections(adapter: Adapter[Any], data: bytes) -> bytes:
     if call is None or not call.corrections:
         return data
     for name in call.corrections:
-        adapter.losses.note(f"the argument {name} of {call.command}", "a time loses its zone and its fold")
+        adapter.losses.note(f"the argument {name} of {call.command}", "a time loses its zone and its fold", BELOW_LEVEL)
     return encode(msgspec.structs.astuple(call)[:-1])

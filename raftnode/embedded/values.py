@@ -3,13 +3,14 @@
 import enum
 from collections.abc import Sequence
 from datetime import datetime, time
+from functools import partial
 from typing import Any, Final
 
 import msgspec
 from msgspec import inspect as kinds
 
 from raftnode.embedded.corrections import Correction, corrected, correction_of, zone_of
-from raftnode.embedded.equality import Difference, differences
+from raftnode.embedded.equality import Difference, differences, is_equal
 from raftnode.embedded.kinds import (
     JSON_DEPTH_MAX,
     SETS,
@@ -33,7 +34,7 @@ Packed = tuple[bytes, Sequence[Correction]]
 
 
 class Use(enum.Enum):
-    """What a value is for. That decides how it may change on its way."""
+    """What a value is for. That decides how it may change on its way and still count as exact."""
 
     STATE = "after loading"
     """It may not change at all."""
@@ -43,12 +44,24 @@ class Use(enum.Enum):
     """It may become any value of the annotated type that has all of its content, such as a str for a UUID."""
 
 
+class Inexact(ValueError):
+    """A value can be written, but loses something, such as the class of a StrEnum in a str field.
+
+    Attributes:
+        nearest: The value without that.
+    """
+
+    def __init__(self, loss: str, nearest: Packed) -> None:
+        super().__init__(loss)
+        self.nearest = nearest
+
+
 class Codec:
     """Writes and reads the values of one annotation. Raises TypeError, which names `what`, if it is not supported.
 
     Attributes:
         shape: The type as a text that does not depend on the names of classes, nor on the version of Python.
-        is_flat: Whether a shallow copy of a value is safe from later changes.
+        is_flat: Whether all types inside this type are immutable.
         is_divisible: Whether each part of a value fits the type too: a list or dict without a limit of its length.
     """
 
@@ -66,6 +79,11 @@ class Codec:
         self.has_floats = any(isinstance(kind, kinds.FloatType) for kind in within(self.kind))
         self._has_json = any(map(is_json, within(self.kind)))
         self.is_flat = all(is_immutable(kind) for part in parts(self.kind) for kind in within(part))
+        self._has_mutable_twins = any(
+            isinstance(kind, kinds.BytesType | kinds.FrozenSetType)
+            for part in parts(self.kind)
+            for kind in within(part)
+        )
         self.is_divisible = isinstance(self.kind, kinds.ListType | kinds.DictType) and (
             self.kind.min_length is None and self.kind.max_length is None
         )
@@ -77,6 +95,7 @@ class Codec:
     def pack(self, value: object, use: Use, first_index: int = 0) -> Packed:
         """Return what `unpack()` turns into the same value. Raises those in UNFIT, with the path and the reason.
 
+        The error is Inexact if the loaded value would at least be equal, or if it is a result that fits its type.
         If the value is a part of a list, `first_index` is where that part begins.
         """
         if type(value) is self._simple_class:
@@ -94,6 +113,22 @@ class Codec:
         if self._has_json and (wrong := find_not_json(self.kind, loaded)) is not None:
             place = place_of(loaded, wrong[:PATH_SHOWN_MAX], first_index)
             raise ValueError(f"the value{place} is not JSON with str keys, nested at most {JSON_DEPTH_MAX} deep")
+        cause = None
+        try:
+            packed, loaded, lost = self._compare(value, data, loaded, use)
+            if lost is None:
+                return packed
+            loss = f"the value{lost.text(value, first_index)} {use.value}"
+        except (*UNFIT, NotImplementedError) as error:
+            # An undeclared attribute may allow no comparison, like an array of numpy. A tzinfo may lack tzname().
+            packed, loss, cause = (data, ()), str(error), error
+        equals = partial(is_equal, value, any_sequence=use is Use.ARGUMENT)
+        if use is Use.RESULT or equals(loaded) or equals(self.decode(data)):
+            raise Inexact(loss, packed) from cause
+        raise ValueError(loss)
+
+    def _compare(self, value: object, data: bytes, loaded: object, use: Use) -> tuple[Packed, Any, Difference | None]:
+        """Return the value with its corrections, what that loads as, and a loss that remains."""
         corrections = []
         if found := differences(value, loaded):
             if not self.has_sets and any(isinstance(each.one, (dict, set, frozenset)) for each in found):
@@ -105,11 +140,18 @@ class Codec:
             fixable = [each for each in found if not (self.is_flat and each.path and is_mutable(each.one))]
             corrections = list(filter(None, (correction_of(each, keeps_types=use is Use.STATE) for each in fixable)))
         if corrections:
-            found = differences(value, corrected(loaded, corrections))
-        for each in found:
-            if use is Use.STATE or not _is_conversion(each, use):
-                raise ValueError(f"the value{each.text(value, first_index)} {use.value}")
-        return data, corrections
+            loaded = corrected(loaded, corrections)
+            found = differences(value, loaded)
+        losses = (each for each in found if use is Use.STATE or not _is_conversion(each, use))
+        lost = next(losses, None)
+        if lost is not None and use is not Use.RESULT and not lost.is_unequal:
+            # If the value is refused, the error must name the cause.
+            lost = next((each for each in losses if each.is_unequal), lost)
+        return (data, corrections), loaded, lost
+
+    def has_immutable_items(self, value: object) -> bool:
+        """Return whether a shallow copy is safe from later changes. A bytearray or a set may pose as immutable."""
+        return self.is_flat and not (self._has_mutable_twins and self._scan(value) is None)
 
     def is_plain(self, value: object) -> bool:
         """Return whether the value surely loses nothing in msgpack. It may break a constraint."""

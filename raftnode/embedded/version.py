@@ -93,7 +93,7 @@ class Version:
         except ValueError:
             if self.has_own_dump or current_level() < EXACT_LEVEL:
                 raise
-            # No snapshot can hold this state. The next version may repair it.
+            # No snapshot can hold this state exactly. The next version may repair it.
             _copy_fields(machine, copied)
         return copied
 

@@ -154,3 +154,27 @@ def test_only_a_node_can_call_a_command_of_its_machine() -> None:
     with pytest.raises(TypeError, match="direct call"):
         Twice.twice(adapter.machine, "a")
     assert call(adapter, Twice.twice, "a") == Twice().twice("a") == 2
+
+
+class Ledger(Machine):
+    stats: dict[str, Stats] = {}
+
+    @command
+    def total(self, name: str) -> int:
+        return self.stats.setdefault(name, Stats(7)).total
+
+    @command
+    def reset(self, stats: Stats) -> None:
+        stats.total = 0
+
+
+def test_a_direct_call_may_read_but_never_changes_the_state(caplog: pytest.LogCaptureFixture) -> None:
+    adapter = exact(Ledger)
+    call(adapter, Ledger.total, "a")
+    assert adapter.machine.total("a") == adapter.machine.total(name="a") == 7
+    assert len(caplog.records) == 1
+    with pytest.raises(TypeError):
+        adapter.machine.total("b")
+    with pytest.raises(TypeError):
+        adapter.machine.reset(adapter.machine.stats["a"])
+    assert adapter.machine.stats == {"a": Stats(7)}

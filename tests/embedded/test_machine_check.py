@@ -54,7 +54,7 @@ FAULTS = {
     "no field": (lambda self, name: setattr(self, "other", 1), "declare it as a field", 1),
     "tuple": (lambda self, name: self.lists.update(a=(1,)), "the field lists", 1),
     "defaultdict": (lambda self, name: setattr(self, "lists", defaultdict(lambda: [1])), "defaultdict", 1),
-    "subclass": (lambda self, name: setattr(self, "text", HTTPMethod.GET), "the field text.*HTTPMethod", 1),
+    "subclass": (lambda self, name: setattr(self, "text", HTTPMethod.GET), "text.*HTTPMethod", 1),
     "result": (lambda self, name: "text", "does not fit its annotation", 1),
     "recursion": (lambda self, name: self.planted(name), "RecursionError", 1),
 }

@@ -92,7 +92,8 @@ def session_records(sessions: Iterable[Session], *, owners: bool = True) -> Iter
             # A struct would add an empty `by` to the bytes, which are to stay those of 0.1.0.
             yield cast(SessionRecord, (_SESSION_TAG, session.id, session.acknowledged))
         for sequence, result in sorted(session.results.items()):
-            yield ResultRecord(sequence, result)
+            # An embedded machine may return a subclass of bytes.
+            yield ResultRecord(sequence, bytes(result))
 
 
 class SessionLoader(FrameLoader):
