@@ -3,11 +3,13 @@
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 from urllib.parse import urlsplit
 
 from raftctl.cluster import Cluster
 from raftnode.cli_common.errors import CommandError
+from raftnode.client.keys.paging import Paginator
+from raftnode.client.keys.reading import expect
 from raftnode.wire import kv
 from raftnode.wire.client import Consistency, GetCaller, Read, TlsStatus
 from raftnode.wire.gateway import LEASE, MARK, MEMBER, TLS_METRIC
@@ -18,6 +20,8 @@ METRICS_BYTES_MAX: Final = 1 << 20
 REAP_S: Final = 1.0
 """A running gateway deletes the keys of an ended lease within this time."""
 CHECKED_MAX: Final = 100
+
+R = TypeVar("R")
 
 
 def gateway_urls(cluster: Cluster, address: str) -> dict[bytes, str] | None:
@@ -62,12 +66,12 @@ def _read(cluster: Cluster, address: str, query: kv.KvQuery) -> kv.KvResult:
 
 
 def _listed(cluster: Cluster, address: str, prefix: bytes) -> Iterator[kv.KeyValue]:
-    start = b""
-    while isinstance(page := _read(cluster, address, kv.List(prefix, start)), kv.ListResult):
-        yield from page.items
-        if not page.more:
-            return
-        start = page.items[-1].key + b"\0"
+    async def read(query: kv.KvQuery, expected: type[R]) -> R:
+        return expect(cluster.call_any(Read(0, kv.encode(query), Consistency.LOCAL), address).result, expected)
+
+    pages = Paginator(read, kv.List(prefix))
+    while items := cluster.run(pages.next()):
+        yield from items
 
 
 def ask_tls(url: str, identity: Identity, authorities: Path) -> TlsStatus | None:

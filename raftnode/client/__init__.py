@@ -47,6 +47,7 @@ if TYPE_CHECKING:
     from raftnode.client.client import Client as Client
     from raftnode.client.errors import ClientClosed as ClientClosed
     from raftnode.client.errors import ClientError as ClientError
+    from raftnode.client.errors import Compacted as Compacted
     from raftnode.client.errors import Conflict as Conflict
     from raftnode.client.errors import ConnectionDenied as ConnectionDenied
     from raftnode.client.errors import ConnectionFailed as ConnectionFailed
@@ -123,6 +124,7 @@ _MODULES = {
     "raftnode.client.errors": (
         "ClientClosed",
         "ClientError",
+        "Compacted",
         "Conflict",
         "ConnectionDenied",
         "ConnectionFailed",

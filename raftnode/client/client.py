@@ -188,8 +188,9 @@ class Client:
     ) -> Listing:
         """Iterate over the keys that begin with `prefix`, in byte order: at most `limit`, starting at the key `start`.
 
-        Keys are read in pages of 1,000, each at a later revision; `timeout` applies to each page. With `keys_only`, the
-        values are empty. A watch can continue from the iterator's `revision`, which is that of the first page.
+        The keys are a snapshot at the iterator's `revision`, from which a watch can continue. A step raises Compacted
+        if that revision is no longer available. `timeout` applies to each page of 1,000 keys. With `keys_only`, the
+        values are empty.
         """
         return Listing(self._store.pages(prefix, start=start, limit=limit, keys_only=keys_only, timeout=timeout))
 

@@ -4,6 +4,7 @@ ClientError
   NotDone             nothing happened: safe to repeat
     NoNodeAnswers     no node answered, or not the node that was asked
     NoLeader          nodes answered, but no leader accepted the request in time
+    Compacted         the revision of a list is no longer available: list again
   OutcomeUnknown      it may have happened, or may still happen
     SessionLost       the cluster no longer knows the session of the write
   Refused             nothing happened, and repeating it does not help
@@ -156,6 +157,17 @@ class NoLeader(NotDone):
         self.failures = dict(failures)
         super().__init__(
             f"no leader accepted the request within {round(seconds, 3):g} s" + (f": {said}" if said else "")
+        )
+
+
+class Compacted(NotDone):
+    """A list cannot continue, because the node no longer has the remaining keys at its `revision`. List again."""
+
+    def __init__(self, revision: int) -> None:
+        self.revision = revision
+        super().__init__(
+            f"the list is incomplete: its revision {revision} is no longer available, because too much was written "
+            "or the leader changed; list the keys again"
         )
 
 

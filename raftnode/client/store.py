@@ -12,7 +12,8 @@ from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.dispatcher import Dispatcher
 from raftnode.client.dispatch.network import ClientNetwork
 from raftnode.client.errors import NotDone
-from raftnode.client.keys.reading import Paginator, expect
+from raftnode.client.keys.paging import Paginator
+from raftnode.client.keys.reading import expect
 from raftnode.client.stats import LOGGER
 from raftnode.wire import kv
 from raftnode.wire.client import Consistency, Read, Request
@@ -76,9 +77,7 @@ class Store:
         if timeout is not None:
             check_seconds("timeout", timeout)
         query = kv.List(as_bytes("prefix", prefix), as_bytes("start", start), keys_only=bool(keys_only))
-        return Paginator(
-            lambda page: self.read(page, kv.ListResult, timeout), query, None if limit is None else max(limit, 0)
-        )
+        return Paginator(partial(self.read, timeout=timeout), query, None if limit is None else max(limit, 0))
 
 
 async def with_permit(dispatcher: Dispatcher, send: Callable[[], Awaitable[T]], deadline: Deadline) -> T:

@@ -8,10 +8,12 @@ import asyncio
 import hashlib
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any, Final, Self, TypeVar
 
 from raftnode.client import AsyncClient, ClientError, ErrorCode, NodeStatus, NotDone, OutcomeUnknown, Refused, Request
+from raftnode.client.errors import Compacted
+from raftnode.client.keys.paging import Paginator
 from raftnode.client.keys.reading import expect
 from raftnode.client.keys.transactions import Condition, Operation
 from raftnode.gateway.errors import Code, EtcdError, no_leader, too_many_requests
@@ -177,18 +179,12 @@ class Store:
 
     async def _list_all(self) -> tuple[list[kv.KeyValue], int]:
         """Return all keys at one revision, and that revision."""
-        items: list[kv.KeyValue] = []
-        revision = 0
         while True:
-            start = items[-1].key + b"\0" if items else b""
-            page = await self._read(kv.List(b"", start, kv.LIST_ITEMS_MAX, revision=revision), kv.ListResult)
-            if revision and page.revision != revision:
-                items, revision = [], 0
-                continue
-            items += page.items
-            revision = page.revision
-            if not page.more:
-                return items, revision
+            pages, items = Paginator(self._read, kv.List(b""), page_keys=kv.LIST_ITEMS_MAX), []
+            with suppress(Compacted):
+                while page := await pages.next():
+                    items += page
+                return items, pages.page.revision or 0
 
     # Writes.
 

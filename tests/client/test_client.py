@@ -77,7 +77,7 @@ def test_every_operation(client: Client) -> None:
 
 def test_a_long_list_is_read_in_pages(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
     """`limit` counts over all of them."""
-    monkeypatch.setattr("raftnode.client.keys.reading.PAGE_KEYS", 2)
+    monkeypatch.setattr("raftnode.client.keys.paging.PAGE_KEYS", 2)
     for key in "abcde":
         client.put(key, key)
     assert [i.key for i in client.list()] == [b"a", b"b", b"c", b"d", b"e"]

@@ -17,6 +17,12 @@ from tests.support.fake_node import SILENCE, FakeCluster, Reply
 NUMBERS = ["1", "2", "3"]
 
 
+@pytest.fixture(autouse=True)
+def fast_reader(monkeypatch: pytest.MonkeyPatch) -> None:
+    """These tests count requests, and a slow reader sends more."""
+    monkeypatch.setattr("raftnode.client.keys.paging.KEEP_ALIVE_S", float("inf"))
+
+
 def around(**fields: Any) -> Report:
     """Return what stands around a list of numbers."""
     return Report("numbers", fields, columns=[Column("NUMBER")], items="items", item_schema="number")
@@ -104,7 +110,7 @@ def test_a_list_in_parts_shows_one_state(cluster: FakeCluster, cli: Cli, form: s
     assert (got.code, got.out, got.err) == (0, before.out, "")
 
 
-def test_a_list_that_shows_several_states_says_so(cluster: FakeCluster, cli: Cli) -> None:
+def test_a_list_never_shows_several_states(cluster: FakeCluster, cli: Cli) -> None:
     """A node that is new in its lead, or of an earlier release, has only the present state."""
     fill(cluster, 2500)
     written = b"key/02200"
@@ -118,9 +124,9 @@ def test_a_list_that_shows_several_states_says_so(cluster: FakeCluster, cli: Cli
         return None
 
     cluster.interfere = forget
-    got = cli("kv list key/ -o json")
-    assert (got.code, len(got.json["items"])) == (0, 2500)
-    assert got.err == "keys changed while they were read: the list begins at revision 2501 and ends at 2503\n"
+    got = cli("kv list key/ -o name")
+    assert (got.code, got.error, got.out.count("\n")) == (3, "E_INCOMPLETE", 1000)
+    assert cli("kv list key/ --count").error == "E_INCOMPLETE"
     written = b"another key"
     assert cli("kv list key/ -o json").err == "", "what does not concern the list does not matter"
 

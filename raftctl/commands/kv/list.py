@@ -30,7 +30,7 @@ def list_keys(
     A table shows at most the first 256 bytes of a value, then its length; JSON has all of it.
 
     Keys are read in pages of 1,000, and --timeout applies to each page. All pages show one revision, or the command
-    warns: see READS in raft-operations(7).
+    exits with 3: see READS in raft-operations(7).
 
     Example: raftctl kv list users/ --limit 20
     """

@@ -1,23 +1,30 @@
-"""Reads the keys of a prefix part by part, all at one revision if the nodes still know it."""
+"""Reads the keys of a prefix part by part, all at one revision."""
 
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Final, TypeVar, cast
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
 from raftctl.commands.kv.store import check_complete, read
-from raftctl.output.output import note
-from raftnode.cli_common.errors import UsageError
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import ConditionFalse, UsageError
 from raftnode.client.deadline import Deadline
-from raftnode.client.errors import Refused
+from raftnode.client.dispatch.blocking import run
+from raftnode.client.errors import Compacted, Refused
+from raftnode.client.keys.paging import Paginator
 from raftnode.wire import kv
 from raftnode.wire.client import ErrorCode
 from raftnode.wire.counted import counted
 
 L = TypeVar("L", kv.ListResult, kv.ChangesResult)
+R = TypeVar("R")
 
-PAGE: Final = 1000
-"""How many keys are read at once."""
+COUNT_TRIES: Final = 3
+
+
+class _Incomplete(ConditionFalse):
+    """The revision of a list is no longer available."""
 
 
 def count_keys(
@@ -25,66 +32,47 @@ def count_keys(
 ) -> tuple[int, int]:
     """Return the number of keys with a prefix, at most `limit`, and the revision. Raises CommandError."""
     progress = ctx.progress()
-    count = revision = 0
-    for part in read_parts(ctx, cluster, kv.List(prefix, start, keys_only=True), limit, consistency):
-        count, revision = count + len(part.items), part.revision
-        progress(f"counting: {counted(count, 'key')}")
-    return count, revision
+
+    def count_once() -> tuple[int, int]:
+        count = revision = 0
+        for part in read_parts(ctx, cluster, kv.List(prefix, start, keys_only=True), limit, consistency):
+            count, revision = count + len(part.items), part.revision
+            progress(f"counting: {counted(count, 'key')}")
+        return count, revision
+
+    for _ in range(COUNT_TRIES - 1):
+        with suppress(_Incomplete):
+            return count_once()
+    return count_once()
 
 
 def read_parts(
     ctx: CommandContext, cluster: Cluster, query: kv.List, limit: int | None, consistency: str
 ) -> Iterator[kv.ListResult]:
     """Give the keys of a query part by part, each under its own deadline. Raises CommandError."""
-    start, count, unapplied, more = query.start, 0, 0, True
-    states = _States(cluster, query.prefix, consistency)
-    while more and count != limit:
+    count = unapplied = 0
+
+    async def ask(asked: kv.KvQuery, expected: type[R]) -> R:
+        nonlocal unapplied
         cluster.deadline = Deadline(ctx.timeout)
-        size = PAGE if limit is None else min(PAGE, limit - count)
-        is_alone = not count and size == limit
-        asked = kv.List(query.prefix, start, size, query.keys_only, None if is_alone else states.latest)
-        part, lacks = read(cluster, asked, kv.ListResult, consistency)
-        states.add(part.revision)
-        unapplied, more = max(unapplied, lacks), part.more
-        if part.items:
-            count += len(part.items)
-            start = part.items[-1].key + b"\0"
-        yield part
-        # Free this part's memory before the next one arrives.
-        del part
+        result, lacks = read(cluster, asked, expected, consistency)
+        unapplied = max(unapplied, lacks)
+        return result
+
+    pages = Paginator(ask, query, limit)
+    while not pages.page.is_last:
+        try:
+            items = run(pages.next())
+        except Compacted as error:
+            raise _Incomplete(
+                f"the list is incomplete: it ends after {counted(count, 'key')}",
+                f"revision {error.revision} is no longer available, because too much was written or the leader changed",
+                advise("list again; or follow the changes while you read, with", "kv export"),
+                code="E_INCOMPLETE",
+            ) from error
+        count += len(items)
+        yield kv.ListResult(items, not pages.page.is_last, pages.page.revision or 0)
     check_complete(ctx, unapplied, found=count > 0)
-    if states.first != states.last:
-        # Also for programs.
-        note(f"keys changed while they were read: the list begins at revision {states.first} and ends at {states.last}")
-
-
-class _States:
-    """The revisions at which the parts of a list were read."""
-
-    def __init__(self, cluster: Cluster, prefix: bytes, consistency: str) -> None:
-        self._cluster = cluster
-        self._prefix = prefix
-        self._consistency = consistency
-        self.first = 0
-        self.last = 0
-        """The revisions of the first state and of the last one that is different."""
-        self.latest = 0
-        """The revision of the last part; 0 before the first one."""
-
-    def add(self, revision: int) -> None:
-        """Take in the revision of the next part. Raises CommandError."""
-        if not self.latest:
-            self.first = self.last = revision
-        elif revision != self.latest and self._may_differ(revision):
-            self.last = revision
-        self.latest = revision
-
-    def _may_differ(self, revision: int) -> bool:
-        """Return whether the keys may have changed between the last part and this one."""
-        changes, _ = read(
-            self._cluster, kv.Changes(self._prefix, self.latest, limit=1), kv.ChangesResult, self._consistency
-        )
-        return revision < self.latest or bool(changes.changes or changes.lost_before) or changes.through < revision
 
 
 def read_with_ttls(cluster: Cluster, query: kv.List | kv.Changes, expected: type[L]) -> tuple[L, list[int], int]:

@@ -1,8 +1,7 @@
-"""Reads keys page by page, and their changes, over any network. Turns the store's answers into results and errors."""
+"""Reads the changes of keys over any network. Turns the store's answers into results and errors."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterator
 from typing import Final, NamedTuple, TypeVar
 
 from raftnode.client.connections.long_poll import LongPoll
@@ -12,9 +11,6 @@ from raftnode.client.errors import ClientClosed, Conflict, NotDone, OutcomeUnkno
 from raftnode.core.errors import SerializationError
 from raftnode.wire import kv
 from raftnode.wire.client import ErrorCode, Read, Watch
-
-PAGE_KEYS: Final = 1000
-"""How many keys are read at once, at one revision."""
 
 LONG_POLL_S: Final = 10.0
 """How long a request for changes waits at its node."""
@@ -31,64 +27,6 @@ class Gap(NamedTuple):
 
     after: int
     through: int
-
-
-class ListPage(NamedTuple):
-    """Keys of one revision, and what follows them."""
-
-    found: kv.ListResult | None
-    """None: nothing was read yet."""
-    untaken: Iterator[kv.KeyValue]
-    """Gives each key to one caller."""
-    left: int | None
-    """How many more keys are wanted; None: all."""
-    first_revision: int | None
-    """The revision of the first page."""
-
-    @property
-    def is_last(self) -> bool:
-        found = self.found
-        return found is not None and (not found.more or not found.items or self.left == 0)
-
-
-class Paginator:
-    """The keys that begin with a prefix, in byte order. Each page is of one revision, the next of a later one."""
-
-    def __init__(self, read: Callable[[kv.List], Awaitable[kv.ListResult]], query: kv.List, limit: int | None) -> None:
-        self.page = ListPage(None, iter(()), limit, None)
-        """The page that was read last. It is replaced in one step: an exception from a signal handler must not come
-        between the keys and what follows them."""
-        self._read = read
-        self._query = query
-
-    async def next(self) -> list[kv.KeyValue]:
-        """Return the next page; an empty list if there is none."""
-        page, query = self.page, self._query
-        if page.is_last:
-            return []
-        if page.found is not None:
-            query = kv.List(query.prefix, page.found.items[-1].key + b"\0", keys_only=query.keys_only)
-        left = page.left
-        count = PAGE_KEYS if left is None else min(PAGE_KEYS, left)
-        if count:
-            found = await self._read(kv.List(query.prefix, query.start, count, query.keys_only))
-        else:
-            # Read one key, only for the revision.
-            one = await self._read(kv.List(query.prefix, query.start, 1, keys_only=True))
-            found = kv.ListResult([], False, one.revision)
-        if left is not None:
-            left -= len(found.items)
-        first = found.revision if page.first_revision is None else page.first_revision
-        # A signal handler may have read this page while the call was interrupted.
-        if self.page is page:
-            self.page = ListPage(found, iter(found.items), left, first)
-        return found.items
-
-    async def follow(self, page: ListPage) -> bool:
-        """Read the page after `page`, unless another caller has done so, and return True."""
-        if self.page is page:
-            await self.next()
-        return True
 
 
 class ChangeReader:

@@ -14,7 +14,8 @@ from raftnode.client.deadline import TIMEOUT_S, Deadline
 from raftnode.client.dispatch.async_network import LoopEvent
 from raftnode.client.errors import NotDone
 from raftnode.client.forks import forks
-from raftnode.client.keys.reading import Gap, Paginator
+from raftnode.client.keys.paging import Paginator
+from raftnode.client.keys.reading import Gap
 from raftnode.client.sync import SingleFlight
 from raftnode.client.watches.cache import WatchCache
 from raftnode.client.watches.iterators import AsyncSteps, ChangeQueue
@@ -32,13 +33,15 @@ class AsyncListing(AsyncSteps[KeyValue]):
 
     @property
     def revision(self) -> int:
-        """The store's revision when the first page was read. Raises RuntimeError before the iteration has begun."""
-        if (revision := self._paginator.page.first_revision) is None:
+        """The revision that the listing shows. Raises RuntimeError before the iteration has begun."""
+        if (revision := self._paginator.page.revision) is None:
             raise RuntimeError("the revision is known after the first step of the iteration")
         return revision
 
     async def __anext__(self) -> KeyValue:
         while not self._is_closed:
+            if self._paginator.is_due:
+                await self._reading.do(self._paginator.keep_alive, Deadline(math.inf))
             page = self._paginator.page
             for item in page.untaken:
                 return item

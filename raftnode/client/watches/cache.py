@@ -12,6 +12,7 @@ from raftnode.client.arguments import Duration, check_callback, check_seconds
 from raftnode.client.backoff import Backoff
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import ClientClosed, ClientError, NotAllowed, NotDone
+from raftnode.client.keys import paging
 from raftnode.client.stats import LOGGER
 from raftnode.client.store import Store
 from raftnode.client.sync import WakeEvent
@@ -103,13 +104,12 @@ class WatchCache:
     async def _read_all(self) -> tuple[dict[bytes, bytes], int] | None:
         """Return all keys at one revision, and the revision; None: the node forgot changes before they were read."""
         items: dict[bytes, bytes] = {}
-        pages = self._store.pages(self._changes.prefix, start=b"", limit=None, keys_only=False, timeout=self._timeout)
-        through = -1
+        start, through = b"", -1
         while True:
-            page = await pages.next()
+            query = kv.List(self._changes.prefix, start, paging.PAGE_KEYS)
+            last = await self._store.read(query, kv.ListResult, self._timeout)
+            page = last.items
             items.update((item.key, item.value) for item in page)
-            last = pages.page.found
-            assert last is not None, "a page was read"
             if through < 0:
                 through = last.revision
             while through < last.revision:
@@ -122,6 +122,7 @@ class WatchCache:
                 through = max(through, result.through)
             if not last.more:
                 return items, through
+            start = page[-1].key + b"\0"
 
     async def _read_changes(self, after: int, timeout: float | None) -> kv.ChangesResult:
         return await self._store.read(kv.Changes(self._changes.prefix, after), kv.ChangesResult, timeout)

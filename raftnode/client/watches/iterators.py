@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from abc import abstractmethod
 from collections import deque
-from collections.abc import AsyncGenerator, Generator, Iterator
+from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Iterator
 from functools import partial
 from itertools import zip_longest
 from typing import Any, NamedTuple, Self, TypeVar
@@ -15,7 +15,8 @@ from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.blocking import ThreadEvent, run
 from raftnode.client.errors import ClientClosed, NotDone
 from raftnode.client.forks import forks
-from raftnode.client.keys.reading import Gap, ListPage, Paginator
+from raftnode.client.keys.paging import Paginator
+from raftnode.client.keys.reading import Gap
 from raftnode.client.sync import SingleFlight
 from raftnode.client.watches.reader import WatchReader
 from raftnode.wire.kv import Change, KeyValue
@@ -62,7 +63,10 @@ class AsyncSteps(AsyncGenerator[T, None]):
 
 
 class Listing(Steps[KeyValue]):
-    """Keys in byte order, read in pages of 1,000, each at a later revision.
+    """Keys in byte order, as they were at one revision.
+
+    They are read in pages of 1,000. If keys that a slow loop has not reached yet change, the listing reads all of the
+    rest into memory. A step raises Compacted if the revision is no longer available.
 
     Threads that share a listing each get a part of the keys.
 
@@ -81,28 +85,30 @@ class Listing(Steps[KeyValue]):
 
     @property
     def revision(self) -> int:
-        """The store's revision when the first page was read. If necessary, this reads the first page."""
-        while (revision := self._paginator.page.first_revision) is None:
-            self._read(self._paginator.page)
+        """The revision that the listing shows. If necessary, this reads the first page."""
+        while (revision := self._paginator.page.revision) is None:
+            self._read(partial(self._paginator.follow, self._paginator.page))
         return revision
 
     def __next__(self) -> KeyValue:
         while not self._is_closed:
+            if self._paginator.is_due:
+                self._read(self._paginator.keep_alive)
             page = self._paginator.page
             # A loop, not next(): between next() and the return, an exception from a signal handler would lose a key.
             for item in page.untaken:
                 return item
             if page.is_last:
                 break
-            self._read(page)
+            self._read(partial(self._paginator.follow, page))
         raise StopIteration
 
-    def _read(self, page: ListPage) -> None:
-        """Read the page after `page`. If threads share the listing, one of them reads for all."""
+    def _read(self, step: Callable[[], Awaitable[bool]]) -> None:
+        """Run a step of the paginator. If threads share the listing, one of them reads for all."""
         if self._forks != forks():
             # The thread that did this work exists only in the parent process.
             self._reading, self._forks = SingleFlight(ThreadEvent), forks()
-        run(self._reading.do(partial(self._paginator.follow, page), Deadline(math.inf)))
+        run(self._reading.do(step, Deadline(math.inf)))
 
     def close(self) -> None:
         """End the iteration."""

@@ -21,7 +21,7 @@ from tests.support.programs import in_threads, run_program
 @pytest.fixture
 def small_parts(monkeypatch: pytest.MonkeyPatch) -> None:
     """Two keys are read at once."""
-    monkeypatch.setattr("raftnode.client.keys.reading.PAGE_KEYS", 2)
+    monkeypatch.setattr("raftnode.client.keys.paging.PAGE_KEYS", 2)
 
 
 def before_part(number: int, work: Callable[[], object]) -> Callable[[int, Any], Reply | None]:

@@ -1,0 +1,164 @@
+"""Reads a list of keys page by page, all at one revision. The clients, the gateway and raftctl share this.
+
+Each page asks for the revision of the first one. A node keeps that revision only for some thousand changes, and a new
+leader does not have it. But a later revision is just as good while none of the unread keys has changed:
+
+    read at revision 7   unread
+    a b c d e            f g h      If only a to e change up to revision 12, then f to h can be read at 12.
+
+So a slow reader follows the changes. Once an unread key changes, it reads all remaining pages while it still can.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Awaitable
+from contextlib import suppress
+from typing import Final, Protocol, TypeVar
+
+from raftnode.client.errors import Compacted, NotDone
+from raftnode.wire import kv
+
+PAGE_KEYS: Final = 1000
+"""How many keys are read at once."""
+
+KEEP_ALIVE_S: Final = 0.05
+"""How often a slow reader looks for changes. A node cannot apply enough in this time to drop the revision."""
+
+R = TypeVar("R")
+
+
+class Reader(Protocol):
+    """Sends a query to the store, and returns its result."""
+
+    def __call__(self, query: kv.KvQuery, expected: type[R], /) -> Awaitable[R]: ...
+
+
+class ListPage:
+    """Some keys of a list, and what follows them."""
+
+    def __init__(
+        self, items: list[kv.KeyValue], revision: int | None, start: bytes | None, left: int | None, read_at: int
+    ) -> None:
+        self.items = items
+        self.untaken = iter(items)
+        """Gives each key to one caller."""
+        self.revision = revision
+        """The revision of the list; None: nothing was read yet."""
+        self.start = start
+        """Where the next page begins; None: this is the last one."""
+        self.left = left
+        """How many more keys are wanted; None: all."""
+        self.read_at = read_at
+        """A revision at which the keys from `start` on are the same as at `revision`."""
+        self.following: ListPage | None = None
+        """The next page, once it was read."""
+
+    @property
+    def is_last(self) -> bool:
+        return self.start is None
+
+
+class Paginator:
+    """At most `limit` keys of a query, in byte order. Its methods raise Compacted, and the errors of `read`."""
+
+    def __init__(self, read: Reader, query: kv.List, limit: int | None = None, page_keys: int | None = None) -> None:
+        self.page = ListPage([], None, query.start, limit, 0)
+        """The current page. It is replaced in one step: an exception from a signal handler must not come between the
+        keys and what follows them."""
+        self._reader = read
+        self._query = query
+        self._page_keys = page_keys or PAGE_KEYS
+        self._due_at: float | None = None
+
+    @property
+    def is_due(self) -> bool:
+        """Whether to call `keep_alive()` before the next key is used."""
+        return (due_at := self._due_at) is not None and time.monotonic() >= due_at
+
+    async def next(self) -> list[kv.KeyValue]:
+        """Return the next page; an empty list if there is none."""
+        if self.page.is_last:
+            return []
+        if self.is_due:
+            await self.keep_alive()
+        await self.follow(self.page)
+        return self.page.items
+
+    async def follow(self, page: ListPage) -> bool:
+        """Go to the page after `page`, unless another caller has done so, and return True."""
+        following = await self._following(page)
+        if self.page is page:
+            self.page = following
+        return True
+
+    async def keep_alive(self) -> bool:
+        """Move on to the store's newest revision, or read all remaining pages if that would change them."""
+        page = self.page
+        while page.following is not None:
+            page = page.following
+        if page.start is None:
+            self._due_at = None
+            return True
+        self._due_at = time.monotonic() + KEEP_ALIVE_S
+        # The caller can still use the keys that were read. If the error lasts, the first missing page raises it.
+        with suppress(NotDone):
+            # A node keeps former values only while lists ask for them.
+            await self._read(kv.List(self._query.prefix, page.start, 1, True, page.read_at), kv.ListResult)
+            newest = await self._read(kv.List(self._query.prefix, limit=1, keys_only=True), kv.ListResult)
+            if await self._is_unchanged(page.start, page.read_at, newest.revision):
+                page.read_at = newest.revision
+            else:
+                while not page.is_last:
+                    page = await self._following(page)
+        return True
+
+    async def _following(self, page: ListPage) -> ListPage:
+        if page.following is None:
+            following = await self._read_after(page)
+            # A signal handler may have read this page while the call was interrupted.
+            page.following = page.following or following
+            if following.is_last:
+                self._due_at = None
+            elif page.revision is None:
+                self._due_at = time.monotonic() + KEEP_ALIVE_S
+        return page.following
+
+    async def _read_after(self, page: ListPage) -> ListPage:
+        assert page.start is not None, "nothing follows the last page"
+        prefix, read_at = self._query.prefix, page.read_at
+        count = self._page_keys if page.left is None else min(self._page_keys, page.left)
+        # With a limit of 0, one key is read for the revision. A list of one key needs no former values.
+        is_single = page.revision is None and page.left in (0, 1)
+        query = kv.List(
+            prefix, page.start, count or 1, self._query.keys_only or not count, None if is_single else read_at
+        )
+        found = await self._read(query, kv.ListResult)
+        if page.revision is not None and not await self._is_unchanged(page.start, read_at, found.revision):
+            raise Compacted(page.revision)
+        items = found.items[:count]
+        left = None if page.left is None else page.left - len(items)
+        start = items[-1].key + b"\0" if found.more and items and left != 0 else None
+        return ListPage(items, found.revision if page.revision is None else page.revision, start, left, found.revision)
+
+    async def _is_unchanged(self, start: bytes, one: int, other: int) -> bool:
+        """Return whether the keys from `start` on are known to be the same at two revisions."""
+        # A local read may go to a node that is behind the previous one.
+        after, through = sorted((one, other))
+        while after < through:
+            found = await self._read(kv.Changes(self._query.prefix, after), kv.ChangesResult)
+            if found.lost_before > after or found.through <= after:
+                return False
+            if any(change.key >= start and change.revision <= through for change in found.changes):
+                return False
+            after = found.through
+        return True
+
+    async def _read(self, query: kv.KvQuery, expected: type[R]) -> R:
+        began = time.monotonic()
+        try:
+            return await self._reader(query, expected)
+        finally:
+            # Only the caller's time counts: reading ahead does not help a caller that waits for the node anyway.
+            if (due_at := self._due_at) is not None:
+                self._due_at = due_at + time.monotonic() - began

@@ -1,0 +1,136 @@
+"""A list shows one revision, or raises Compacted."""
+
+import asyncio
+import math
+from collections.abc import Iterable
+from typing import Any
+
+import pytest
+
+from raftnode.client import AsyncClient, Client, Compacted, KeyValue, NotDone
+from raftnode.client.dispatch.blocking import run
+from raftnode.client.keys import paging
+from raftnode.client.keys.reading import expect
+from raftnode.client.watches.iterators import Listing
+from raftnode.machine.kv.machine import KvMachine
+from raftnode.machine.kv.undo_log import UNDO_CHANGES_MAX
+from raftnode.wire import kv
+from tests.client.helpers import put
+from tests.support.fake_node import FakeCluster
+
+OLD = {b"k/%d" % number: b"old" for number in range(7)}
+
+
+@pytest.fixture(autouse=True)
+def small_pages(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(paging, "PAGE_KEYS", 2)
+    monkeypatch.setattr(paging, "KEEP_ALIVE_S", math.inf)
+
+
+@pytest.fixture
+def slow(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Every step of a loop counts as slow."""
+    monkeypatch.setattr(paging, "KEEP_ALIVE_S", -math.inf)
+
+
+class Nodes:
+    """Two machines with the same keys. The first one answers."""
+
+    def __init__(self) -> None:
+        self.machines = [KvMachine(), KvMachine()]
+        self.index = 0
+        self.is_down = False
+        for key, value in OLD.items():
+            self.write(kv.Put(key, value))
+        self.pages = paging.Paginator(self.read, kv.List(b"k/"))
+        self.listing = Listing(self.pages)
+
+    def write(self, command: kv.KvCommand, times: int = 1) -> None:
+        for _ in range(times):
+            self.index += 1
+            for machine in self.machines:
+                machine.apply(self.index, kv.encode(command))
+
+    async def read(self, query: kv.KvQuery, expected: Any) -> Any:
+        if self.is_down:
+            raise NotDone("no node answers")
+        return expect(self.machines[0].query(kv.encode(query)), expected)
+
+
+def values(items: Iterable[KeyValue]) -> dict[bytes, bytes]:
+    return {item.key: item.value for item in items}
+
+
+def test_both_clients_list_one_revision(nodes: FakeCluster, client: Client) -> None:
+    for key, value in OLD.items():
+        put(nodes, key, value)
+
+    async def story() -> None:
+        async with AsyncClient(nodes.endpoints) as other:
+            blocking, awaited = client.list(), other.list()
+            first = next(blocking), await anext(awaited)
+            put(nodes, b"k/6", b"new")
+            put(nodes, b"k/7", b"new")
+            assert values([first[0], *blocking]) == OLD
+            assert values([first[1], *[item async for item in awaited]]) == OLD
+
+    asyncio.run(story())
+
+
+@pytest.mark.parametrize(("written", "reads_ahead"), [(b"other", False), (b"k/0", False), (b"k/6", True)])
+def test_a_slow_loop_outlasts_what_the_node_remembers(slow: None, written: bytes, reads_ahead: bool) -> None:
+    nodes, found, ahead = Nodes(), [], []
+    for item in nodes.listing:
+        found.append(item)
+        ahead.append(nodes.pages.page.following is not None)
+        nodes.write(kv.Put(written, b"new"), UNDO_CHANGES_MAX // 4)
+    assert (values(found), nodes.listing.revision, any(ahead)) == (OLD, len(OLD), reads_ahead)
+
+
+def test_a_new_leader_continues_a_list_whose_unread_keys_are_unchanged() -> None:
+    nodes = Nodes()
+    first = next(nodes.listing)
+    nodes.write(kv.Delete(b"k/1"))
+    nodes.machines.reverse()
+    assert values([first, *nodes.listing]) == OLD
+
+
+@pytest.mark.parametrize("change", [kv.Put(b"k/6", b"new"), kv.Put(b"k/7", b""), kv.Delete(b"k/2")])
+def test_a_new_leader_never_mixes_revisions(change: kv.KvCommand) -> None:
+    nodes = Nodes()
+    run(nodes.pages.next())
+    nodes.write(change)
+    nodes.machines.reverse()
+    for _ in range(2):
+        with pytest.raises(Compacted) as raised:
+            run(nodes.pages.next())
+        assert raised.value.revision == len(OLD)
+
+
+def test_a_forgotten_change_is_not_taken_for_none(slow: None) -> None:
+    nodes = Nodes()
+    next(nodes.listing)
+    nodes.write(kv.Delete(b"k/6"))
+    nodes.write(kv.Put(b"other", b""), 2 * UNDO_CHANGES_MAX)
+    with pytest.raises(Compacted):
+        list(nodes.listing)
+
+
+def test_a_local_read_does_not_continue_on_a_node_that_is_behind() -> None:
+    nodes = Nodes()
+    nodes.machines[0].apply(nodes.index + 1, kv.encode(kv.Delete(b"k/6")))
+    next(nodes.listing)
+    nodes.machines.reverse()
+    with pytest.raises(Compacted):
+        list(nodes.listing)
+
+
+def test_an_outage_fails_only_the_step_that_needs_a_page(slow: None) -> None:
+    nodes = Nodes()
+    found = [next(nodes.listing)]
+    nodes.is_down = True
+    found.append(next(nodes.listing))
+    with pytest.raises(NotDone):
+        next(nodes.listing)
+    nodes.is_down = False
+    assert values([*found, *nodes.listing]) == OLD
