@@ -30,6 +30,7 @@ from raftnode.config.paths import is_directory
 from raftnode.config.system import locked_directory
 from raftnode.provisioning.ownership import denials_explained
 from raftnode.storage.directory import pass_to_owner, sync_names
+from raftnode.storage.page_cache import drop_cached
 
 PRIVATE: Final = 0o600
 PUBLIC: Final = 0o666
@@ -275,6 +276,7 @@ def _check_written(path: str, part: str, sha256: str) -> None:
     """Raise ConditionFalse unless the finished file `part` has this SHA-256. Errors name `path`."""
     try:
         with reported(f"reading {path} again"), open(part, "rb") as source:
+            drop_cached(source.fileno())
             found = hashlib.file_digest(source, "sha256").hexdigest()
     except OSError as error:
         reason = f"reading it again failed: {error.strerror or error}"

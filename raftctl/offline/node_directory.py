@@ -18,7 +18,7 @@ from raftnode.config.tls_path import tls_dir_of
 from raftnode.provisioning.ownership import chown_command, denials_explained, describe_foreign, foreign_file
 from raftnode.storage.data_dir import read_identity
 from raftnode.storage.event_files import EventFiles
-from raftnode.storage.filesystem import RealFilesystem
+from raftnode.storage.filesystem import RealFilesystem, UncachedFilesystem
 from raftnode.storage.inspect import DataDirError, DataDirReader, StorageError
 from raftnode.wire.files import open_regular
 from raftnode.wire.tls import Certificate, Credentials, CredentialsError
@@ -132,7 +132,7 @@ def read_node_directory(data_dir: str) -> NodeDirectory:
     foreign, missing = _find_foreign(data_dir), None
     try:
         with storage_errors():
-            content = read_survivor(data_dir)
+            content = read_survivor(data_dir, UncachedFilesystem())
             if content.state == UNUSABLE:
                 missing = explain_missing_data(Path(data_dir))
     except UsageError as error:

@@ -13,6 +13,7 @@ from raftctl.offline.data_dir import chunks_of, members_record, read_again
 from raftctl.offline.snapshot_contents import read_ttls
 from raftnode.cli_common.errors import UsageError, permission_denied
 from raftnode.storage.data_dir import origin_of, read_instances
+from raftnode.storage.filesystem import Filesystem
 from raftnode.storage.inspect import DataDirError, DataDirReader, StorageError
 from raftnode.storage.replay import Extent, find_extent, replay
 from raftnode.wire import kv
@@ -65,21 +66,21 @@ class Survivor:
         return self.last_index > 0 and self.state != REFORMATTED
 
 
-def read_survivor(data_dir: str) -> Survivor:
+def read_survivor(data_dir: str, fs: Filesystem | None = None) -> Survivor:
     """Read all of a directory, even if it is damaged. Nothing is locked or changed.
 
     Raises StorageError or DataDirError if permission is denied, because this may be the best directory.
     """
     try:
-        return read_again(lambda: _read(data_dir), lambda survivor: survivor.usable)
+        return read_again(lambda: _read(data_dir, fs), lambda survivor: survivor.usable)
     except (DataDirError, StorageError) as error:
         if permission_denied(error):
             raise
         return Survivor(data_dir, UNUSABLE, (error.reason if isinstance(error, DataDirError) else str(error),))
 
 
-def _read(data_dir: str) -> Survivor:
-    with DataDirReader(data_dir) as reader:
+def _read(data_dir: str, fs: Filesystem | None) -> Survivor:
+    with DataDirReader(data_dir, fs) as reader:
         found = reader.verify()
         reasons = tuple(map(str, found.damage))
         is_whole = any(damage.is_whole for damage in found.damage)

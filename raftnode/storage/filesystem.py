@@ -16,6 +16,7 @@ from typing import Final, Protocol, TypeVar
 from raftnode.core.errors import StorageError
 from raftnode.storage.directory import pass_to_owner, sync_names
 from raftnode.storage.forks import forget, keep_from_children
+from raftnode.storage.page_cache import drop_cached
 
 PART_SUFFIX: Final = ".part"
 """The suffix of an unfinished file, which is ignored and removed at the next start."""
@@ -66,7 +67,10 @@ class File(Protocol):
         """Make the contents and the length durable. A failure is final: a second call proves nothing."""
 
     def uncache(self, offset: int, size: int) -> None:
-        """Tell the system that these synced bytes need not stay in its memory. This is only advice: it never fails."""
+        """Tell the system that these synced bytes need not stay in its memory. This is only advice: it never fails.
+
+        A `size` of 0 means up to the end. Bytes near the ends of another range may stay.
+        """
 
     def truncate(self, size: int) -> None:
         """Cut the file to `size` bytes. Durable after `sync()`."""
@@ -387,6 +391,22 @@ class RealFilesystem:
 
     def entropy(self, size: int) -> bytes:
         return os.urandom(size)
+
+
+class UncachedFilesystem(RealFilesystem):
+    """Reads each file from the disk, for commands that look for damage.
+
+    Do not use it to rescue data: the page cache may have the only good copy.
+    """
+
+    def open(self, path: str, *, writable: bool = False) -> RealFile:
+        file = super().open(path, writable=writable)
+        try:
+            drop_cached(file._descriptor)
+        except OSError as error:
+            file.close()
+            raise storage_error("fsync", path, error) from error
+        return file
 
 
 def read_whole(fs: Filesystem, path: str) -> bytes:

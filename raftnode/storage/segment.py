@@ -452,7 +452,7 @@ def scrub_segment(file: File, head: SegmentHead, last_sync: int, *, last: bool) 
 
     The segment must have every write up to number `last_sync`. More may be appended between two steps.
     """
-    file.uncache(0, file.size())
+    file.uncache(0, 0)
     if decode_head(file.pread(HEAD_BYTES, 0), file.path) != head:
         raise WalDamaged(file.path, 0, head.last_index + 1, "the segment's header has changed")
     scan = SegmentScan(file, head, last=last, durable_sync=last_sync)

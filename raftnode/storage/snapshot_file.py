@@ -24,6 +24,7 @@ import msgspec
 from raftnode.core.errors import SerializationError
 from raftnode.core.membership import Configuration, SnapshotMeta, decode_configuration
 from raftnode.storage.filesystem import Filesystem
+from raftnode.storage.page_cache import UNCACHE_BYTES
 from raftnode.storage.segment import LATER_ADVICE, FileDamaged
 
 FORMAT_VERSION: Final = 1
@@ -282,7 +283,8 @@ def scrub_chunks(stored: StoredSnapshot, fs: Filesystem) -> Iterator[bytes]:
     def read(offset: int) -> bytes:
         file = fs.open(stored.path)
         try:
-            file.uncache(offset, _READ_BYTES)
+            if offset % UNCACHE_BYTES == 0:
+                file.uncache(offset, UNCACHE_BYTES)
             return file.pread(_READ_BYTES, offset)
         finally:
             file.close()

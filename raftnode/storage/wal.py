@@ -513,7 +513,7 @@ class Wal(LogStorage):
         try:
             file.sync()
             # On a disk that has damaged a segment, this head is about to be the only copy of the term and the vote.
-            file.uncache(0, HEAD_BYTES)
+            file.uncache(0, 0)
             is_intact = not self._damaged or file.pread(HEAD_BYTES, 0) == data
         finally:
             file.close()

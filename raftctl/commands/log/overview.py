@@ -18,6 +18,7 @@ from raftctl.view.cluster_view import Member
 from raftctl.view.fetch import fetch_view
 from raftnode.cli_common.errors import ConditionFalse
 from raftnode.cli_common.text import printable
+from raftnode.storage.filesystem import UncachedFilesystem
 from raftnode.storage.inspect import DataDirReader
 from raftnode.wire.counted import counted
 
@@ -205,6 +206,8 @@ def verify(
 ) -> None:
     """Read all of a data directory (identity, log, snapshots) and check that it is intact. It changes nothing.
 
+    It reads the disk, not the page cache.
+
     If there is damage, the exit code is 3. An incomplete last entry is not damage, because it was never acknowledged.
 
     Do not restart a running node that has damage: the advice says how it heals its files. In JSON, `damage` is a list
@@ -213,7 +216,7 @@ def verify(
     Example: raftctl log verify --data-dir demo/data/n1
     """
     with storage_errors():
-        with DataDirReader(data_dir) as look:
+        with DataDirReader(data_dir, UncachedFilesystem()) as look:
             found = look.verify()
         damage = list(found.damage)
         if damage and not damage[0].is_whole and locked_by(data_dir) is not None:

@@ -5,6 +5,7 @@ demo-20261123T031012.677Z.snap
 """
 
 import hashlib
+import io
 import os
 import re
 import sys
@@ -27,8 +28,9 @@ from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, InternalError, NotFound, UsageError
 from raftnode.cli_common.interrupts import interruptible
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
-from raftnode.storage.filesystem import RealFilesystem
+from raftnode.storage.filesystem import RealFilesystem, UncachedFilesystem
 from raftnode.storage.inspect import check_place
+from raftnode.storage.page_cache import drop_cached
 from raftnode.storage.restore import restore_data_dir
 from raftnode.storage.snapshot_file import (
     BLOCK,
@@ -62,8 +64,10 @@ class SnapshotRead(NamedTuple):
 
 
 @contextmanager
-def opened(file: str | None, data_dir: str | None = None) -> Iterator[tuple[StoredSnapshot, Iterator[bytes]]]:
-    """Give a snapshot's head and its checked chunks. Raises CommandError."""
+def opened(
+    file: str | None, data_dir: str | None = None, *, uncached: bool = False
+) -> Iterator[tuple[StoredSnapshot, Iterator[bytes]]]:
+    """Give a snapshot's head and its checked chunks; if `uncached`, from the disk. Raises CommandError."""
     if (file is None) == (data_dir is None):
         raise UsageError(
             "pass either SNAPSHOT or --data-dir",
@@ -72,7 +76,7 @@ def opened(file: str | None, data_dir: str | None = None) -> Iterator[tuple[Stor
         )
     name_cause = nullcontext() if file is None else name_alteration(file, partial(_lacks_bytes, file))
     with name_cause, storage_errors():
-        fs = RealFilesystem()
+        fs = UncachedFilesystem() if uncached else RealFilesystem()
         if file is not None:
             stored = read_head(file, fs)
         else:
@@ -108,19 +112,29 @@ def _lacks_bytes(file: str) -> bool:
 
 
 def read_snapshot(
-    ctx: CommandContext, file: str | None, data_dir: str | None = None, *, depth: int = 0, separator: str = "/"
+    ctx: CommandContext,
+    file: str | None,
+    data_dir: str | None = None,
+    *,
+    depth: int = 0,
+    separator: str = "/",
+    uncached: bool = False,
 ) -> SnapshotRead:
     """Read all of a snapshot: a file, standard input, or the newest one of a data directory. Raises CommandError."""
     if file == STANDARD_INPUT and data_dir is None:
-        return read_standard_input(depth, separator.encode())
-    with opened(file, data_dir) as (stored, chunks):
+        return read_standard_input(depth, separator.encode(), uncached=uncached)
+    with opened(file, data_dir, uncached=uncached) as (stored, chunks):
         with ProgressDisplay("reading", stored.size_bytes, quiet=ctx.output.structured) as progress:
             contents = _contents(stored.path, chunks, depth, separator.encode(), progress.at)
         return SnapshotRead(stored, sha256_of(stored.path), contents)
 
 
 def read_standard_input(
-    depth: int = 0, separator: bytes = b"/", copy: Callable[[bytes], None] = lambda data: None
+    depth: int = 0,
+    separator: bytes = b"/",
+    copy: Callable[[bytes], None] = lambda data: None,
+    *,
+    uncached: bool = False,
 ) -> SnapshotRead:
     """Read a snapshot as a stream, because it may be larger than the memory and the disk. `copy` gets its bytes."""
     if sys.stdin is None or sys.stdin.isatty():
@@ -132,6 +146,10 @@ def read_standard_input(
     reader, digest, passage, stream = BlockReader(), hashlib.sha256(), ByteStats(), sys.stdin.buffer
 
     def chunks() -> Iterator[bytes]:
+        if uncached:
+            # A stream in memory has no descriptor.
+            with suppress(io.UnsupportedOperation):
+                drop_cached(stream.fileno())
         while data := stream.read(READ_BYTES):
             digest.update(data)
             passage.feed(data)

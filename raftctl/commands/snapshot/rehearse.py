@@ -174,7 +174,7 @@ def rehearse(
 
     Example: raftctl snapshot rehearse backup.snap
     """
-    with opened(file) as (stored, _):
+    with opened(file, uncached=True) as (stored, _):
         if machine := machine_of(stored):
             raise keys_needed(
                 file,
