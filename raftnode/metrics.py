@@ -65,6 +65,7 @@ GAUGES: Final = (
     Gauge("raftnode_disk_bytes", "Size of the data directory's disk.", lambda s, d: d.disk_bytes),
     Gauge("raftnode_storage_full", "1 while the node's disk is full.", lambda s, d: int(s.storage_state == "full")),
     Gauge("raftnode_damaged_files", "Damaged files that are not healed yet.", lambda s, d: len(s.damaged_files)),
+    Gauge("raftnode_snapshot_failed", "1 if the latest snapshot failed.", lambda s, d: int(bool(s.snapshot_failure))),
     Gauge("raftnode_memory_bytes", "Resident memory of the node's process.", lambda s, d: d.memory_bytes),
     Gauge(
         "raftnode_certificate_end_time_seconds",

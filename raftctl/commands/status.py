@@ -48,7 +48,8 @@ def status(
     - unreachable: It answers the other members, but not this command.
 
     For a member that is `healthy` in JSON, the table may show drained (JSON has `drained`) or no-leader. A member is
-    shown as damaged until it has healed its files: do not restart it before then.
+    shown as damaged until it has healed its files: do not restart it before then. It is shown as snapshot-failed until
+    it can take a snapshot again (JSON has `snapshot_failure`).
 
     The states of a member that does not count as up are:
 
@@ -64,9 +65,9 @@ def status(
 
     With -o wide, LEVEL is the cluster's feature level, which limits downgrades: see UPGRADE in raft-operations(7).
 
-    Problems go to standard error. The cluster is also degraded if a node has damaged files, has rejected new settings
-    or TLS files, or has a certificate that expires within 14 days (30 for its CA). An expiring client certificate is
-    only a warning.
+    Problems go to standard error. The cluster is also degraded if a node has damaged files, cannot take snapshots, has
+    rejected new settings or TLS files, or has a certificate that expires within 14 days (30 for its CA). An expiring
+    client certificate is only a warning.
 
     In JSON, a member that answers has `damaged_files` (the reason for each path), `reload_failures` (why it still uses
     old settings or files), and `tls`, which has the fields of TlsStatus except `renew_at`, with null for an empty

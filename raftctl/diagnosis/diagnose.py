@@ -29,7 +29,12 @@ from raftnode.wire.counted import counted
 
 Check = Callable[[Facts], Iterator[Finding]]
 
-HEALTH: Final[tuple[Check, ...]] = (members.member_findings, members.cluster_findings, damage.find_damaged_files)
+HEALTH: Final[tuple[Check, ...]] = (
+    members.member_findings,
+    members.cluster_findings,
+    damage.find_damaged_files,
+    event_checks.find_failed_snapshots,
+)
 """The checks of `cluster health`."""
 
 CHECKS: Final[tuple[Check, ...]] = (
@@ -51,7 +56,6 @@ CHECKS: Final[tuple[Check, ...]] = (
     votes.find_removed_nodes,
     event_checks.find_refused_nodes,
     event_checks.find_flapping,
-    event_checks.find_failed_snapshots,
     gateways.find_waiting_keys,
     votes.find_missing_votes,
     votes.find_shared_machines,

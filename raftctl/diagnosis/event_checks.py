@@ -9,6 +9,7 @@ from raftctl.diagnosis.findings import Facts, Finding, Severity
 from raftctl.incidents.grouping import find_incidents
 from raftctl.incidents.incident import Incident
 from raftctl.output.text import human_duration
+from raftctl.view.problems import SNAPSHOT_FAILED, snapshot_problem
 from raftnode.cli_common.advice import raftctl
 from raftnode.cli_common.text import name_list
 from raftnode.config.values import rfc3339
@@ -138,16 +139,15 @@ def _removed_nodes(facts: Facts) -> Iterator[tuple[str, str]]:
 
 
 def find_failed_snapshots(facts: Facts) -> Iterator[Finding]:
-    """Nodes whose latest attempt to save a snapshot failed."""
+    """Nodes whose latest attempt to save a snapshot failed. Nodes before 0.4.0 say so only in their events."""
     types = ("snapshot.failed", "snapshot.taken", "snapshot.installed")
     latest = {event.node: event for event in facts.events if event.type in types}
-    for name, event in latest.items():
-        if event.type == "snapshot.failed" and facts.member(name) is not None:
-            text = (
-                f"{name} could not save its latest snapshot, so it cannot compact its log: {event.data.get('reason')}"
-            )
-            again = raftctl("snapshot trigger --node", name)
-            yield Finding(Severity.WARNING, "snapshot.failed", name, text, again, evidence=(event.ts,))
+    failed = {name: e for name, e in latest.items() if e.type == "snapshot.failed" and facts.member(name) is not None}
+    problems = {name: snapshot_problem(name, str(event.data.get("reason"))) for name, event in failed.items()}
+    problems |= {problem.subject: problem for problem in facts.view.problems if problem.code == SNAPSHOT_FAILED}
+    for name, problem in problems.items():
+        when = (failed[name].ts,) if name in failed else ()
+        yield Finding(Severity.WARNING, "snapshot.failed", name, problem.fact, problem.command, evidence=when)
 
 
 def find_old_backups(facts: Facts) -> Iterator[Finding]:

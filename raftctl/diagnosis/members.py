@@ -25,7 +25,16 @@ from raftctl.output.text import human_duration
 from raftctl.view.certificates import ROTATE
 from raftctl.view.cluster_view import CUT_OFF, DOWN, FOREIGN, FULL, SAVE_FIRST, Member, foreign_options
 from raftctl.view.fetch import UNKNOWN_DIR
-from raftctl.view.problems import COPIED, DAMAGED, REPLACED, SETTLED_MS, Problem, reach_table, replaced_data
+from raftctl.view.problems import (
+    COPIED,
+    DAMAGED,
+    REPLACED,
+    SETTLED_MS,
+    SNAPSHOT_FAILED,
+    Problem,
+    reach_table,
+    replaced_data,
+)
 from raftnode.cli_common.advice import advise, advise_shell, raftctl
 from raftnode.cli_common.text import quote
 from raftnode.config.cluster_file import join_command, move_away
@@ -68,7 +77,7 @@ def member_findings(facts: Facts) -> Iterator[Finding]:
             yield Finding(Severity.CRITICAL, REPLACED, "", problem.text, evidence=evidence).with_step(
                 _save_the_rest(facts)
             )
-        elif problem in isolated or problem.code == DAMAGED:
+        elif problem in isolated or problem.code in (DAMAGED, SNAPSHOT_FAILED):
             continue
         elif problem.code == COPIED:
             yield _copy_finding(facts, problem)

@@ -15,6 +15,7 @@ from raftctl.view.problems import (
     followed_leader,
     replaced_data,
     replaced_problems,
+    snapshot_problem,
 )
 from raftnode.cli_common.advice import Arguments, advise, advise_shell
 from raftnode.cli_common.errors import NotFound, UsageError
@@ -110,11 +111,13 @@ class Member(NamedTuple):
 
     @property
     def state_text(self) -> str:
-        """Its state for people, which says if a healthy member has damaged files, has no leader or is drained."""
+        """Its state for people, which says if a healthy member has storage faults, has no leader or is drained."""
         if self.state != HEALTHY:
             return self.state
         if self.is_damaged:
             return "damaged"
+        if self.status is not None and self.status.snapshot_failure:
+            return "snapshot-failed"
         return "no-leader" if self.is_leaderless else "drained" if self.drained else HEALTHY
 
     @property
@@ -149,6 +152,7 @@ class Member(NamedTuple):
             "tls": tls_record(status.tls) if status else None,
             "reload_failures": status.reload_failures if status else None,
             "damaged_files": status.damaged_files if status else None,
+            "snapshot_failure": (status.snapshot_failure or None) if status else None,
             "drained": self.drained,
             "priority": status.priority if status else None,
             "level": status.level if status else None,
@@ -323,6 +327,7 @@ def build_view(
     # Nodes with the old data refuse those of a new cluster, so this is not a network problem.
     causes = replaced or connections
     found = [*copy_problems(statuses), *causes, *damage_problems(reporting)]
+    found += [snapshot_problem(s.node_name, s.snapshot_failure) for s in reporting if s.snapshot_failure]
     found += [*certificate_problems(statuses, now), *reload_problems(statuses)]
     if alone:
         health, problems = "no-quorum", tuple(_cut_off_problems(alone, members, quorum, silent, found))

@@ -257,3 +257,15 @@ def damage_problems(statuses: Iterable[NodeStatus]) -> Iterator[Problem]:
             fact = f"{status.node_name} has {counted(len(files), 'damaged file')} ({first})"
             advice = "do not restart it before it has healed itself; if this persists, see"
             yield Problem(DAMAGED, status.node_name, escape_text(fact), advice, raftctl("doctor"))
+
+
+SNAPSHOT_FAILED: Final = "snapshot.failed"
+"""A node works, but its log grows, and it can give neither a backup nor a new snapshot for another member."""
+
+
+def snapshot_problem(name: str, reason: str) -> Problem:
+    """Return the problem of a node whose latest snapshot failed."""
+    fact = escape_text(f"{name} could not save its latest snapshot, so it cannot compact its log: {reason}")
+    return Problem(
+        SNAPSHOT_FAILED, name, fact, "fix the cause, and try again", raftctl("snapshot trigger --node", name)
+    )

@@ -634,6 +634,8 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     """Each damaged file that is not healed yet, with the reason. Until then, the node cannot restart."""
     declarations: Declarations = ()
     """The declarations of `machine`, if the request asked for them."""
+    snapshot_failure: str = ""
+    """Why the node could not take its latest snapshot; empty once a snapshot has succeeded."""
 
 
 class LogEntryView(msgspec.Struct, frozen=True, array_like=True, gc=False):

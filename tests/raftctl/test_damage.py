@@ -4,6 +4,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
+from msgspec.structs import replace
 
 from raftctl.commands.events.sentences import sentence
 from raftnode.storage.snapshot_file import SnapshotDamaged
@@ -115,3 +116,16 @@ def test_the_sentences_name_the_kind_and_the_file(kind: str, name: str) -> None:
         for type_ in ("storage.damaged", "storage.healed")
     )
     assert (found, healed) == (f"found damage in {kind} {name}", f"healed {kind} {name}")
+
+
+def test_a_cluster_is_degraded_while_a_node_cannot_take_snapshots(cluster: FakeCluster, cli: Cli) -> None:
+    failing = wire.StatusResult(0, replace(cluster.status(3), snapshot_failure="x is no int"))
+    cluster.interfere = lambda node, request: failing if node == 3 and isinstance(request, wire.GetStatus) else None
+    status = cli("status -o json").json
+    assert (status["health"], status["voters_up"]) == ("degraded", 3)
+    assert [member["snapshot_failure"] for member in status["members"]] == [None, None, "x is no int"]
+    assert cli("status").advice == ["snapshot trigger --node n3"]
+    assert [cli(line).code for line in ("cluster health", "cluster health --check", "doctor --check")] == [3, 1, 1]
+    assert [found["code"] for found in cli("doctor -o json").json["findings"]].count("snapshot.failed") == 1
+    samples = cli("metrics -o json").json["samples"]
+    assert [each["value"] for each in samples if each["name"] == "raftnode_snapshot_failed"] == [0, 0, 1]

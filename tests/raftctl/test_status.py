@@ -289,6 +289,7 @@ def test_status_asks_every_member_from_one_endpoint(cluster: FakeCluster, cli: C
         "tls",
         "reload_failures",
         "damaged_files",
+        "snapshot_failure",
         "drained",
         "priority",
         "level",

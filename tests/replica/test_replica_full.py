@@ -208,6 +208,24 @@ def test_a_snapshot_that_found_no_room_is_not_tried_again_at_once() -> None:
     assert "snapshot.taken" in events()
 
 
+def test_the_status_has_a_failed_snapshot_until_one_succeeds() -> None:
+    """Also after a restart. The node tries again, although only an operator had asked for the snapshot."""
+    cluster = Cluster(1)
+    client, leader = cluster.client(), cluster.leader()
+    assert isinstance(client.ask(leader, put(client, b"k", b"x" * 50_000)), Written)
+    fill(cluster, leader, room=20_000)
+    assert not isinstance(client.ask(leader, TriggerSnapshot(client.next_id())), SnapshotTaken)
+    node = cluster.nodes[leader]
+    assert node.running.status().snapshot_failure
+    cluster.kill(leader)
+    cluster.restart(leader)
+    assert node.running.status().snapshot_failure
+    make_room(cluster, leader)
+    cluster.run_for(11.0)
+    assert node.running.status().snapshot_index
+    assert not node.running.status().snapshot_failure
+
+
 def test_a_full_disk_is_told_once() -> None:
     """Each try to write finds it full again; an operator hears of it when it begins and when it ends."""
     cluster = Cluster()

@@ -52,6 +52,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.node }} of {{ $labels.cluster }} has damaged files and cannot restart: run raftctl doctor."
+      - alert: RaftSnapshotsFail
+        expr: raftnode_snapshot_failed == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node }} of {{ $labels.cluster }} cannot take snapshots, so its log grows and backups fail."
       - alert: RaftDiskNearlyFull
         expr: raftnode_disk_free_bytes / raftnode_disk_bytes < 0.1
         for: 5m

@@ -98,6 +98,7 @@ class StatusReport(Component):
             level=self._machine.level,
             machine=identity.machine,
             damaged_files=self._healer.damaged_files,
+            snapshot_failure=self._snapshots.failure,
         )
 
     def _with_snapshot(self, member: MemberStatus) -> MemberStatus:

@@ -99,6 +99,8 @@ class Snapshots(Component):
         """The newest snapshot on this node's disk."""
         self._newest_damaged = False
         """Whether the newest snapshot is damaged. It is then not sent, and another one is taken as soon as possible."""
+        self.failure = ""
+        """Why the latest try to take a snapshot failed; empty: it did not. The node then keeps trying."""
         self.bytes_since = 0
         """How many bytes of commands were applied since the newest snapshot."""
         self._bytes_covered = 0
@@ -113,6 +115,10 @@ class Snapshots(Component):
     def open(self) -> StoredSnapshot | None:
         """Find the newest snapshot. Called once, before anything else."""
         self.newest = self._store.latest()
+        latest = self._events.newest(("snapshot.failed", "snapshot.taken", "snapshot.installed"))
+        if latest is not None and latest.type == "snapshot.failed":
+            # A restart does not remove the cause.
+            self.failure = str(latest.data.get("reason"))
         return self.newest
 
     def load(self, stored: StoredSnapshot) -> None:
@@ -251,7 +257,7 @@ class Snapshots(Component):
         self._taking = None
         self._not_before = 0.0
         self.bytes_since -= self._bytes_covered
-        self.newest, self._newest_damaged = stored, False
+        self.newest, self._newest_damaged, self.failure = stored, False, ""
         if self.may_compact:
             self.compact()
         begins = node.log_snapshot_index + 1
@@ -283,6 +289,7 @@ class Snapshots(Component):
         self.stop_taking()
         self._costly_until = 0.0
         self.back_off()
+        self.failure = str(error)
         self._emit("snapshot.failed", reason=str(error))
         self._listener.snapshot_failed(error)
 
@@ -311,7 +318,7 @@ class Snapshots(Component):
         entries = self._node.last_applied - covered
         periods = 1 if self._not_before else 2
         has_grown = 0 < periods * period <= entries or (bytes_max > 0 and self.bytes_since >= max(bytes_max, 2 * size))
-        return (has_grown or self._newest_damaged) and self._may_take()
+        return (has_grown or self._newest_damaged or bool(self.failure)) and self._may_take()
 
     def stop_taking(self) -> None:
         """Give up the snapshot that is being taken, if any."""
@@ -355,7 +362,7 @@ class Snapshots(Component):
 
     def _install(self, stored: StoredSnapshot) -> None:
         self.stop_taking()
-        self.newest, self._newest_damaged = stored, False
+        self.newest, self._newest_damaged, self.failure = stored, False, ""
         self.bytes_since = 0
         self._members.load(stored.configuration)
         self._listener.snapshot_installed(stored.index)
