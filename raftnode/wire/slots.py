@@ -2,15 +2,30 @@
 
 Hosts may disagree about the number of slots, for example while it is changed. So at most two of the three keys KEY,
 KEY/1 and KEY/2 are held at a time. Then a lock never has more holders than the largest number of slots in use.
+
+Other keys may have these names. Only a key that was created by the guarded transaction of this lock counts as held.
 """
 
+from enum import IntEnum
 from typing import Final
 
-from raftnode.wire.kv import KEY_BYTES_MAX
+from raftnode.wire.kv import KEY_BYTES_MAX, CreateRevisionIs, KvCommand, PutExpiring, Transact
 
 SLOTS_MAX: Final = 1000
 SLOT_KEYS_BYTES_MAX: Final = 1024 * 1024
-"""The limit of a lock's key length times its slots, because the leader looks up the key of each slot."""
+"""The limit of a key's length times its slots in a queue, because the leader looks up the key of each slot."""
+
+
+class Origin(IntEnum):
+    """How a key with a time to live was created."""
+
+    UNKNOWN = 0
+    """It was loaded from a snapshot of a version before 0.4.0."""
+    ORDINARY = 1
+    LOCK = 2
+    """As KEY, by a holder with one slot."""
+    SLOT = 3
+    """As KEY/1 or KEY/2, by a holder with several slots."""
 
 
 def slot_key(key: bytes, number: int) -> bytes:
@@ -41,3 +56,14 @@ def rivals(key: bytes, slot: bytes) -> list[bytes]:
     if slot not in three or not 0 < len(key) <= KEY_BYTES_MAX - len(b"/1"):
         return []
     return [other for other in three if other != slot]
+
+
+def origin_of(command: KvCommand) -> Origin:
+    """Return the origin of the keys that a command creates. A holder's transaction has a rival as its guard."""
+    match command:
+        case Transact([CreateRevisionIs(key, 0), CreateRevisionIs(guard)], [PutExpiring(put)], []) if put == key:
+            if guard in rivals(key, key):
+                return Origin.LOCK
+            if guard in rivals(key.rpartition(b"/")[0], key):
+                return Origin.SLOT
+    return Origin.ORDINARY

@@ -106,6 +106,8 @@ class KvTimes(msgspec.Struct, frozen=True, array_like=True, tag=3):
     """Some of the keys with a time to live, each with that time and its deadline on the cluster clock (0: none)."""
 
     times: list[tuple[bytes, int, int]]
+    origins: bytes = b""
+    """The `raftnode.wire.slots.Origin` of each key. Versions before 0.4.0 neither write nor read it."""
 
 
 KvPart = KvHeader | KvBatch | KvTimes

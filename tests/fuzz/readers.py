@@ -150,6 +150,7 @@ READERS = {
 }
 
 NO_READERS = {
+    "raftnode.machine.kv.ttl_table:unpack_origin": "reads a record that this process has packed",
     "raftnode.machine.kv.ttl_table:unpack_time": "reads a record that this process has packed",
     "raftctl.commands.cluster.load:run_load": "reads what its own processes have measured",
     "raftctl.commands.kv.revisions:in_the_log": "makes text of a key, whatever bytes it has",

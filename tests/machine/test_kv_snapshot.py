@@ -234,6 +234,7 @@ _RECORD = KeyValue(b"k", b"v", 1, 1, 1)
         _frames(KvHeader(KV_FORMAT_LATER, 1, 1, 2, 0, 1), KvBatch([_RECORD]), KvTimes([(b"k", 5, 9)])),
         _frames(KvHeader(KV_FORMAT_LATER, 1, 1, 2, 0, 1), KvBatch([_RECORD]), KvTimes([(b"k", 10**6, 0)])),
         _frames(KvHeader(KV_FORMAT_LATER, 1, 1, 2, 0, 1), KvBatch([_RECORD]), KvTimes([(b"k", 5, -1)])),
+        _frames(KvHeader(KV_FORMAT_LATER, 1, 1, 2, 0, 1), KvBatch([_RECORD]), KvTimes([(b"k", 5, 0)], b"\1\1")),
         _frames(KvHeader(KV_FORMAT_LATER, 1, 0, level=0)),
         _frames(KvHeader(KV_FORMAT_LATER, 1, 1, 2, 0, 2), KvBatch([_RECORD]), KvTimes([(b"k", 5, 0)] * 2)),
     ],

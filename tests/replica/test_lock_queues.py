@@ -53,7 +53,7 @@ def write(cluster: Cluster, client: Client, command: kv.KvCommand) -> wire.Answe
 
 def creation(turn: LockTurn) -> kv.Transact:
     guards = [kv.CreateRevisionIs(*turn.guard)] if turn.guard else []
-    return kv.Transact([kv.CreateRevisionIs(turn.key, 0), *guards], [kv.PutExpiring(turn.key, b"", TTL_MS)])
+    return kv.Transact([kv.CreateRevisionIs(turn.key, 0), *guards], [kv.PutExpiring(turn.key, b"holder", TTL_MS)])
 
 
 def take(cluster: Cluster, client: Client, turn: LockTurn) -> bool:
@@ -71,7 +71,7 @@ def look(cluster: Cluster, client: Client, slots: int, **fields: int) -> LockTur
 def held_lock(count: int, voters: int = 1) -> tuple[Cluster, Client, list[Waiter]]:
     cluster = Cluster(voters)
     holder = cluster.client("holder")
-    lock(cluster, holder, KEY, 600)
+    assert take(cluster, holder, LockTurn(0, (0, 0), [], KEY, (KEY + b"/2", 0)))
     return cluster, holder, [Waiter(cluster, cluster.client(f"w{number}")) for number in range(count)]
 
 
@@ -168,7 +168,7 @@ def test_nobody_waits_for_a_write_that_would_be_refused() -> None:
     assert refused.code is ErrorCode.BAD_REQUEST
 
 
-@pytest.mark.parametrize("ttl_ms", [0, 3_600_000])
+@pytest.mark.parametrize("ttl_ms", [0, TTL_MS, 3_600_000])
 def test_ordinary_keys_with_the_names_of_slots_block_nobody(ttl_ms: int) -> None:
     cluster = Cluster(1)
     client = cluster.client("a")

@@ -5,6 +5,7 @@ token, which is higher than that of every holder before. `raftnode.wire.slots` s
 
 A contender that can wait joins the leader's queue, and writes only when it is its turn. A contender that cannot wait
 writes at once. Nodes of 0.2.0 have no queue: there, every waiter watches the keys, and writes after each release.
+So do the waiters for a semaphore whose keys are too long for a queue.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from raftnode.client.locks.key_contender import KeyContender
 from raftnode.client.locks.renewer import LAST_TRY_S, LOCK_RETRY_S, HeldKey
 from raftnode.wire import kv
 from raftnode.wire.client import AwaitLock, LockTurn
-from raftnode.wire.slots import rivals
+from raftnode.wire.slots import rivals, slots_over_limit
 
 QUEUE_POLL_S: Final = 1.0
 """How long one request waits in the queue. It is short, so that the leader soon forgets waiters that have died."""
@@ -39,9 +40,11 @@ class Contender(KeyContender):
         self._place = NO_PLACE
         self._turn: LockTurn | None = None
         """The leader's offer for the next attempt."""
-        self._has_queue = True
+        self._has_queue = self._fits_queue = not slots_over_limit(key, slots)
 
     async def _await_turn(self, wait_deadline: Deadline, timeout: float) -> bool:
+        if not self._fits_queue:
+            return await super()._await_turn(wait_deadline, timeout)
         self._turn, self._has_queue = None, True
         while self.own is None and not wait_deadline.passed:
             try:

@@ -67,7 +67,7 @@ from raftnode.wire.kv import (
     range_prefix,
     read_command,
 )
-from raftnode.wire.slots import slot_keys
+from raftnode.wire.slots import Origin, origin_of, slot_keys
 
 LARGE_READ_BYTES: Final = 4096
 """From this size on, `check()` counts what a transaction reads."""
@@ -237,7 +237,7 @@ class KvMachine:
                     return encode(BadCommand(str(error)))
                 planned = plan(command, self._state, index)
                 if planned.changes:
-                    self._change(index, planned.changes)
+                    self._change(index, planned.changes, origin_of(command))
                 if isinstance(planned.result, ConflictResult | BadCommand):
                     return self._encode_refusal(planned.result)
                 return encode(planned.result)
@@ -252,7 +252,7 @@ class KvMachine:
             if self.revisions(key)[0] == created:
                 self.times.restart(key)
 
-    def _change(self, index: int, changes: list[KeyChange]) -> None:
+    def _change(self, index: int, changes: list[KeyChange], origin: Origin) -> None:
         """Change several keys at one revision, each once."""
         changed: list[bytes] = []
         for key, value, ttl_ms in changes:
@@ -263,7 +263,7 @@ class KvMachine:
             else:
                 stored, old, _ = self._records.write(key, value, index)
                 if ttl_ms is not None:
-                    self.times.set(key, ttl_ms)
+                    self.times.set(key, ttl_ms, origin)
                 else:
                     self.times.restart(key)
             changed.append(stored)
@@ -414,7 +414,7 @@ class KvMachine:
         pages = self.times.pages.read_all()
         try:
             yield b"%d\n" % self.times.clock_ms
-            yield from map(times_digest_input, read_times(pages))
+            yield from (times_digest_input(part.times) for part in read_times(pages))
         finally:
             pages.clear()
 

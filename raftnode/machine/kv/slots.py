@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.wire.kv import CHANGED_KEY_BYTES_MAX, SHORT_TTL_MS_MAX, KeyValue
-from raftnode.wire.slots import rivals, slot_key, slot_numbers
+from raftnode.wire.slots import Origin, rivals, slot_key, slot_numbers
 
 
 class FreeSlot(NamedTuple):
@@ -48,7 +48,11 @@ class Slots:
         return None
 
     def _is_lock(self, key: bytes) -> bool:
-        return 0 < self._machine.times.find(key)[0] <= SHORT_TTL_MS_MAX
+        """Return whether a holder of this lock has the key, or may have it."""
+        origin = self._machine.times.origin(key)
+        if origin == Origin.UNKNOWN:
+            return self._machine.times.find(key)[0] <= SHORT_TTL_MS_MAX
+        return origin == (Origin.LOCK if key == self._key else Origin.SLOT)
 
     def holders(self, seen_revision: int) -> list[KeyValue]:
         """Return the keys that are taken, as many as fit into an answer; none if all are as old as `seen_revision`."""

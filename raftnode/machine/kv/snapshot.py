@@ -13,10 +13,11 @@ from raftnode.core.errors import SerializationError
 from raftnode.core.types import FEATURE_LEVEL, INDEX_MAX
 from raftnode.machine.kv.pages import Pages, PagesLeft
 from raftnode.machine.kv.record import fields_of, key_of, pack
-from raftnode.machine.kv.ttl_table import TtlTable, pack_time, unpack_time
+from raftnode.machine.kv.ttl_table import TtlTable, pack_time, unpack_origin, unpack_time
 from raftnode.machine.stream import CHUNK_BYTES, FrameLoader, frame_chunks
 from raftnode.wire.digests import KeyFields
 from raftnode.wire.kv import SHORT_TTL_MS_MAX, TTL_MS_MAX, KeyValue
+from raftnode.wire.slots import Origin
 from raftnode.wire.snapshot import KV_FORMAT_LATER, KV_FORMAT_VERSION, KvBatch, KvHeader, KvTimes, decode_kv_part
 
 RECORD_OVERHEAD_BYTES: Final = 40
@@ -69,23 +70,24 @@ class KvSnapshot:
             else:
                 yield b""
         for times in read_times(self._ttl_table):
-            yield from frame_chunks(KvTimes(times))
+            yield from frame_chunks(times)
 
 
-def read_times(pages: PagesLeft) -> Iterator[list[tuple[bytes, int, int]]]:
+def read_times(pages: PagesLeft) -> Iterator[KvTimes]:
     """Give the keys with a TTL in their order, about CHUNK_BYTES at a time."""
     batch: list[tuple[bytes, int, int]] = []
-    size = 0
+    origins, size = bytearray(), 0
     while pages:
         for packed in pages.pop():
             key = key_of(packed)
             batch.append((key, *unpack_time(packed)))
+            origins.append(unpack_origin(packed))
             size += len(key) + RECORD_OVERHEAD_BYTES
             if size >= CHUNK_BYTES:
-                yield batch
-                batch, size = [], 0
+                yield KvTimes(batch, bytes(origins))
+                batch, origins, size = [], bytearray(), 0
     if batch:
-        yield batch
+        yield KvTimes(batch, bytes(origins))
 
 
 def read_in_batches(pages: PagesLeft) -> Iterator[list[KeyFields]]:
@@ -145,7 +147,7 @@ class KvLoader(FrameLoader):
         elif isinstance(part, KvBatch):
             self._add(part.records)
         else:
-            self._add_times(part.times)
+            self._add_times(part.times, part.origins or bytes([Origin.UNKNOWN]) * len(part.times))
 
     def _add(self, records: list[KeyValue]) -> None:
         self._last_key = _check_order(self._last_key, [record.key for record in records])
@@ -155,7 +157,9 @@ class KvLoader(FrameLoader):
             raise SerializationError(f"a key-value snapshot has impossible numbers: {error}") from error
         self._count += len(records)
 
-    def _add_times(self, times: list[tuple[bytes, int, int]]) -> None:
+    def _add_times(self, times: list[tuple[bytes, int, int]], origins: bytes) -> None:
+        if len(origins) != len(times):
+            raise SerializationError(f"a key-value snapshot has {len(origins)} origins for {len(times)} TTLs")
         self._last_expiring = _check_order(self._last_expiring, [key for key, _, _ in times])
         for key, ttl_ms, deadline in times:
             fits = 0 < deadline <= INDEX_MAX if ttl_ms > SHORT_TTL_MS_MAX else deadline == 0
@@ -163,7 +167,7 @@ class KvLoader(FrameLoader):
                 raise SerializationError(f"a key-value snapshot has an impossible TTL: {ttl_ms} ms until {deadline}")
             if self._records.get(key) is None:
                 raise SerializationError("a key-value snapshot has a TTL without its key")
-        self._ttl_table.extend(pack_time(*time) for time in times)
+        self._ttl_table.extend(pack_time(*time, origin) for time, origin in zip(times, origins, strict=True))
         self._expiring += len(times)
 
 

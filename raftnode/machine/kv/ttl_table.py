@@ -16,18 +16,24 @@ from typing import Final
 from raftnode.machine.kv.pages import Pages
 from raftnode.machine.kv.record import NAME_END, name_of
 from raftnode.wire.kv import CLOCK_STEP_MS_MAX, SHORT_TTL_MS_MAX
+from raftnode.wire.slots import Origin
 
 _NUMBERS: Final = struct.Struct("<QQ")
 
 
-def pack_time(key: bytes, ttl_ms: int, deadline: int) -> bytes:
-    """Return a record of `TtlTable.pages`: the name of a key, its TTL and its deadline."""
-    return name_of(key) + NAME_END + _NUMBERS.pack(ttl_ms, deadline)
+def pack_time(key: bytes, ttl_ms: int, deadline: int, origin: int) -> bytes:
+    """Return a record of `TtlTable.pages`: the name of a key, its `Origin`, its TTL and its deadline."""
+    return name_of(key) + NAME_END + origin.to_bytes() + _NUMBERS.pack(ttl_ms, deadline)
 
 
 def unpack_time(packed: bytes) -> tuple[int, int]:
     """Return the TTL and the deadline in a record of `TtlTable.pages`."""
     return _NUMBERS.unpack_from(packed, -_NUMBERS.size)
+
+
+def unpack_origin(packed: bytes) -> int:
+    """Return the `Origin` in a record of `TtlTable.pages`."""
+    return packed[-_NUMBERS.size - 1]
 
 
 class TtlTable:
@@ -49,14 +55,22 @@ class TtlTable:
         packed = self.pages.get(key) if self.count else None
         return (0, 0) if packed is None else unpack_time(packed)
 
-    def set(self, key: bytes, ttl_ms: int) -> None:
-        """Let a key live for so long from now on; 0: until it is deleted."""
+    def origin(self, key: bytes) -> int:
+        """Return the `Origin` of a key. It may be UNKNOWN on some nodes only, so no command may depend on it."""
+        packed = self.pages.get(key)
+        return Origin.ORDINARY if packed is None else unpack_origin(packed)
+
+    def set(self, key: bytes, ttl_ms: int, origin: int = Origin.ORDINARY) -> None:
+        """Let a key live for so long from now on; 0: until it is deleted. A key that has a TTL keeps its origin."""
         if not ttl_ms:
             self.forget(key)
             return
-        self.count += self.pages.get(key) is None
+        if (packed := self.pages.get(key)) is None:
+            self.count += 1
+        else:
+            origin = unpack_origin(packed)
         deadline = self.clock_ms + ttl_ms + CLOCK_STEP_MS_MAX if ttl_ms > SHORT_TTL_MS_MAX else 0
-        self.pages.put(key, pack_time(key, ttl_ms, deadline))
+        self.pages.put(key, pack_time(key, ttl_ms, deadline, origin))
         if self.started is not None:
             self.started.append(key)
 

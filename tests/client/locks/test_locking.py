@@ -13,6 +13,7 @@ from raftnode.client.dispatch.blocking import BlockingNetwork, run
 from raftnode.client.dispatch.dispatcher import Dispatcher
 from raftnode.client.errors import NotAllowed
 from raftnode.client.locks.contender import Contender
+from raftnode.client.locks.key_contender import KeyContender
 from raftnode.client.locks.lease import Lease, now
 from raftnode.client.locks.renewer import HeldKey, LeaseRenewer, write_as_holder
 from raftnode.wire import client as wire
@@ -96,6 +97,29 @@ def test_contenders_with_one_and_two_slots_share_two_slots(
 ) -> None:
     held = [run(contender(dispatcher, slots=slots).acquire(wait, 5)) for slots in counts]
     assert [each is not None for each in held] == [True, True, False]
+
+
+@pytest.mark.parametrize("wait", [0, 0.01])
+@pytest.mark.parametrize("kind", [KeyContender, Contender], ids=["keep", "lock"])
+@pytest.mark.parametrize(("others", "slots"), [((KEY + b"/1", KEY + b"/2"), 1), ((KEY,), 2)])
+def test_unrelated_keys_take_no_slot(
+    dispatcher: Dispatcher, kind: type[KeyContender], others: tuple[bytes, ...], slots: int, wait: float
+) -> None:
+    """Only a lock on KEY itself is related."""
+    for key in others:
+        assert run(kind(dispatcher, key, b"", ttl=30, grace=0).acquire(0, 5))
+    held = [run(contender(dispatcher, slots=slots).acquire(wait, 5)) for _ in range(3)]
+    assert sum(each is not None for each in held) == (1 if kind is Contender else slots)
+
+
+@pytest.mark.parametrize("wait", [0, 5])
+def test_a_semaphore_that_is_too_large_for_a_queue_works_without(
+    nodes: FakeCluster, dispatcher: Dispatcher, wait: float
+) -> None:
+    key = b"k" * 2000
+    held = [run(Contender(dispatcher, key, b"", ttl=30, grace=1, slots=1000).acquire(wait, 5)) for _ in range(2)]
+    assert [each and each.key for each in held] == [key + b"/1", key + b"/2"]
+    assert nodes.count(wire.AwaitLock) == 0
 
 
 def test_slots_work_on_nodes_without_a_queue(nodes: FakeCluster, dispatcher: Dispatcher) -> None:
