@@ -1,4 +1,4 @@
-"""raftctl kv import leaves keys with a time to live alone, because they may be locks."""
+"""raftctl kv import never shortens a time to live, because the key may be a lock."""
 
 from collections.abc import Callable
 from itertools import count
@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from raftctl.commands.kv import import_selection
 from raftctl.commands.kv.export_file import Item
+from raftnode.gateway.keys import lease_key
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from tests.raftctl.conftest import Cli
@@ -18,6 +19,7 @@ from tests.support.fake_node import FakeCluster
 
 LOCK = kv.PutExpiring(b"job", b"holder", 60_000)
 ITEMS = [Item(b"a", b"1"), Item(b"job", b"old")]
+SHORTER = [Item(b"a", b"1"), Item(b"job", b"old", 6000)]
 
 
 @pytest.fixture
@@ -36,9 +38,10 @@ def take_lock(cluster: FakeCluster) -> None:
     apply(cluster, kv.Delete(LOCK.key), LOCK)
 
 
-def lock_is_untouched(cluster: FakeCluster) -> bool:
+def lock_is_kept(cluster: FakeCluster) -> bool:
+    """Return whether the import has written the holder's key once, and kept its time to live."""
     record = cluster.machine.record(LOCK.key)
-    return record is not None and (record.value, record.version, cluster.ttl_ms(LOCK.key)) == (LOCK.value, 1, 60_000)
+    return record is not None and (record.version, cluster.ttl_ms(LOCK.key)) == (2, 60_000)
 
 
 def before_each_write(cluster: FakeCluster, act: Callable[[kv.KvCommand], None]) -> None:
@@ -56,34 +59,65 @@ def before_each_write(cluster: FakeCluster, act: Callable[[kv.KvCommand], None])
     [
         ("--format jsonl", '{"key":"job","value":"old","ttl_ms":6000}'),
         ("--format jsonl", '{"key":"job","value":"holder","ttl_ms":60000}'),
-        ("--format jsonl --expiring permanent", '{"key":"job","value":"old","ttl_ms":6000}'),
         ("--format jsonl --from x/ --to ''", '{"key":"x/job","value":"old"}'),
         ("--format jsonl", '{"key":"job","value":"1"}\n{"op":"put","revision":7,"key":"job","value":"2"}'),
-        ("--format json --if-absent", '{"job":"old"}'),
-        ("--format etcd --expiring permanent", '{"kvs":[{"key":"am9i","value":"MQ==","lease":7}]}'),
         ("--format consul", '[{"key":"job","flags":0,"value":"MQ=="}]'),
     ],
 )
-def test_a_held_lock_is_left_alone_and_counted(
+def test_a_held_lock_keeps_its_token_and_time_to_live(
     cluster: FakeCluster, cli: Cli, file: Path, options: str, text: str
 ) -> None:
     take_lock(cluster)
     file.write_text(text)
     for dry_run in ("--dry-run", ""):
         got = cli(f"kv import {file} {options} {dry_run} -o json").json
-        assert (got["written"], got["unchanged"], got["unchanged_expiring"]) == (0, 1, 1)
-    assert lock_is_untouched(cluster)
+        assert (got["written"], got["unchanged"], got["unchanged_expiring"]) == (1, 0, 0)
+    assert lock_is_kept(cluster)
+
+
+@pytest.mark.parametrize(("ttl_ms", "expected"), [(0, 9000), (6000, 9000), (9000, 9000), (3_600_000, 3_600_000)])
+def test_a_repeated_import_writes_the_new_values(
+    cluster: FakeCluster, cli: Cli, file: Path, ttl_ms: int, expected: int
+) -> None:
+    cluster.machine.raise_level(2)
+    for item in (Item(b"a", b"1", 9000), Item(b"a", b"2", ttl_ms)):
+        assert cli(f"kv import {export_of(file, [item])}").code == 0
+    assert (contents(cluster), cluster.ttl_ms(b"a")) == ({b"a": b"2"}, expected)
+
+
+def test_the_exit_code_says_that_a_possible_lock_was_not_made_permanent(
+    cluster: FakeCluster, cli: Cli, file: Path
+) -> None:
+    take_lock(cluster)
+    apply(cluster, kv.PutExpiring(b"long", b"", 3_600_000))
+    export_of(file, [Item(b"job", b"old", 6000), Item(b"long", b"", 6000)])
+    for _ in range(2):
+        got = cli(f"kv import {file} --expiring permanent")
+        assert (got.code, cluster.ttl_ms(b"long")) == (8, 0)
+        assert lock_is_kept(cluster)
+    assert (cli(*got.advice).code, cluster.ttl_ms(b"job")) == (0, 0)
+
+
+@pytest.mark.parametrize(("value", "code"), [(b"60 app", 0), (b"60 other", 8)])
+def test_a_running_lease_of_a_gateway_keeps_its_revision(
+    cluster: FakeCluster, cli: Cli, file: Path, value: bytes, code: int
+) -> None:
+    cluster.machine.raise_level(2)
+    apply(cluster, kv.PutExpiring(lease_key(7), b"60 app", 60_000))
+    before = cluster.machine.record(lease_key(7))
+    assert cli(f"kv import {export_of(file, [Item(lease_key(7), value, 60_000)])}").code == code
+    assert cluster.machine.record(lease_key(7)) == before
 
 
 def test_the_warning_names_the_key_and_the_option_that_overwrites_it(
     cluster: FakeCluster, cli: Cli, file: Path
 ) -> None:
     take_lock(cluster)
-    export_of(file, [Item(b"a", b"1"), Item(b"job", b"old", 6000)])
+    export_of(file, SHORTER)
     got = cli(f"kv import {file}")
-    assert got.out == "changed: true  1 key written, 1 unchanged (1 with a TTL)\n"
+    assert got.out == "changed: true  2 keys written, 0 unchanged\n"
     assert "'job'" in got.err
-    assert lock_is_untouched(cluster)
+    assert lock_is_kept(cluster)
     assert cli(*got.advice).out == "changed: true  1 key written, 1 unchanged\n"
     assert (contents(cluster)[b"job"], cluster.ttl_ms(b"job")) == (b"old", 6000)
 
@@ -91,6 +125,7 @@ def test_the_warning_names_the_key_and_the_option_that_overwrites_it(
 def test_if_absent_does_not_warn_and_cannot_overwrite(cluster: FakeCluster, cli: Cli, file: Path) -> None:
     take_lock(cluster)
     assert cli(f"kv import {file} --if-absent").err == ""
+    assert cli(f"kv import {file} --if-absent -o json").json["unchanged_expiring"] == 1
     assert cli(f"kv import {file} --if-absent --overwrite-expiring").code == 2
 
 
@@ -103,22 +138,23 @@ def test_the_changes_in_an_export_delete_no_lock_and_write_each_key_once(
     export_of(file, [Item(b"a", b"1", 9000), Item(b"job", b"old"), Item(b"job", None, 0, 8), Item(b"a", b"2", 7000, 9)])
     got = cli(f"kv import {file} -o json").json
     assert (got["written"], got["unchanged"], contents(cluster)[b"a"], cluster.ttl_ms(b"a")) == (1, 0, b"2", 7000)
-    assert lock_is_untouched(cluster)
+    assert (contents(cluster)[b"job"], cluster.ttl_ms(b"job")) == (LOCK.value, 60_000)
 
 
 @pytest.mark.parametrize("level", [1, 2])
 @pytest.mark.parametrize("existed", [False, True])
-def test_a_lock_that_is_taken_between_the_read_and_the_write_is_left_alone(
+def test_a_lock_that_is_taken_between_the_read_and_the_write_is_kept(
     cluster: FakeCluster, cli: Cli, file: Path, level: int, existed: bool
 ) -> None:
     """At level 1, that lock raises the level."""
     cluster.machine.raise_level(level)
     if existed:
         apply(cluster, kv.Put(b"job", b"ordinary"))
-    before_each_write(cluster, lambda _: take_lock(cluster))
+    export_of(file, SHORTER if level == 2 else ITEMS)
+    before_each_write(cluster, lambda _: cluster.ttl_ms(b"job") or take_lock(cluster))
     got = cli(f"kv import {file} -o json").json
-    assert (got["written"], got["unchanged_expiring"], contents(cluster)[b"a"]) == (1, 1, b"1")
-    assert lock_is_untouched(cluster)
+    assert (got["written"], contents(cluster)[b"a"]) == (2, b"1")
+    assert lock_is_kept(cluster)
 
 
 def test_a_time_to_live_that_is_set_between_the_read_and_the_write_counts(
@@ -126,9 +162,9 @@ def test_a_time_to_live_that_is_set_between_the_read_and_the_write_counts(
 ) -> None:
     cluster.machine.raise_level(2)
     apply(cluster, kv.Put(b"job", b"ordinary"))
-    before_each_write(cluster, lambda _: apply(cluster, LOCK))
-    assert cli(f"kv import {file} -o json").json["unchanged_expiring"] == 1
-    assert contents(cluster)[b"job"] == LOCK.value
+    before_each_write(cluster, lambda _: cluster.ttl_ms(b"job") or apply(cluster, LOCK))
+    assert cli(f"kv import {export_of(file, SHORTER)}").code == 0
+    assert (contents(cluster)[b"job"], cluster.ttl_ms(b"job")) == (b"old", 60_000)
 
 
 @pytest.mark.parametrize("level", [1, 2])
@@ -144,7 +180,7 @@ def test_a_key_that_others_write_all_the_time_is_imported(
 
 
 @pytest.mark.parametrize("level", [1, 2])
-def test_a_busy_key_that_becomes_a_lock_is_left_alone(cluster: FakeCluster, cli: Cli, file: Path, level: int) -> None:
+def test_a_busy_key_that_becomes_a_lock_is_kept(cluster: FakeCluster, cli: Cli, file: Path, level: int) -> None:
     """The lock comes just before the first write that ignores other writes. Another key has raised the level before."""
     cluster.machine.raise_level(level)
 
@@ -153,12 +189,12 @@ def test_a_busy_key_that_becomes_a_lock_is_left_alone(cluster: FakeCluster, cli:
         conditions = command.when if isinstance(command, kv.Transact) else []
         if getattr(command, "expected_revision", None) is not None or kv.ModRevisionIs in map(type, conditions):
             apply(cluster, kv.Increment(b"job", 1))
-        else:
+        elif not cluster.ttl_ms(b"job"):
             take_lock(cluster)
 
     before_each_write(cluster, act)
-    assert cli(f"kv import {file} -o json").json["unchanged_expiring"] == 1
-    assert lock_is_untouched(cluster)
+    assert cli(f"kv import {export_of(file, SHORTER if level == 2 else ITEMS)}").code == 0
+    assert lock_is_kept(cluster)
 
 
 def test_a_key_that_is_always_created_anew_fails_the_import_after_the_other_keys(

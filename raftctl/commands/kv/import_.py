@@ -17,7 +17,7 @@ from raftctl.commands.kv.store import DRY_RUN
 from raftctl.commands.kv.values import decode_text
 from raftctl.output.report import Report
 from raftctl.output.text import escape_key
-from raftnode.cli_common.errors import UsageError
+from raftnode.cli_common.errors import ConflictError, UsageError
 from raftnode.wire.counted import counted
 
 FORMAT = Opt("--format", "The file's format. For an edited export, use jsonl.", "WORD", ("export", *READERS))
@@ -32,7 +32,7 @@ EXPIRING = Opt(
 )
 OVERWRITE_EXPIRING = Opt(
     "--overwrite-expiring",
-    "Overwrite keys that have a TTL; may break a lock.",
+    "Also shorten or remove TTLs; may break a lock.",
 )
 
 
@@ -71,11 +71,12 @@ def import_(
     The keys are written in batches, so other clients can see a partial import. Keys that already have their value are
     not written, unless the export has a TTL for them. So if an import stops, run it again. --timeout is for each batch.
 
-    A key that has a TTL in the cluster is skipped, because it may be a lock. So is a lock that is acquired during the
-    import. Such keys count as unchanged, and in JSON also as unchanged_expiring.
+    A key that has a TTL in the cluster may be a lock. It gets the file's value, and the longer of the two TTLs. If the
+    file has no TTL, the key keeps its own. --expiring permanent does not remove a TTL of 10 minutes or less from the
+    cluster, and a running lease of an etcd gateway is never written. If that leaves a key stale, the exit code is 8.
+    In JSON, unchanged_expiring counts the unchanged keys that have a TTL.
 
-    --overwrite-expiring writes these keys too. A key then gets the file's TTL, or keeps its own if the file has none.
-    If that shortens the TTL of a held lock, the lock can get a second holder.
+    --overwrite-expiring also shortens and removes TTLs, and writes leases. A held lock can then get a second holder.
 
     Only keys with a TTL raise the cluster's feature level. Older versions refuse them: to move data to such a cluster,
     pass --expiring skip, or --expiring permanent if none of these keys is a lock.
@@ -107,9 +108,8 @@ def import_(
                 dry_run=dry_run,
             )
             run.write_all(chosen)
-    if not if_absent:
-        _warn_of_expiring(ctx, run)
-    unchanged, left_alone = run.seen - run.written, run.left_alone.count
+    _warn_of_expiring(ctx, run)
+    unchanged, left_alone = run.seen - run.written, run.unchanged_expiring
     counts: dict[str, Any] = {
         "written": run.written,
         "unchanged": unchanged,
@@ -122,17 +122,23 @@ def import_(
     text += f" ({left_alone} with a TTL)" if left_alone else ""
     text += f", {chosen.skipped} skipped" if chosen.skipped else ""
     ctx.output.emit(Report("kv.import", *ctx.changed(run.written > 0, text, **counts, export_revision=reader.revision)))
+    if (keys := run.stale).count:
+        raise ConflictError(
+            f"the import leaves {counted(keys.count, 'key')} with an old TTL or value",
+            f"a possible lock keeps its TTL, and a gateway's lease its value; first: '{escape_key(keys.first)}'",
+            "if none of them is a lock, overwrite them: " + ctx.command_line(overwrite_expiring=True),
+        )
 
 
 def _warn_of_expiring(ctx: CommandContext, run: Importer) -> None:
     """Warn of the keys that have a time to live in the cluster."""
-    if (keys := run.left_alone).count:
+    if (keys := run.not_shortened).count:
         ctx.note(
-            f"warning: the import does not write {counted(keys.count, 'key')} with a TTL in the cluster",
+            f"warning: the import does not shorten the TTL of {counted(keys.count, 'key')}",
             f"such a key may be a lock; first: '{escape_key(keys.first)}'",
-            "if none of them is a lock, overwrite them: " + ctx.command_line(overwrite_expiring=True),
+            "if none of them is a lock, shorten the TTLs: " + ctx.command_line(overwrite_expiring=True),
         )
-    elif (keys := run.still_expiring).count:
+    if (keys := run.still_expiring).count:
         ctx.note(
             f"warning: {counted(keys.count, 'key')} without a TTL in the export will still expire",
             f"a write keeps the TTL that a key has in the cluster; first: '{escape_key(keys.first)}'",

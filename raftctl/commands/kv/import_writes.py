@@ -1,8 +1,8 @@
 """Compares the keys of `raftctl kv import` with the cluster's keys, and writes the keys that differ.
 
-A key with a time to live may be a lock, so it is left alone. No condition of a write can test a time to live. So the
-import reads it together with the key's revision, and writes only if the key still has that revision. After a conflict
-it reads the key again.
+A key with a time to live (TTL) may be a lock. Its holder relies on that TTL, but not on the value. So the import writes
+the value, and never shortens the TTL. No condition of a write can test a TTL, so the import reads it together with the
+key's revision, and writes only if the key still has that revision. After a conflict it reads the key again.
 
 A busy key, such as a counter, may have a new revision at every try. The later tries therefore require only that the key
 was not created again. That still protects locks, because acquiring a lock always creates its key. Feature level 1 has
@@ -32,6 +32,7 @@ from raftnode.cli_common.interrupts import tell_if_interrupted
 from raftnode.client.deadline import Deadline
 from raftnode.wire import kv
 from raftnode.wire.counted import counted
+from raftnode.wire.gateway import LEASE
 
 ENTRY_KEYS: Final = 100
 """How many keys one transaction writes."""
@@ -55,11 +56,12 @@ class KeyCount:
 
 
 class _Write(NamedTuple):
-    """A write, and the revisions that its key had when it was read; 0: the key did not exist."""
+    """A write, and the revisions and TTL that its key had when it was read; 0: the key did not exist."""
 
     put: kv.Put | kv.PutExpiring
     create_revision: int = 0
     mod_revision: int = 0
+    ttl_ms: int = 0
 
 
 class Importer:
@@ -88,8 +90,12 @@ class Importer:
         self._conflicts = KeyCount()
         """The keys that had a conflict at every try."""
         self.seen = self.written = 0
-        self.left_alone = KeyCount()
-        """The keys that were not written because they have a time to live in the cluster."""
+        self.unchanged_expiring = 0
+        """The keys that were not written, and have a time to live in the cluster."""
+        self.not_shortened = KeyCount()
+        """The keys that keep a longer time to live than the file has."""
+        self.stale = KeyCount()
+        """The possible locks that are not made permanent, and the gateways' leases that keep another value."""
         self.still_expiring = KeyCount()
         """The keys that have a time to live in the cluster, but not in the file."""
 
@@ -161,54 +167,74 @@ class Importer:
             else:
                 refused = self._write_busy(writes)
             self.written += len(writes) - len(refused)
-            items = {write.put.key: items[write.put.key] for write in refused}
+            again = {write.put.key: items[write.put.key] for write in refused}
+            for write in writes:
+                if write.put.key not in again:
+                    self._count_kept_ttl(items[write.put.key], write)
+            items = again
             if not items:
                 return
         for key in items:
             self._conflicts.add(key)
 
+    def _count_kept_ttl(self, item: Item, write: _Write) -> None:
+        """Count a finished key if its time to live differs from the file's."""
+        if not write.ttl_ms or self._if_absent or isinstance(write.put, kv.PutExpiring):
+            return
+        if not item.ttl_ms:
+            self.still_expiring.add(item.key)
+        elif self._permanent:
+            self.stale.add(item.key)
+        elif item.ttl_ms < write.ttl_ms:
+            self.not_shortened.add(item.key)
+
     # Reading.
 
     def _needed(self, items: dict[bytes, Item]) -> list[_Write]:
-        """Return the writes that these keys need now. Count the keys that have a time to live in the cluster."""
-        writes = {key: _Write(self._put_of(item)) for key, item in items.items()}
-        for found, has_ttl in self._present(sorted(items)):
-            key = found.key
-            if key not in writes:
+        """Return the writes that these keys need now, and count the keys that need none."""
+        writes = {key: _Write(self._put_of(item, 0)) for key, item in items.items()}
+        for found, ttl_ms in self._present(sorted(items)):
+            if (item := items.get(found.key)) is None:
                 continue
-            put = writes[key].put
-            if has_ttl and not items[key].ttl_ms and not self._if_absent:
-                self.still_expiring.add(key)
-            if has_ttl and items[key].ttl_ms and self._permanent:
-                # A plain Put would keep the time to live.
-                put = kv.PutExpiring(key, put.value, 0)
-            if has_ttl and not self._overwrite_expiring:
-                self.left_alone.add(key)
-                del writes[key]
-            elif self._if_absent or (isinstance(put, kv.Put) and put.value == found.value):
-                del writes[key]
-            else:
-                writes[key] = _Write(put, found.create_revision, found.mod_revision)
+            if ttl_ms and item.key.startswith(LEASE) and not (self._overwrite_expiring or self._if_absent):
+                # A gateway identifies a lease by its mod_revision, so any write would take it from its holder.
+                del writes[item.key]
+                self.unchanged_expiring += 1
+                if item.value != found.value or self._permanent:
+                    self.stale.add(item.key)
+                continue
+            put = self._put_of(item, ttl_ms)
+            writes[item.key] = _Write(put, found.create_revision, found.mod_revision, ttl_ms)
+            restarts_ttl = item.ttl_ms and not self._permanent
+            if self._if_absent or (isinstance(put, kv.Put) and put.value == found.value and not restarts_ttl):
+                self.unchanged_expiring += bool(ttl_ms)
+                self._count_kept_ttl(item, writes.pop(item.key))
         return list(writes.values())
 
-    def _put_of(self, item: Item) -> kv.Put | kv.PutExpiring:
-        if item.ttl_ms and not self._permanent:
-            return kv.PutExpiring(item.key, item.value or b"", item.ttl_ms)
-        return kv.Put(item.key, item.value or b"")
+    def _put_of(self, item: Item, ttl_ms: int) -> kv.Put | kv.PutExpiring:
+        """Return the write for a key that has `ttl_ms` in the cluster. A plain Put keeps that TTL, and restarts it."""
+        value = item.value or b""
+        if item.ttl_ms and self._permanent:
+            # A lock has a short TTL. Without it, its holder would stop, and a dead holder would keep it forever.
+            if ttl_ms and (self._overwrite_expiring or ttl_ms > kv.SHORT_TTL_MS_MAX):
+                return kv.PutExpiring(item.key, value, 0)
+        elif item.ttl_ms and (self._overwrite_expiring or item.ttl_ms > ttl_ms):
+            return kv.PutExpiring(item.key, value, item.ttl_ms)
+        return kv.Put(item.key, value)
 
-    def _present(self, keys: list[bytes]) -> Iterator[tuple[kv.KeyValue, bool]]:
-        """Give those of these sorted keys that the cluster has, and perhaps others, each with whether it expires."""
+    def _present(self, keys: list[bytes]) -> Iterator[tuple[kv.KeyValue, int]]:
+        """Give those of these sorted keys that the cluster has, and perhaps others, each with its TTL or 0."""
         # The caller may have the right to read only some prefixes, so no read may span two of them.
         for _, group in groupby(keys, lambda key: next(filter(key.startswith, self._prefixes), b"")):
             yield from self._present_in_range(list(group))
 
-    def _present_in_range(self, keys: list[bytes]) -> Iterator[tuple[kv.KeyValue, bool]]:
+    def _present_in_range(self, keys: list[bytes]) -> Iterator[tuple[kv.KeyValue, int]]:
         prefix = commonprefix([keys[0], keys[-1]]) or b""  # noqa: RUF071
         while keys:
             self._cluster.deadline = Deadline(self._ctx.timeout)
             query = kv.List(prefix, keys[0], len(keys), self._if_absent)
             part, ttls_ms, _ = read_with_ttls(self._cluster, query, kv.ListResult)
-            yield from zip(part.items, map(bool, ttls_ms), strict=True)
+            yield from zip(part.items, ttls_ms, strict=True)
             keys = [key for key in keys if part.more and key > part.items[-1].key]
 
     # Writing.
