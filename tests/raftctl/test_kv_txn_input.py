@@ -45,27 +45,40 @@ def test_a_value_without_quotes_deletes_nothing(
     ("text", "what"),
     [
         (b"get a\nput b please delete c", "line 2: 'delete' follows"),
-        (b"if a = black and white absent", "line 1: 'and' follows"),
-        (b"if a = now then delete b", "line 1: 'delete' follows"),
-        (b"if a = something else\nput b 1", "line 1: 'else' follows"),
-        (b"if a absent\nthen put b something else\nput c 1", "line 2: 'else' follows"),
         (b"get a\nput b it's\nput c it's", "line 2: ' is not closed"),
         (b"put a 1\\\r\nput b 2", "line 1: \\ is not closed"),
         (b"put a $'1\\'", "line 1: $' is not closed"),
         (rb"put a C:\new", r"line 1: \n is ambiguous"),
-        (b'put a $"1"', 'line 1: $"..." is ambiguous'),
         (rb"put a $'\M-a'", r"line 1: there is no escape \M"),
         (rb"put a $'\400'", r"line 1: there is no escape \400"),
         (rb"put a $'\ud800'", r"line 1: there is no escape \ud800"),
         (rb"put a $'\Uffffffff'", r"line 1: there is no escape \Uffffffff"),
-        (b"put a 1\r\r\n", "line 1: it has a carriage return"),
-        (b"get a\n#\rdelete b", "line 2: it has a carriage return"),
+        (b"get a\n#\rdelete b", "line 2: unknown operation"),
     ],
 )
 def test_what_could_be_misread_is_refused(text: bytes, what: str) -> None:
     with pytest.raises(UsageError) as caught:
         read(text)
     assert caught.value.what.startswith(what)
+
+
+@pytest.mark.parametrize(
+    ("text", "clear"),
+    [
+        (b"put a 1 put b 2", b"put a 1\nput b 2"),
+        (b"put a '1' delete b delete c", b"put a 1\ndelete b\ndelete c"),
+        (b"if a = 1 and b absent then delete c", b"if a = 1\nand b absent\nthen delete c"),
+        (b"if a absent then put a 1 else delete a", b"if a absent\nthen put a 1\nelse delete a"),
+        (b'put a $"1"', rb'put a \$"1"'),
+        (b"put a 1\r2", rb"put a $'1\r2'"),
+    ],
+)
+def test_doubtful_input_is_read_with_one_warning(text: bytes, clear: bytes) -> None:
+    warnings: list[str] = []
+    expected = transaction(words_of(io.BytesIO(clear)), hex_=False, warn=warnings.append)
+    assert warnings == []
+    assert transaction(words_of(io.BytesIO(text)), hex_=False, warn=warnings.append) == expected
+    assert len(warnings) == 1
 
 
 def test_then_and_else_may_share_a_line_with_one_condition_or_operation() -> None:

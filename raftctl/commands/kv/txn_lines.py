@@ -1,6 +1,6 @@
 """Splits the standard input of `raftctl kv txn -` into words, as a shell does.
 
-Nothing is expanded, and a quote ends in its line. Quoting that shells read in different ways is refused. shlex is not
+Nothing is expanded, and a quote ends in its line. Quoting that would silently drop characters is refused. shlex is not
 used, because it lacks $'...' and takes minutes for a value of some MiB.
 """
 
@@ -20,7 +20,7 @@ LINES_MAX: Final = 100_000
 
 _PIECE: Final = re.compile(
     rb"""(?P<space>[ \t]++)
-    | (?P<plain>[^ \t\r'"\\$]++|\$(?!['"]))
+    | (?P<plain>[^ \t'"\\$]++|\$(?!'))
     | \\(?P<escaped>[^0-9A-Za-z])
     | '(?P<single>[^']*+)'
     | "(?P<double>(?:[^"\\]++|\\.)*+)"
@@ -38,6 +38,9 @@ class Word(NamedTuple):
 
     text: str
     line: int = 0
+    is_quoted: bool = False
+    warning: str = ""
+    """Why its author may have meant another text."""
 
 
 class InputError(UsageError):
@@ -50,8 +53,7 @@ def words_of(stream: IO[bytes]) -> Iterator[Word]:
         if _COMMENT.fullmatch(line):
             continue
         try:
-            for word in _split(line):
-                yield Word(word.decode("utf-8", "surrogateescape"), number)
+            yield from _split(line, number)
         except InputError as error:
             error.what = f"line {number}: {error.what}"
             raise
@@ -83,9 +85,14 @@ def _too_large(limit: str, why: str) -> InputError:
     )
 
 
-def _split(line: bytes) -> Iterator[bytearray]:
+def _split(line: bytes, number: int) -> Iterator[Word]:
     word: bytearray | None = None
     position = start = 0
+    warning = ""
+
+    def finished(text: bytearray, end: int) -> Word:
+        return Word(text.decode("utf-8", "surrogateescape"), number, len(text) < end - start, warning)
+
     while position < len(line):
         piece = _PIECE.match(line, position)
         if piece is None:
@@ -93,7 +100,7 @@ def _split(line: bytes) -> Iterator[bytearray]:
         position = piece.end()
         if piece["space"] is None:
             if word is None:
-                word, start = bytearray(), piece.start()
+                word, start, warning = bytearray(), piece.start(), ""
             if line[start] in b"{[" and piece.lastgroup in ("single", "double", "dollar"):
                 raise InputError(
                     f"a word that begins with {chr(line[start])} has quotes inside",
@@ -101,11 +108,20 @@ def _split(line: bytes) -> Iterator[bytearray]:
                     """put the whole word in single quotes: '{"a":"b"}'""",
                 )
             word += _unquoted(piece)
+            warning = warning or _warning(piece)
         elif word is not None:
-            yield word
+            yield finished(word, piece.start())
             word = None
     if word is not None:
-        yield word
+        yield finished(word, position)
+
+
+def _warning(piece: re.Match[bytes]) -> str:
+    if piece.lastgroup != "plain":
+        return ""
+    if piece.string.startswith(b'$"', piece.start()):
+        return r'the $ of $"..." is kept, though bash would drop it: write \$ or omit the $'
+    return r"a carriage return is part of a word: if you mean that, write $'\r'" if b"\r" in piece[0] else ""
 
 
 def _unquoted(piece: re.Match[bytes]) -> bytes | bytearray:
@@ -142,10 +158,6 @@ def _unescaped(escape: bytes) -> bytes:
 def _unreadable(begin: bytes) -> InputError:
     """Return the error for the first two bytes of what is not a piece of a word."""
     text = str(begin, "ascii", "replace")
-    if text[0] == "\r":
-        return InputError("it has a carriage return", "a line ends with LF or CR LF", r"in a value, write $'\r'")
-    if text == '$"':
-        return InputError('$"..." is ambiguous', "shells read it in different ways", r"write \$ or omit the $")
     if text[0] == "\\" and text[1:]:
         why = "a shell would drop the backslash, and other programs read an escape"
         return InputError(f"{text} is ambiguous", why, f"write '{text}' for both characters, or an escape in $'...'")
