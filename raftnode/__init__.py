@@ -48,6 +48,7 @@ The public names are loaded on first use (PEP 562), so that `import raftnode.wir
 from typing import TYPE_CHECKING
 
 from raftnode.lazy import lazy_names
+from raftnode.moved import find_moved_modules
 
 if TYPE_CHECKING:
     from raftnode.core.config import RaftConfig as RaftConfig
@@ -144,6 +145,8 @@ _MODULES = {
     "raftnode.storage.wal": ("Wal",),
     "raftnode.wire.peer": ("decode_message", "encode_message"),
 }
+
+find_moved_modules()
 
 # Type checkers would accept any name if they saw `__getattr__`.
 if not TYPE_CHECKING:

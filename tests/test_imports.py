@@ -76,7 +76,8 @@ _WHOLE_NODE = _own(
 
 # The longest prefix that fits a module decides.
 RULES = (
-    Rule("raftnode", _own("core", "lazy", "storage", "wire"), forbidden=OUTSIDE_WORLD | CLOCK_AND_DICE),
+    Rule("raftnode", _own("core", "lazy", "moved", "storage", "wire"), forbidden=OUTSIDE_WORLD | CLOCK_AND_DICE),
+    Rule("raftnode.moved", frozenset(), forbidden=OUTSIDE_WORLD - {"sys"}),
     # What both programs say of a node to Prometheus, whose library loads much: nothing else may import it.
     Rule("raftnode.metrics", _own("wire"), forbidden=OUTSIDE_WORLD - {"datetime"} | CLOCK_AND_DICE),
     Rule("raftnode.core", _own("core"), forbidden=OUTSIDE_WORLD | CLOCK_AND_DICE),

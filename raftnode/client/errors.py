@@ -238,6 +238,9 @@ class VersionMismatch(Refused):
 class NotAllowed(Refused):
     """This client may not do what it asked for, or may no longer connect."""
 
+    # The pickles of 0.2.0 lack this attribute.
+    advice: tuple[str, ...] = ()
+
     def __init__(self, reason: str, denial: ConnectionDenied | None = None, advice: tuple[str, ...] = ()) -> None:
         self.advice = advice
         """How to get the missing right, as in `Failed.advice`."""
