@@ -11,6 +11,8 @@ from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.text import escape_character, escape_parts
 from raftnode.config.values import parse_duration, parse_positive_duration
 
+_DATE: Final = r"(?:19|20)[0-9]{2}(?:0[1-9]|1[0-2])(?:0[1-9]|[12][0-9]|3[01])"
+
 
 def duration(text: str) -> float:
     """Return the seconds in "1.5s", "4m2s", "500ms" or a plain number of seconds. Raises UsageError."""
@@ -23,6 +25,10 @@ def positive_duration(text: str) -> float:
 
 
 def _seconds(text: str, parse: Callable[[str], float]) -> float:
+    if len(text) == len("YYYYMMDD") and re.fullmatch(_DATE, text):
+        print(
+            f"warning: {text} is a number of seconds here, not a date; if you mean that, write {text}s", file=sys.stderr
+        )
     try:
         return parse(text)
     except ValueError as error:

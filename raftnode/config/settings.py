@@ -383,6 +383,7 @@ def read_values(path: Path, *, missing_ok: bool = True, opener: Opener | None = 
     known = {setting.key: setting for setting in SETTINGS}
     sections = {key.partition(".")[0] for key in known}
     values: dict[str, Any] = {}
+    _add_headings(document)
     for section, table in document.items():
         if section not in sections:
             if not isinstance(table, dict) and (homes := _headings_of(section)):
@@ -409,9 +410,25 @@ def long_times(times: Mapping[str, float]) -> Iterator[tuple[str, str]]:
             yield key, f'a plain number means seconds; for milliseconds, write "{seconds:.10g}ms"'
 
 
+def _add_headings(document: dict[str, Any]) -> None:
+    """Move each setting that has no heading into its section, unless that is ambiguous.
+
+    Scripts for 0.1.0 uncomment only the setting's line, because its template had active headings.
+    """
+    for name in list(document):
+        if len(homes := _sections_of(name)) == 1:
+            table = document.setdefault(homes[0], {})
+            if isinstance(table, dict) and name not in table:
+                table[name] = document.pop(name)
+
+
+def _sections_of(name: str) -> list[str]:
+    return [section for section, _, key in (s.key.partition(".") for s in SETTINGS) if key == name]
+
+
 def _headings_of(name: str) -> str:
     """Return the rule for a setting under a wrong heading or without one; "" if no section has such a key."""
-    homes = [f"[{section}]" for section, _, key in (s.key.partition(".") for s in SETTINGS) if key == name]
+    homes = [f"[{section}]" for section in _sections_of(name)]
     return f"must be under the heading {' or '.join(homes)}: remove the # before that, too" if homes else ""
 
 

@@ -1,7 +1,7 @@
 """Parses numbers, durations and times, with the same rules for command lines, files and environment variables.
 
 A duration is one or more numbers with units ("500ms", "1.5s", "4m2s", "1d"), or a plain number of seconds. Whether
-0 is allowed depends on its use. A plain number that is a date, such as 20261222, is refused.
+0 is allowed depends on its use.
 """
 
 import re
@@ -39,18 +39,11 @@ SECONDS_MAX: Final = 1e9
 _UNITS: Final = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
 _NUMBER: Final = r"[0-9]+(?:\.[0-9]+)?"
 _PART: Final = rf"({_NUMBER})(ms|s|m|h|d)"
-_DATE: Final = r"(?:19|20)[0-9]{2}(?:0[1-9]|1[0-2])(?:0[1-9]|[12][0-9]|3[01])"
 _DURATION: Final = rf"(?:{_NUMBER}(?:ms|s|m|h|d))+"
-
-
-class AmbiguousDuration(ValueError):
-    """The value may be a date."""
 
 
 def parse_duration(value: object) -> float:
     """Return a duration in seconds, given as text or as a number. Raises ValueError with DURATION_RULE."""
-    if isinstance(value, str | int) and re.fullmatch(_DATE, str(value)):
-        raise AmbiguousDuration(f'may be a date, or a number of seconds; for seconds, write "{value}s"')
     seconds = -1.0
     if isinstance(value, str):
         if re.fullmatch(_DURATION, value):
@@ -68,8 +61,6 @@ def parse_positive_duration(value: object) -> float:
     """Return the seconds of a duration above 0. Raises ValueError with POSITIVE_RULE."""
     try:
         seconds = parse_duration(value)
-    except AmbiguousDuration:
-        raise
     except ValueError:
         seconds = 0.0
     if seconds <= 0:

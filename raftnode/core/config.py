@@ -1,6 +1,7 @@
 """One node's settings. All times are seconds on the caller's clock."""
 
 import math
+import warnings
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
@@ -104,6 +105,12 @@ class RaftConfig:
     heals_log: bool = False
 
     def __post_init__(self) -> None:
+        if isinstance(self.lease_reads, float) and 0 < self.lease_reads < 1:
+            # 0.1.0 had no `learners_grant_votes`, so its last two arguments arrive one place early.
+            warnings.warn("pass lease_reads and clock_drift_max by name", DeprecationWarning, stacklevel=3)
+            object.__setattr__(self, "clock_drift_max", self.lease_reads)
+            object.__setattr__(self, "lease_reads", self.learners_grant_votes)
+            object.__setattr__(self, "learners_grant_votes", True)
         self.validate()
 
     @property

@@ -41,7 +41,7 @@ class LogWriter:
         stream: TextIO | None = None,
         is_journal: bool = False,
     ) -> None:
-        """`is_journal`: the stream is the journal of systemd, which takes a priority and adds the time."""
+        """`is_journal`: the stream is the journal of systemd, which takes a priority."""
         self._is_journal = is_journal
         self._node_name = node_name
         self._wall_clock = wall_clock
@@ -83,13 +83,8 @@ class LogWriter:
 
     def text(self, level: str, event: str, fields: Mapping[str, object]) -> str:
         """Return a line as it is written."""
-        line = self._fields(level, event, fields)
-        if not self._is_journal:
-            return f"{self._render(line)}\n"
-        if not self._is_json:
-            # JSON keeps the field, because programs read it.
-            del line["ts"]
-        return f"{PRIORITIES[level]}{self._render(line)}\n"
+        priority = PRIORITIES[level] if self._is_journal else ""
+        return f"{priority}{self._render(self._fields(level, event, fields))}\n"
 
     def _fields(self, level: str, event: str, fields: Mapping[str, object]) -> dict[str, object]:
         line: dict[str, object] = {

@@ -4,6 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from raftctl.output.text import duration
 from raftnode.config.values import SECONDS_MAX, format_duration, parse_duration, parse_positive_duration
 
 
@@ -59,13 +60,12 @@ def test_what_is_no_duration_is_refused(value: object) -> None:
 
 
 @pytest.mark.parametrize("value", ["20261222", 20261222, "19991231"])
-def test_a_date_is_not_taken_for_seconds(value: str | int) -> None:
-    """It would be 234 days. With its unit, the number is a duration, and so is one that is no date."""
-    for parse in (parse_duration, parse_positive_duration):
-        with pytest.raises(ValueError, match="may be a date"):
-            parse(value)
-        assert parse(f"{value}s") == int(value)
-        assert parse("20736000") == 240 * 86400
+def test_seconds_that_look_like_a_date_get_a_warning(value: str | int, capsys: pytest.CaptureFixture[str]) -> None:
+    """A script may compute any number of seconds."""
+    assert parse_positive_duration(value) == duration(f"{value}s") == int(value)
+    assert capsys.readouterr().err == ""
+    assert duration(str(value)) == int(value)
+    assert f"{value}s" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("value", ["0", "0s", "0m0s", 0, 0.0])

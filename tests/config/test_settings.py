@@ -109,7 +109,7 @@ def test_a_limit_that_nothing_reaches_is_accepted(tmp_path: Path, key: str) -> N
         ("[raft]\nheartbeat = 1", "raft.heartbeat", "did you mean 'heartbeat_interval'"),
         ("[rfat]\npre_vote = true", "rfat", "did you mean 'raft'"),
         ("raft = 3", "raft", "must be a section"),
-        ("keep = 3", "keep", "must be under the heading [snapshot]"),
+        ("keep = 3\n[snapshot]\nkeep = 4", "keep", "must be under the heading [snapshot]"),
         ("[raft]\nkeep = 3", "raft.keep", "must be under the heading [snapshot]"),
         ("listen = 'h:1'", "listen", "must be under the heading [node] or [http]"),
         ("[node]\nlisten = 'localhost'", "node.listen", "host:port"),
@@ -179,3 +179,8 @@ def test_no_number_is_beyond_its_bounds(tmp_path: Path, setting: Setting) -> Non
             NodeSettings.load(file)
         assert caught.value.key == setting.key
         assert len(caught.value.what) < 300
+
+
+def test_a_setting_may_be_uncommented_without_its_heading(tmp_path: Path) -> None:
+    (path := tmp_path / "node.toml").write_text(template().replace("#pre_vote = true", "pre_vote = false"))
+    assert NodeSettings.load(path) == NodeSettings(pre_vote=False)

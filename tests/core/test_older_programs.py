@@ -161,10 +161,13 @@ def test_node_ids_may_come_from_an_enumeration() -> None:
     assert bench.storage.load_entries(index, index)[0].data == make_configuration([1, 2, 3], [4]).encode()
 
 
-def test_a_drift_in_the_place_of_lease_reads_is_refused() -> None:
+def test_a_drift_in_the_place_of_lease_reads_is_the_drift() -> None:
     """0.1.0 had `clock_drift_max` there. Taken for a yes, it allowed leases with a drift that was never given."""
     names = [field.name for field in dataclasses.fields(RaftConfig)]
     make: Any = RaftConfig
     values = [getattr(RaftConfig(1), name) for name in names[: names.index("learners_grant_votes")]]
+    for lease_reads in (True, False):
+        with pytest.deprecated_call():
+            assert make(*values, lease_reads, 0.3) == RaftConfig(1, lease_reads=lease_reads, clock_drift_max=0.3)
     with pytest.raises(TypeError, match="by name"):
-        make(*values, True, 0.3)
+        make(1, lease_reads=0.0)

@@ -19,14 +19,14 @@ def stream_of(found: os.stat_result) -> str:
     return f"{found.st_dev}:{found.st_ino}"
 
 
-def test_a_log_line_has_a_priority_and_no_time() -> None:
+def test_a_log_line_has_a_priority_and_all_fields() -> None:
     """The lines that the node keeps for raftctl do not change."""
     stream = io.StringIO()
     log = LogWriter("n1", level="debug", wall_clock=lambda: 0.0, stream=stream, is_journal=True)
     for level in LEVELS:
         log.line(level, "x", text="a\nb")
     assert stream.getvalue().splitlines() == [
-        f'<{priority}>level={level} node=n1 event=x text="a\\nb"'
+        f'<{priority}>ts=1970-01-01T00:00:00.000Z level={level} node=n1 event=x text="a\\nb"'
         for priority, level in zip("7643", LEVELS, strict=True)
     ]
     assert log.newest(1)[0].startswith("ts=1970-")

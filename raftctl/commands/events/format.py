@@ -6,9 +6,9 @@ from typing import Any, Final
 from raftctl.cli.command import Opt
 from raftctl.commands.events.sentences import fields_text
 from raftctl.commands.events.stream import LostEvents, StreamedEvent
+from raftctl.output.output import note
 from raftctl.output.report import Column
 from raftctl.output.text import escape_text
-from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.text import did_you_mean, nearest
 from raftnode.config.event_types import EVENT_LEVELS, EVENT_PATTERNS
 
@@ -19,13 +19,13 @@ NODE: Final = Opt("--node", "Show only this member's events.", "MEMBER", default
 
 
 def check_type(types: str) -> None:
-    """Raise UsageError if no known type matches. Call it only if no event matched: newer nodes have more types."""
+    """Warn if no known type matches. Call it only if no event matched: newer nodes have more types."""
     if types and not any(fnmatchcase(known, types) for known in EVENT_LEVELS):
         subjects = dict.fromkeys(known.partition(".")[0] for known in EVENT_LEVELS)
-        raise UsageError(
-            f"no event type matches {types!r}",
-            f"event types begin with: {', '.join(subjects)}",
-            f"{did_you_mean(nearest(types, EVENT_PATTERNS))}see all types: LOG LINES in raftnode(8)",
+        note(
+            f"warning: no event type matches {types!r}",
+            f"  event types begin with: {', '.join(subjects)}",
+            f"  {did_you_mean(nearest(types, EVENT_PATTERNS))}see all types: LOG LINES in raftnode(8)",
         )
 
 
