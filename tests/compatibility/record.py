@@ -64,6 +64,7 @@ def main() -> None:
     checkout = Path(*rest).resolve() if rest else HERE.parents[1]
     python, folder = checkout / ".venv" / "bin" / "python", HERE / version
     output_of(python, checkout, "record_data.py", str(folder))
+    (folder / "pickles.json").write_bytes(output_of(python, checkout, "pickles.py"))
     found = interface_of(python, checkout) | {"commit": commit_of(checkout), "json": json_of(python, checkout)}
     with open(folder / FILE, "x", encoding="utf-8") as file:
         file.write(lines(found))

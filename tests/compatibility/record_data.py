@@ -1,7 +1,7 @@
 """Write data with the imported release, and keep what its raftctl prints about it: python record_data.py FOLDER
 
-record.py runs this with the release's Python. FOLDER/data gets a key-value store, and FOLDER/embedded gets an embedded
-node. The README of 0.2.0 lists the files.
+record.py runs this with the release's Python. FOLDER/data gets a key-value store, FOLDER/gateway a store with etcd
+leases, and FOLDER/embedded an embedded node. README.md lists the files.
 """
 
 import asyncio
@@ -14,11 +14,13 @@ import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import chdir, contextmanager, suppress
-from datetime import UTC, datetime
+from datetime import datetime
 from decimal import Decimal
 from pathlib import Path
+from zoneinfo import ZoneInfo
 
 import tomli_w
+from gateway import call, contents, running_gateway
 from inventory import Inventory, InventoryV1, Item, state_of
 
 from raftnode.client import Absent, Client, Delete, Increment, Put
@@ -27,6 +29,8 @@ from raftnode.embedded import Node
 PORT = 17031
 """Below the ports that the system chooses, so that the tests of the data find it free."""
 ADDRESS, OBSERVER = f"127.0.0.1:{PORT}", f"127.0.0.1:{PORT + 1}"
+GATEWAY = f"127.0.0.1:{PORT + 2}"
+BERLIN = ZoneInfo("Europe/Berlin")
 SETTINGS = {"storage": {"segment_bytes": "64KiB"}, "snapshot": {"trailing_entries": 8}}
 YEAR_S = 365 * 24 * 3600
 
@@ -65,11 +69,15 @@ def write_keys(client: Client, prefix: str) -> None:
     client.incr("visits")
 
 
-def record_store() -> None:
+def format_node() -> None:
     raftctl(f"cluster init new --name old --nodes 1 --base-port {PORT} --no-tls")
     shutil.move("new/data/n1", "n1")
     shutil.rmtree("new")
     Path("n1/node.toml").write_text(tomli_w.dumps(SETTINGS))
+
+
+def record_store() -> None:
+    format_node()
     with running() as node, Client(ADDRESS) as client:
         write_keys(client, "colors")
         client.put("lock", "nobody")
@@ -85,6 +93,31 @@ def record_store() -> None:
         raftctl("kv export", "keys.jsonl")
 
 
+def write_leases(first: int) -> None:
+    """Grant four leases: with a short TTL, with a long one, a revoked one, and one without keys."""
+    for lease, ttl in enumerate((600, YEAR_S, 600), first):
+        call(GATEWAY, "lease/grant", ID=lease, TTL=ttl)
+        for name in (b"a", b"\xff", b"detached"):
+            call(GATEWAY, "kv/put", key=b"%d/%b" % (lease, name), value=b"leased", lease=lease)
+        call(GATEWAY, "kv/put", key=b"%d/detached" % lease, value=b"permanent")
+    call(GATEWAY, "lease/revoke", ID=first + 2)
+    call(GATEWAY, "lease/grant", ID=first + 3, TTL=600)
+    # A comparison of a range raises the feature level to 3.
+    is_empty = {"key": b"x", "range_end": b"z", "target": "VERSION", "version": 0}
+    call(GATEWAY, "kv/txn", compare=[is_empty], success=[{"request_put": {"key": b"last", "value": b"%d" % first}}])
+
+
+def record_gateway() -> None:
+    format_node()
+    with running(), running_gateway(ADDRESS, GATEWAY):
+        write_leases(1)
+        raftctl("snapshot save backup.snap")
+        Path("backup.json").write_text(json.dumps(contents(GATEWAY)) + "\n")
+    with running(), running_gateway(ADDRESS, GATEWAY):
+        write_leases(5)
+        Path("state.json").write_text(json.dumps(contents(GATEWAY)) + "\n")
+
+
 async def record_embedded() -> None:
     async with Node("n1", InventoryV1(), name="n1", members={"n1": ADDRESS}, settings=SETTINGS) as first:
         for number in range(12):
@@ -96,14 +129,14 @@ async def record_embedded() -> None:
         await node.refresh()
         Path("before-upgrade.json").write_text(json.dumps(state_of(node.machine)) + "\n")
         await node.apply(Inventory.upgrade)
-        await node.apply(Inventory.audit, datetime(2026, 1, 2, tzinfo=UTC), "complete")
+        await node.apply(Inventory.audit, datetime(2026, 1, 2, tzinfo=BERLIN), "complete")
         await asyncio.to_thread(raftctl, "snapshot save backup.snap")
         Path("backup.json").write_text(json.dumps(state_of(node.machine)) + "\n")
         await node.apply(Inventory.sell, "item 2")
         # A command that has raised an exception is in the log too.
         with suppress(KeyError):
             await node.apply(Inventory.sell, "no such item")
-        await node.apply(Inventory.audit, datetime(2026, 3, 4, tzinfo=UTC))
+        await node.apply(Inventory.audit, datetime(2026, 3, 4, tzinfo=BERLIN))
         Path("state.json").write_text(json.dumps(state_of(node.machine)) + "\n")
 
 
@@ -133,6 +166,8 @@ def main() -> None:
     folder = Path(sys.argv[1]).resolve()
     with recording(folder / "data"):
         record_store()
+    with recording(folder / "gateway"):
+        record_gateway()
     with recording(folder / "embedded"):
         asyncio.run(record_embedded())
 

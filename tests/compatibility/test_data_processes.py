@@ -19,11 +19,13 @@ from raftnode.client import Client
 from raftnode.embedded import Node
 from raftnode.testing.cluster import running_node
 from raftnode.testing.nodes import reserve_port
+from tests.compatibility.gateway import ALL_KEYS, call, contents, running_gateway
 from tests.compatibility.inventory import Inventory, state_of
 from tests.compatibility.releases import HERE
 from tests.support.processes import free_ports, python_module
 
 STORES, EMBEDDED = sorted(HERE.glob("*/data")), sorted(HERE.glob("*/embedded"))
+GATEWAYS = sorted(HERE.glob("*/gateway"))
 
 
 def name_of(path: Path) -> str:
@@ -62,7 +64,7 @@ def lines(text: str) -> list[dict[str, Any]]:
     return [json.loads(line) for line in text.splitlines()]
 
 
-@pytest.mark.parametrize("old", STORES + EMBEDDED, ids=name_of)
+@pytest.mark.parametrize("old", STORES + EMBEDDED + GATEWAYS, ids=name_of)
 def test_a_directory_is_read_as_its_release_read_it(old: Path, copy: Path) -> None:
     """Identity, hard state, every entry, the snapshot and the events: every field that was printed, in its order."""
     entries = lines((old / "export.jsonl").read_text())[0]
@@ -154,6 +156,32 @@ def test_a_backup_has_all_keys_as_a_file_and_after_a_restore(backup: Path, tmp_p
     address = restore(backup, tmp_path)
     with running(tmp_path, address):
         assert keys_in(raftctl(tmp_path, "kv", "export", "-e", address)) == keys
+
+
+def use_leases(node: str, state: Path) -> None:
+    """Check that a gateway has these keys and leases, renews each lease, and ends exactly its keys with it."""
+    expected, gateway = json.loads(state.read_text()), f"127.0.0.1:{free_ports(1)[0]}"
+    with running_gateway(node, gateway):
+        assert contents(gateway) == expected
+        left = expected["kvs"]
+        for lease, (ttl, keys) in expected["leases"].items():
+            assert call(gateway, "lease/keepalive", ID=lease)["result"]["TTL"] == ttl
+            call(gateway, "lease/revoke", ID=lease)
+            left = [item for item in left if item["key"] not in keys]
+            assert call(gateway, "kv/range", **ALL_KEYS)["kvs"] == left
+        assert left != expected["kvs"]
+
+
+@pytest.mark.parametrize("old", GATEWAYS, ids=name_of)
+def test_a_gateway_goes_on_with_the_leases_in_the_snapshot_and_the_log(old: Path, address: str) -> None:
+    use_leases(address, old / "state.json")
+
+
+@pytest.mark.parametrize("old", GATEWAYS, ids=name_of)
+def test_a_backup_has_the_leases_of_a_gateway(old: Path, tmp_path: Path) -> None:
+    address = restore(old / "backup.snap", tmp_path)
+    with running(tmp_path, address):
+        use_leases(address, old / "backup.json")
 
 
 async def go_on(node: Node[Inventory], state: Path) -> None:

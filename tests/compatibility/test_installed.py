@@ -173,6 +173,20 @@ def test_locks_work_whichever_version_leads(release: Path, cluster: MixedCluster
     cluster.must(None, LOCK)
 
 
+def test_the_release_reads_a_snapshot_with_a_held_lock(release: Path, cluster: MixedCluster) -> None:
+    """This version adds the origins of the keys to it."""
+    if not has_locks(release):
+        pytest.skip("this release has no locks")
+    cluster.start()
+    cluster.lead("n1")
+    cluster.must(release, "lock job --slots 2 --hold 9m -- true")
+    cluster.must(None, "snapshot trigger --node n2")
+    cluster.replace("n2", release)
+    cluster.lead("n2")
+    cluster.must(release, "kv get job/1")
+    cluster.must(None, "cluster verify")
+
+
 def refusal_of_a_lock(cluster: MixedCluster) -> str:
     done = cluster.raftctl_of(None, LOCK)
     assert done.returncode == 125, done.stderr
