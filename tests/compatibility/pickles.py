@@ -9,6 +9,7 @@ import inspect
 import json
 import pickle
 import pkgutil
+import sys
 from collections.abc import Iterator
 from typing import Any
 
@@ -51,6 +52,18 @@ def sample(cls: Any) -> object:
     return cls(**{name: ARGUMENTS.get(name, name) for name in needed})
 
 
-if __name__ == "__main__":
-    found = {name: pickle.dumps(sample(cls), protocol=4).hex() for name, cls in public_types()}
+def main() -> None:
+    found = {}
+    for name, cls in public_types():
+        data = pickle.dumps(sample(cls), protocol=4)
+        try:
+            pickle.loads(data)
+        except TypeError as error:
+            print(f"the release cannot load its own pickle of {name}: {error}", file=sys.stderr)
+        else:
+            found[name] = data.hex()
     print(json.dumps(found, indent=0))
+
+
+if __name__ == "__main__":
+    main()

@@ -2,6 +2,7 @@
 
 import json
 import pickle
+import pkgutil
 from pathlib import Path
 
 import pytest
@@ -14,9 +15,11 @@ from tests.compatibility.releases import HERE
 def test_the_pickles_of_a_release_load(file: Path) -> None:
     for name, data in json.loads(file.read_text()).items():
         loaded = pickle.loads(bytes.fromhex(data))
-        assert type(loaded).__name__ == name.rpartition(".")[2]
+        assert type(loaded) is pkgutil.resolve_name(name)
         expected = sample(type(loaded))
         if isinstance(loaded, Exception):
+            # The wording may change.
+            vars(expected).pop("reason", None)
             assert {field: getattr(loaded, field) for field in vars(expected)} == vars(expected), name
         else:
             assert loaded == expected

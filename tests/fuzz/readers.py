@@ -126,7 +126,7 @@ READERS = {
     "raftnode.daemon.http.connection:HttpConnection._respond": "HTTP requests",
     "raftctl.commands.cluster.figures:read_earlier": "an earlier benchmark",
     "raftctl.commands.kv.txn_lines:_lines": "a transaction",
-    "raftctl.commands.kv.txn_lines:words_of": "a transaction",
+    "raftctl.commands.kv.txn_lines:_split.finished": "a transaction",
     "raftctl.commands.kv.values:read_file": "a value's file",
     "raftctl.commands.kv.export_file:ExportReader._check_line": "an export",
     "raftctl.commands.kv.export_file:ExportReader._decoded": "an export, sealed",
@@ -150,7 +150,6 @@ READERS = {
 }
 
 NO_READERS = {
-    "raftnode.machine.kv.ttl_table:unpack_origin": "reads a record that this process has packed",
     "raftnode.machine.kv.ttl_table:unpack_time": "reads a record that this process has packed",
     "raftctl.commands.cluster.load:run_load": "reads what its own processes have measured",
     "raftctl.commands.kv.revisions:in_the_log": "makes text of a key, whatever bytes it has",

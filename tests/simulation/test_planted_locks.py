@@ -80,7 +80,7 @@ def a_repeated_write_is_applied_again(patch: Patch) -> None:
 
 def a_transaction_leaves_out_a_write(patch: Patch) -> None:
     real = KvMachine._change
-    patch.setattr(KvMachine, "_change", lambda self, index, changes: real(self, index, changes[-2:]))
+    patch.setattr(KvMachine, "_change", lambda self, index, changes, origin: real(self, index, changes[-2:], origin))
 
 
 BUGS: list[tuple[Callable[[Patch], None], str, int]] = [
