@@ -1,4 +1,4 @@
-"""What is recorded of each release, and what was changed since on purpose."""
+"""What is recorded of each release, and the known differences from it."""
 
 import json
 import tomllib
@@ -15,4 +15,4 @@ RELEASES: dict[str, dict[str, Any]] = {
 """What programs could use of each release, by kind: see interface.py."""
 
 BREAKS: dict[str, dict[str, str]] = tomllib.loads((HERE / "breaks.toml").read_text(encoding="utf-8"))
-"""The upgrade step for each thing that programs can no longer use."""
+"""The changelog's words for each known difference."""

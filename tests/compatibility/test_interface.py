@@ -1,4 +1,4 @@
-"""What programs could use of earlier releases is still there, or its end is announced with what to do instead."""
+"""What programs could use of earlier releases is still there."""
 
 import sys
 from collections.abc import Iterator
@@ -29,11 +29,12 @@ def test_programs_for_an_earlier_release_find_what_they_use(release: str, now: d
     assert sorted(differences(RELEASES[release], now)) == sorted(BREAKS.get(release, {}))
 
 
-def test_each_announced_difference_has_a_step_in_the_changelog() -> None:
-    """Word for word."""
-    steps = {step for release in BREAKS.values() for step in release.values()}
-    text = " ".join(CHANGELOG.split())
-    assert [step for step in steps if step not in text] == []
+@pytest.mark.parametrize("table", BREAKS)
+def test_the_changelog_explains_each_difference(table: str) -> None:
+    """Word for word. From 0.2.0 on, only a corrected result may differ."""
+    sections = [each for each in CHANGELOG.split("\n### ") if table.startswith("0.1.0") or each.startswith("Corrected")]
+    text = " ".join(" ".join(sections).split())
+    assert [words for words in BREAKS[table].values() if words not in text] == []
 
 
 def test_the_names_to_record_are_taken_from_documents() -> None:
