@@ -45,6 +45,7 @@ class Cluster:
     ) -> None:
         self.deadline = deadline
         self.uses_tls = trust is not None
+        self._trust = trust
         self._endpoints = endpoints
         self._recording = recording
         self._network = recording or BlockingNetwork(ClusterGuard(cluster_id, trust=trust))
@@ -62,6 +63,11 @@ class Cluster:
     def cluster_id(self) -> str:
         """The id of the cluster that answers; "" before the first answer."""
         return self._network.guard.cluster_id
+
+    @property
+    def authorities(self) -> str | None:
+        """The file with the CAs that the caller trusts; None without TLS."""
+        return None if self._trust is None else f"{self._trust.credentials.directory}/ca.crt"
 
     @property
     def is_recorded(self) -> bool:

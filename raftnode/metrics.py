@@ -56,6 +56,11 @@ GAUGES: Final = (
     Gauge("raftnode_last_log_index", "The last entry of the log.", lambda s, d: s.last_log_index),
     Gauge("raftnode_snapshot_index", "The last entry in the newest snapshot.", lambda s, d: s.snapshot_index),
     Gauge("raftnode_voters", "Voters in the configuration.", lambda s, d: sum(m.kind == "voter" for m in s.members)),
+    Gauge(
+        "raftnode_gateways",
+        "Members that have registered an etcd gateway.",
+        lambda s, d: sum(m.id in s.gateways for m in s.members),
+    ),
     Gauge("raftnode_log_entries", "Entries in the log.", lambda s, d: s.last_log_index - s.first_log_index + 1),
     Gauge("raftnode_log_bytes", "Size of the log's files.", lambda s, d: d.log_bytes),
     Gauge("raftnode_snapshots_bytes", "Size of the stored snapshots.", lambda s, d: d.snapshot_bytes),

@@ -24,7 +24,7 @@ def test_the_dashboard_and_the_alerts_ask_only_for_metrics_that_exist() -> None:
     queries += re.findall(r"expr: (.*?)\n      [ a-z]{4}", (MONITORING / "alerts.yml").read_text(), re.DOTALL)
     asked = {name for query in queries for name in re.findall(r"\braftnode_\w+", query)}
     exported = {name for name, _ in describe()}
-    gateway = Server(MagicMock(), None, MagicMock())
+    gateway = Server(MagicMock(), MagicMock(), MagicMock())
     exported |= {sample.name for family in gateway.collect() for sample in family.samples}
     assert len(queries) > 20
     assert {name.removesuffix("_bucket") for name in asked} <= exported
@@ -45,6 +45,9 @@ TIMINGS = [
     ("RaftAllNodesDown", 60, [series("up", "0x9")]),
     ("RaftGatewayDown", 60, [{"series": 'up{job="raft-gateway"}', "values": "0x9"}]),
     ("RaftGatewayDown", 120, [series("raftnode_gateway_healthy", "1 0x9")]),
+    ("RaftGatewayMissing", 300, [series("raftnode_gateways", "1x9")]),
+    ("RaftGatewayMissing", 360, [series("raftnode_gateways", "1 2x9"), series("raftnode_gateway_healthy", "1x9")]),
+    ("RaftGatewayClientEnds", 65, [series("raftnode_gateway_client_end_time_seconds", f"{14 * 86400 + 60}x9")]),
     ("RaftNoLeader", 10, [series("raftnode_has_leader", "0x9")]),
     (
         "RaftToleratesNoFailure",

@@ -43,6 +43,7 @@ COMMANDS: Final = {
     "member drain": Entry("member.commands:drain", "Prepare a member to be stopped"),
     "member undrain": Entry("member.commands:undrain", "Let a drained member lead again"),
     "member update": Entry("member.update:update", "Change a member's address"),
+    "member forget-gateway": Entry("member.forget_gateway:forget_gateway", "Forget a retired etcd gateway"),
     "log range": Entry("log.entries:range_", "Show the committed log entries LO to HI, both included"),
     "log tail": Entry("log.entries:tail", "Show or follow the last committed log entries"),
     "log info": Entry("log.overview:info", "Show where each member's log begins and ends"),

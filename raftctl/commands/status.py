@@ -1,7 +1,7 @@
 """raftctl status: the main view."""
 
 from collections.abc import Callable
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated, Final
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
@@ -10,8 +10,15 @@ from raftctl.output.output import note
 from raftctl.output.report import Report
 from raftctl.output.text import positive_duration
 from raftctl.view.certificates import access_problem, client_problems, inherited_problem, present_access
-from raftctl.view.cluster_view import View, status_report, view_of
+from raftctl.view.cluster_view import HEALTHY, View, status_report, view_of
 from raftnode.cli_common.advice import advise
+from raftnode.wire.counted import counted
+
+if TYPE_CHECKING:
+    from raftctl.view.gateway_health import Gateway
+
+GATEWAYS_S: Final = 1.0
+"""How long to wait for the gateways."""
 
 
 @command("status", connects=True, from_bundle=True, timeout=2.0)
@@ -69,6 +76,9 @@ def status(
     rejected new settings or TLS files, or has a certificate that expires within 14 days (30 for its CA). An expiring
     client certificate is only a warning.
 
+    The headline counts the etcd gateways, if any have run. One that does not serve is only a warning. In JSON, each of
+    `gateways` has a `state`: healthy, unhealthy (it reaches no leader), down, unreachable or unknown (not asked).
+
     In JSON, a member that answers has `damaged_files` (the reason for each path), `reload_failures` (why it still uses
     old settings or files), and `tls`, which has the fields of TlsStatus except `renew_at`, with null for an empty
     string. See STATUS REQUESTS in raftnode-protocol(7).
@@ -85,8 +95,8 @@ def status(
         repeat(ctx, watch, lambda: show(ctx, fetch(ctx), ctx.output.emit_again))
 
 
-def fetch(ctx: CommandContext) -> tuple[View, Report]:
-    """Ask every node and return the view and its report. Raises Unreachable."""
+def fetch(ctx: CommandContext) -> tuple[View, list["Gateway"], Report]:
+    """Ask every node and gateway, and return the view, the gateways and the report. Raises Unreachable."""
     with ctx.cluster() as cluster:
         statuses, asked = cluster.statuses()
     view = view_of(statuses, asked, cluster.now)
@@ -96,12 +106,19 @@ def fetch(ctx: CommandContext) -> tuple[View, Report]:
             ctx.note(
                 advise(f"warning: {status.node_name} was removed from the cluster, but is still running; see", "doctor")
             )
-    return view, status_report(view, asked.reasons)
+    report, gateways = status_report(view, asked.reasons), []
+    if view.gateway_urls and not cluster.is_recorded:
+        from raftctl.view.gateway_health import ask_gateways
+
+        gateways = ask_gateways(view, cluster.authorities, GATEWAYS_S)
+    if states := [each.state for each in gateways if each.member and each.state != "unknown"]:
+        report = report._replace(title=f"{report.title}, {states.count(HEALTHY)}/{counted(len(states), 'gateway')} up")
+    return view, gateways, report._replace(data={**report.data, "gateways": [each.record() for each in gateways]})
 
 
-def show(ctx: CommandContext, fetched: tuple[View, Report], emit: Callable[[Report], None]) -> None:
+def show(ctx: CommandContext, fetched: tuple[View, list["Gateway"], Report], emit: Callable[[Report], None]) -> None:
     """Print the report; after a table, standard error says why the cluster is not healthy."""
-    view, report = fetched
+    view, gateways, report = fetched
     emit(report)
     if ctx.output.format in ("table", "wide"):
         for reason in view.reasons:
@@ -111,6 +128,11 @@ def show(ctx: CommandContext, fetched: tuple[View, Report], emit: Callable[[Repo
             note(f"warning: {warning}")
         if (differing := access_problem(statuses, present_access(ctx.authority))) is not None:
             ctx.note("warning: " + differing.text)
-        for problem in client_problems(statuses, ctx.now):
+        for problem in client_problems(statuses, ctx.now, (end for each in gateways for end in each.ending)):
             if problem.subject != ctx.owner:
+                ctx.note("warning: " + problem.text)
+        if gateways:
+            from raftctl.view.gateway_health import gateway_problems
+
+            for problem in gateway_problems(gateways):
                 ctx.note("warning: " + problem.text)

@@ -56,6 +56,7 @@ CHECKS: Final[tuple[Check, ...]] = (
     votes.find_removed_nodes,
     event_checks.find_refused_nodes,
     event_checks.find_flapping,
+    gateways.find_stopped_gateways,
     gateways.find_waiting_keys,
     votes.find_missing_votes,
     votes.find_shared_machines,

@@ -5,7 +5,7 @@ import os
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import chain
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from raftctl.local.cluster_files import data_dir_of
 from raftctl.offline.node_directory import NodeProcess
@@ -19,6 +19,9 @@ from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.wire.client import EventRecord, Failed, NodeStatus
 from raftnode.wire.details import NodeDetails
+
+if TYPE_CHECKING:
+    from raftctl.view.gateway_health import Gateway
 
 MANUAL_PAGE: Final = "raft-operations(7)"
 MANUAL: Final = "man raft-operations"
@@ -113,6 +116,7 @@ class Facts:
     """The SHA-256 of the authority's access.toml; empty: not known."""
     waiting_key: bytes | None = None
     """A key whose etcd lease has ended, and that no gateway deletes."""
+    gateways: Sequence["Gateway"] = ()
 
     def member(self, name: str) -> Member | None:
         """Return the member with this name."""

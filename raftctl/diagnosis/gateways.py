@@ -2,8 +2,30 @@
 
 from collections.abc import Iterator
 
-from raftctl.diagnosis.findings import Facts, Finding, Severity
+from raftctl.diagnosis.findings import Facts, Finding, Severity, Step
 from raftctl.output.text import escape_key
+from raftctl.view.cluster_view import DOWN, HEALTHY
+from raftctl.view.gateway_health import REMOVED, UNKNOWN, UNREACHABLE, gateway_problems
+
+
+def find_stopped_gateways(facts: Facts) -> Iterator[Finding]:
+    """Gateways that do not serve, and those that still run for a removed node."""
+    may_serve = any(each.member and each.state in (HEALTHY, UNKNOWN) for each in facts.gateways)
+    for problem in gateway_problems(facts.gateways):
+        code, name, fact = problem.code, problem.subject, problem.fact
+        if code == REMOVED:
+            stop = Step("", instruction="on its machine: systemctl disable --now raftnode-gateway")
+            revoke = "it can still read and write all keys: revoke its certificate, if it has one"
+            yield Finding(Severity.WARNING, code, name, fact, evidence=(revoke,)).with_step(stop)
+            continue
+        is_down = code == f"gateway.{DOWN}"
+        step = "systemctl start raftnode-gateway" if is_down else "journalctl -u raftnode-gateway -n 50"
+        evidence = ["if it was retired on purpose: " + problem.command] if problem.command else []
+        if is_down and facts.is_on_one_machine:
+            evidence.append("in a test cluster, start it by cluster up with --gateway")
+        # A firewall may keep only this machine from the gateways.
+        severity = Severity.WARNING if may_serve or code == f"gateway.{UNREACHABLE}" else Severity.CRITICAL
+        yield Finding(severity, code, name, fact, step, facts.machine_of(name), tuple(evidence))
 
 
 def find_waiting_keys(facts: Facts) -> Iterator[Finding]:

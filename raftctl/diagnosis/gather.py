@@ -15,6 +15,7 @@ from raftctl.local.cluster_files import holder_of, is_surely_here
 from raftctl.offline.node_directory import NodeProcess, find_process
 from raftctl.view.cluster_view import Member, View, view_of
 from raftctl.view.fetch import ROUND_S, NodeReport, ahead_by_id, ask_details
+from raftctl.view.gateway_health import ask_gateways
 from raftctl.view.gateways import waiting_key
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.client.errors import ConnectionDenied
@@ -86,6 +87,7 @@ def gather(cluster: Cluster, cluster_file: ClusterFile | None = None, access: st
         cluster_file=cluster_file,
         access=access,
         waiting_key=_find_waiting_key(cluster, view, places),
+        gateways=() if cluster.is_recorded else ask_gateways(view, cluster.authorities),
     )
 
 

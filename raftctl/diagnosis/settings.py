@@ -16,22 +16,29 @@ from raftnode.config.values import parse_duration
 from raftnode.wire.address import is_loopback, parse_address
 from raftnode.wire.details import NodeDetails
 
-OWN: Final = frozenset({"raft.priority"})
-"""The settings under [raft] that may differ between nodes."""
+OWN: Final = frozenset({"node.listen", "raft.priority", "tls.mode"})
+"""The settings that are not compared. `find_plain_connections()` checks the TLS mode that is in effect."""
+
+TUNING: Final = ("http.", "log.", "snapshot.send_rate", "storage.log_cache_bytes", "storage.scrub_rate")
+"""The settings that often differ on purpose. A difference is only a note."""
+
+LIVE: Final = frozenset(setting.key for setting in SETTINGS if setting.live)
 
 ELECTION_TIMES: Final = ("raft.election_timeout_min", "raft.election_timeout_max")
 """The settings that `find_slow_links()` tells the operator to raise on all nodes."""
 
 
 def find_different_settings(facts: Facts) -> Iterator[Finding]:
-    """Nodes whose [raft] settings differ from most others, now or after their next start."""
+    """Nodes whose settings differ from most others, now or after their next start."""
     usual = _usual_settings(facts)
     for name, node in facts.nodes.items():
         will_have = _settings_to_come(node.details)
-        if odd := _odd_settings(will_have, usual):
-            restart = any(node.details.settings.get(key) != usual[key] for key in odd)
+        # `find_unused_files()` advises to apply these.
+        waiting = {key for key in node.details.waiting_settings if not key.startswith("raft.")}
+        if odd := [key for key in _odd_settings(will_have, usual) if key not in waiting]:
+            restart = any(node.details.settings.get(key) != usual[key] for key in odd if key not in LIVE)
             yield Finding(
-                Severity.WARNING,
+                Severity.NOTE if all(key.startswith(TUNING) for key in odd) else Severity.WARNING,
                 "settings.differ",
                 name,
                 f"{name} has settings that differ from the other nodes: "
@@ -44,16 +51,20 @@ def find_different_settings(facts: Facts) -> Iterator[Finding]:
 
 def _settings_to_come(details: NodeDetails) -> dict[str, str]:
     """Return a node's settings after its next start, because a change may have reached only some of the files."""
-    return {**details.settings, **details.waiting_settings}
+    settings = {**details.settings, **details.waiting_settings}
+    if "http.listen" in settings:
+        # Each node has its own address, so compare only whether it serves metrics.
+        settings["http.listen"] = "an address" if ":" in settings["http.listen"] else "none"
+    return settings
 
 
 def _usual_settings(facts: Facts) -> dict[str, str]:
-    """Return the [raft] settings that all nodes should have: those of most nodes, or the leader's if it is a draw.
+    """Return the settings that all nodes should have: those of most nodes, or the leader's if it is a draw.
 
     If another finding asks for a change on all nodes, the nodes that already have the change are right.
     """
     each = {name: _settings_to_come(node.details) for name, node in facts.nodes.items()}
-    keys = sorted({key for settings in each.values() for key in settings if key.startswith("raft.")} - OWN)
+    keys = sorted({key for settings in each.values() for key in settings} - OWN)
     leader = facts.view.leader
     is_slow = any(find_slow_links(facts))
     usual: dict[str, str] = {}
@@ -102,7 +113,6 @@ def _seconds(text: str) -> float:
 
 def find_unused_files(facts: Facts) -> Iterator[Finding]:
     """Nodes whose settings differ from their files, or whose files are invalid."""
-    live = {setting.key for setting in SETTINGS if setting.live}
     usual = _usual_settings(facts)
     told = {problem.subject for problem in facts.view.problems if problem.code == "reload.failed"}
     for name, node in facts.nodes.items():
@@ -114,14 +124,14 @@ def find_unused_files(facts: Facts) -> Iterator[Finding]:
             check = f"raftnode config check --config {quote(details.settings_file)}"
             yield Finding(Severity.WARNING, "settings.refused", name, text, check, on)
             continue
-        # A value that no other node has should be removed from the file, not applied.
-        odd = _odd_settings(details.waiting_settings, usual)
+        # A [raft] value that no other node has should be removed from the file, not applied.
+        odd = [key for key in _odd_settings(details.waiting_settings, usual) if key.startswith("raft.")]
         if waiting := {key: value for key, value in details.waiting_settings.items() if key not in odd}:
             changed = ", ".join(
                 f"{key} = {details.settings.get(key, '?')} instead of {value}" for key, value in sorted(waiting.items())
             )
             text = f"{name} is running with settings that differ from its file: {changed}"
-            step = Step(f"kill -HUP {details.process}", on) if waiting.keys() <= live else _restart(facts, name)
+            step = Step(f"kill -HUP {details.process}", on) if waiting.keys() <= LIVE else _restart(facts, name)
             files = (details.settings_file,)
             yield Finding(Severity.WARNING, "settings.waiting", name, text, evidence=files).with_step(step)
 
@@ -158,7 +168,8 @@ def find_plain_connections(facts: Facts) -> Iterator[Finding]:
 
 def find_ending_clients(facts: Facts) -> Iterator[Finding]:
     """Clients whose access ends soon, such as the nightly backup."""
-    for problem in client_problems((m.status for m in facts.view.members if m.status is not None), facts.now):
+    statuses = (m.status for m in facts.view.members if m.status is not None)
+    for problem in client_problems(statuses, facts.now, (end for each in facts.gateways for end in each.ending)):
         yield Finding(Severity.WARNING, problem.code, problem.subject, problem.fact, problem.command)
 
 

@@ -73,10 +73,13 @@ def inherited_problem(statuses: Iterable[NodeStatus]) -> str:
     )
 
 
-def client_problems(statuses: Iterable[NodeStatus], now: float | None = None) -> Iterator[Problem]:
+def client_problems(
+    statuses: Iterable[NodeStatus], now: float | None = None, of_gateways: Iterable[tuple[str, str, str]] = ()
+) -> Iterator[Problem]:
     """Give the recent clients whose certificates or tokens end soon or have ended. `now`: None means the current time.
 
     They do not make a cluster degraded, because it works, and some of the clients may no longer be used.
+    `of_gateways` adds the gateways' clients, in the form of `Gateway.ending`.
     """
     today = rfc3339(time.time() if now is None else now)
     certificates: dict[str, str] = {}
@@ -86,6 +89,9 @@ def client_problems(statuses: Iterable[NodeStatus], now: float | None = None) ->
             for found, said in ((certificates, status.tls.ending_certificates), (tokens, status.tls.ending_tokens)):
                 # The newest certificate counts: some nodes may have seen only an older one.
                 found |= {name: max(until, found.get(name, "")) for name, until in said.items()}
+    for kind, name, until in of_gateways:
+        found = tokens if kind == "token" else certificates
+        found[name] = max(until, found.get(name, ""))
     for kind, ending in (("certificate", certificates), ("token", tokens)):
         for name, until in sorted(ending.items(), key=lambda item: item[1]):
             (code, verb), shown = _expiry(until, today), escape_text(name)

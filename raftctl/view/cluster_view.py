@@ -180,6 +180,14 @@ class View(NamedTuple):
         return any(m.status is not None and m.status.machine is not None for m in self.members)
 
     @property
+    def gateway_urls(self) -> Mapping[int, str]:
+        """The URL of each etcd gateway by the id of its node, from the member with the newest state."""
+        statuses = [m.status for m in self.members if m.status is not None]
+        # Nodes before 0.4.0 list none.
+        newest = max(statuses, key=lambda status: (status.applied_index, len(status.gateways)), default=None)
+        return {} if newest is None else newest.gateways
+
+    @property
     def reasons(self) -> tuple[str, ...]:
         """Why the cluster is not healthy, in sentences."""
         if not self.is_new:

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 from urllib.parse import urlsplit
 
 from raftctl.cluster import Cluster
@@ -14,6 +14,9 @@ from raftnode.wire import kv
 from raftnode.wire.client import Consistency, GetCaller, Read, TlsStatus
 from raftnode.wire.gateway import LEASE, MARK, MEMBER, TLS_METRIC
 from raftnode.wire.identity import Identity, Right, parse_identity
+
+if TYPE_CHECKING:
+    from prometheus_client.samples import Sample
 
 ASK_S: Final = 2.0
 METRICS_BYTES_MAX: Final = 1 << 20
@@ -80,23 +83,11 @@ def ask_tls(url: str, identity: Identity, authorities: Path) -> TlsStatus | None
     Raises ConnectionRefusedError if it is not running.
     """
     import http.client
-    import ssl
-
-    from prometheus_client.parser import text_string_to_metric_families
 
     if url.startswith("http://"):
         return TlsStatus("off")
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = False
-    context.load_verify_locations(authorities)
     try:
-        with closing(http.client.HTTPSConnection(urlsplit(url).netloc, timeout=ASK_S, context=context)) as connection:
-            connection.connect()
-            if ("URI", identity.uri) not in (connection.sock.getpeercert() or {}).get("subjectAltName", ()):
-                return None
-            connection.request("GET", "/metrics")
-            families = text_string_to_metric_families(connection.getresponse().read(METRICS_BYTES_MAX).decode())
-            labels = next((s.labels for family in families for s in family.samples if s.name == TLS_METRIC), None)
+        labels = next((s.labels for s in read_metrics(url, str(authorities), identity) if s.name == TLS_METRIC), None)
     except ConnectionRefusedError:
         raise
     except (OSError, ValueError, http.client.HTTPException):
@@ -104,3 +95,31 @@ def ask_tls(url: str, identity: Identity, authorities: Path) -> TlsStatus | None
     if labels is None:
         return None
     return TlsStatus("required", access=labels["access"], serial=labels["serial"], trusted=labels["trusted"].split())
+
+
+def read_metrics(url: str, authorities: str | None, identity: Identity | None = None) -> list["Sample"]:
+    """Return the metrics at a gateway's URL; none if it is not `identity`. No credentials are sent.
+
+    Raises OSError, ValueError or HTTPException.
+    """
+    import http.client
+    import ssl
+
+    from prometheus_client.parser import text_string_to_metric_families
+
+    if url.startswith("http://"):
+        connection = http.client.HTTPConnection(urlsplit(url).netloc, timeout=ASK_S)
+    else:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname = False
+        context.load_verify_locations(authorities)
+        connection = http.client.HTTPSConnection(urlsplit(url).netloc, timeout=ASK_S, context=context)
+    with closing(connection):
+        connection.connect()
+        shown = connection.sock.getpeercert() if isinstance(connection.sock, ssl.SSLSocket) else None
+        if identity and ("URI", identity.uri) not in (shown or {}).get("subjectAltName", ()):
+            return []
+        connection.request("GET", "/metrics")
+        with connection.getresponse() as response:
+            text = response.read(METRICS_BYTES_MAX).decode() if response.status == http.client.OK else ""
+    return [sample for family in text_string_to_metric_families(text) for sample in family.samples]

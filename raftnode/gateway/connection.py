@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
 from raftnode.daemon.log import RepeatedLog
+from raftnode.daemon.tls.security import ends_soon
 from raftnode.gateway.caller import ANONYMOUS, Caller
 from raftnode.gateway.errors import Code, EtcdError, denied, invalid, too_many_requests, unidentified
 from raftnode.gateway.limits import HELD_BYTES_MAX, SMALL_BYTES, STALLED_S, UNIDENTIFIED_S, UNSENT_BYTES_MAX
@@ -161,6 +162,13 @@ class Connection:
 
     def _log_denied(self, caller: str, reason: str) -> None:
         self._log.line("warn", "gateway.denied", self.remote, ("caller", caller), reason=reason)
+
+    def ending_callers(self, now: float) -> Iterator[identity.Caller]:
+        """Give the callers whose certificates or tokens are due for renewal."""
+        for token, (proof, _) in self._callers.items():
+            assert self._stream is not None
+            if ends_soon(proof, None if token else self._stream.certificate, now):
+                yield proof
 
     def reason_to_close(self) -> str:
         """Return why the connection may not stay open, or "" if it may."""

@@ -6,6 +6,7 @@ import time
 import traceback
 from collections.abc import Iterator
 from contextlib import suppress
+from datetime import datetime
 from typing import Final
 
 from prometheus_client import generate_latest
@@ -14,6 +15,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 from raftnode.daemon.log import LogWriter, RepeatedLog
 from raftnode.daemon.network.connection_limit import connections_possible
 from raftnode.daemon.network.listener import Listener
+from raftnode.daemon.tls.security import Security
 from raftnode.gateway.calls import Calls
 from raftnode.gateway.connection import Connection, Memory
 from raftnode.gateway.frames import NO_GRPC, PREFACE, FrameReader, refuse_calls
@@ -21,7 +23,7 @@ from raftnode.gateway.http1 import Http1
 from raftnode.gateway.limits import CONNECTIONS_MAX
 from raftnode.gateway.service import Service
 from raftnode.gateway.tls import GatewayTls
-from raftnode.wire.gateway import TLS_METRIC
+from raftnode.wire.gateway import CLIENT_END_METRIC, TLS_METRIC
 from raftnode.wire.tls import TlsError
 
 try:
@@ -153,3 +155,24 @@ class Server:
             files = GaugeMetricFamily(TLS_METRIC, "The TLS files in use.", labels=("serial", "trusted", "access"))
             files.add_metric(self._tls.versions, 1)
             yield files
+            ends = GaugeMetricFamily(CLIENT_END_METRIC, "Expiry of what is due for renewal.", labels=("kind", "client"))
+            for labels, end in sorted(self._ending(self._tls.security).items()):
+                ends.add_metric(labels, end)
+            yield ends
+
+    def _ending(self, security: Security) -> dict[tuple[str, str], float]:
+        """Return the ends of the certificates and tokens that are due for renewal, by their kind and owner."""
+        now = time.time()
+        found = {
+            (kind, name): datetime.fromisoformat(until).timestamp()
+            for kind in ("certificate", "token")
+            for name, until in security.ending(kind).items()
+        }
+        # `security` looks only at new connections. A client may keep one for months, as the gateway does to its node.
+        for connection in self._connections:
+            found |= {
+                (each.by, each.identity.name): each.until for each in connection.ending_callers(now) if each.until
+            }
+        if security.credentials is not None and (own := security.credentials.certificate).ends_soon(now):
+            found["certificate", own.identity.name] = own.ends
+        return found

@@ -636,6 +636,8 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     """The declarations of `machine`, if the request asked for them."""
     snapshot_failure: str = ""
     """Why the node could not take its latest snapshot; empty once a snapshot has succeeded."""
+    gateways: dict[int, str] = {}
+    """The URL of each etcd gateway that has run, by the id of its node. That node may have been removed."""
 
 
 class LogEntryView(msgspec.Struct, frozen=True, array_like=True, gc=False):

@@ -52,6 +52,7 @@ ARGUMENTS = {
     "member can-stop": "n2",
     "member drain": "n2 --dry-run",
     "member undrain": "n2 --dry-run",
+    "member forget-gateway": "n2 --dry-run",
     "member update": "n2 --address 127.0.0.1:1 --dry-run",
     "log range": "1 1",
     "log tail": "",

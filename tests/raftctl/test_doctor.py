@@ -1371,3 +1371,23 @@ def test_a_new_certificate_of_an_embedded_node_goes_to_its_credentials(reported:
     (finding,) = (f for f in diagnose(facts) if f.code == "certificate.ended")
     assert f" to {shown} on the machine of n3" in finding.evidence[0]
     assert ("replace TLS_DIR" in finding.evidence[-1]) == (not reported)
+
+
+@pytest.mark.parametrize(
+    ("key", "usual", "own", "severities"),
+    [
+        ("snapshot.keep", "5", "2", ["warning"]),
+        ("log.level", '"info"', '"debug"', ["note"]),
+        ("http.listen", '"127.0.0.1:1"', '""', ["note"]),
+        ("http.listen", '"127.0.0.1:1"', '"127.0.0.1:2"', []),
+        ("node.listen", '"127.0.0.1:1"', '""', []),
+    ],
+)
+def test_settings_outside_raft_are_compared(key: str, usual: str, own: str, severities: list[str]) -> None:
+    facts = healthy()
+    nodes = {
+        name: node._replace(details=describe(name, settings={**SETTINGS, key: own if name == "n2" else usual}))
+        for name, node in facts.nodes.items()
+    }
+    found = [(each.code, each.subject, each.severity) for each in diagnose(replace(facts, nodes=nodes))]
+    assert found == [("settings.differ", "n2", severity) for severity in severities]

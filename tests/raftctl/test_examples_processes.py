@@ -81,6 +81,7 @@ ORDER = (
     "member can-stop",
     "member drain",
     "member undrain",
+    "member forget-gateway",
     "member update",
     "member add",
     "member promote",

@@ -15,6 +15,7 @@ import pytest
 from raftctl.local.processes import lock_held, send_signal
 from raftnode.client import Client
 from raftnode.gateway.keys import lease_key
+from raftnode.wire.gateway import MEMBER, member_key
 from tests.gateway.processes import wait_until
 from tests.raftctl.conftest import Cli
 from tests.support.processes import free_ports
@@ -76,3 +77,47 @@ def test_doctor_finds_keys_that_wait_for_a_gateway(cli: Cli, ports: list[int]) -
     assert warns()
     assert "started: n1-gateway\n" in cli(f"cluster up --gateway --gateway-port {ports[1]}").out
     assert not warns()
+
+
+def gateway_findings(cli: Cli, options: str = "") -> list[tuple[str, str]]:
+    found = cli(f"doctor -o json {options}").json["findings"]
+    return [(each["code"], each["severity"]) for each in found if each["code"].startswith(("gateway.", "client."))]
+
+
+def test_a_stopped_gateway_is_reported_until_it_is_forgotten(cli: Cli, ports: list[int]) -> None:
+    """A monitor sees it, although it cannot read keys. The nodes stay healthy."""
+    assert cli("tls client nagios --role monitor").code == 0
+    wait_until(lambda: [each["state"] for each in cli("status -o json").json["gateways"]] == ["healthy"])
+    assert cli("member forget-gateway n1").error == "E_REFUSED"
+    send_signal("gateways/n1", signal.SIGSTOP)
+    try:
+        assert gateway_findings(cli) == [("gateway.unreachable", "warning")]
+    finally:
+        send_signal("gateways/n1", signal.SIGKILL)
+    wait_until(lambda: gateway_findings(cli, "--credentials pki/nagios") == [("gateway.down", "critical")])
+    assert cli("status").advice == ["member forget-gateway n1"]
+    assert [cli(line).code for line in ("cluster health", "cluster health --check", "doctor --check")] == [0, 0, 2]
+    assert cli("member forget-gateway n1 --dry-run -o json").json["would_change"]
+    assert [cli("member forget-gateway n1 -o json").json["changed"] for _ in range(2)] == [True, False]
+    assert (gateway_findings(cli), cli("status -o json").json["gateways"]) == ([], [])
+
+
+def test_the_gateway_of_a_removed_node_is_reported_while_it_runs(cli: Cli, ports: list[int]) -> None:
+    """A node that joined again with a new id has the URL of its former self. Invalid keys are ignored."""
+    with Client(f"127.0.0.1:{ports[0]}", credentials="pki/admin") as client:
+        client.put(member_key(7), f"https://127.0.0.1:{ports[1]}")
+        client.put(member_key(8), b"http://[\xff")
+        client.put(MEMBER + b"9" * 30, "http://[")
+        assert gateway_findings(cli) == []
+        client.put(member_key(7), f"https://127.0.0.1:{ports[1]}/")
+    assert gateway_findings(cli) == [("gateway.removed", "warning")]
+    send_signal("gateways/n1", signal.SIGKILL)
+    wait_until(lambda: gateway_findings(cli) == [("gateway.down", "critical")])
+
+
+def test_a_client_of_a_gateway_is_reported_before_its_token_expires(cli: Cli, ports: list[int]) -> None:
+    assert cli("tls token app --role reader --days 2 --file app.token").code == 0
+    login = {"name": "app", "password": Path("app.token").read_text().strip()}
+    shutil.copy("pki/access.toml", "pki/n1-gateway")
+    wait_until(lambda: post(ports[1], "admin", "auth/authenticate", login)[0] == 200)
+    assert gateway_findings(cli) == [("client.token-ends", "warning")]

@@ -87,6 +87,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The etcd gateway at {{ $labels.instance }} does not answer, or reaches no leader."
+      - alert: RaftGatewayMissing
+        # Also fires for gateways that are not listed under the job raft-gateway, which no other alert would cover.
+        expr: sum(max by (cluster) (raftnode_gateways)) > (count(raftnode_gateway_healthy) or vector(0))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Of {{ $value }} registered etcd gateways, some are stopped or not scraped: run raftctl doctor."
+      - alert: RaftGatewayClientEnds
+        expr: min by (client, kind) (raftnode_gateway_client_end_time_seconds) - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.kind }} of {{ $labels.client }} ends in {{ $value | humanizeDuration }}."
   # For a nightly backup. Only the node that served a backup reports it, and that node may be down.
   - name: raft-backups
     interval: 1m

@@ -35,6 +35,13 @@ ENDING_MAX: Final = 100
 """How many clients with ending certificates or tokens to remember."""
 
 
+def ends_soon(caller: Caller, certificate: Certificate | None, now: float) -> bool:
+    """Return whether a caller's certificate, or without one its token, is due for renewal."""
+    if certificate is not None:
+        return certificate.ends_soon(now)
+    return caller.until is not None and now > caller.until - SOON_S
+
+
 class Security:
     """How one running node protects its connections. Its attributes change while the node runs: do not copy them."""
 
@@ -163,7 +170,7 @@ class Security:
         self._ending.pop(key, None)
         if caller.until is None or len(self._ending) >= ENDING_MAX:
             return
-        if certificate.ends_soon(now) if certificate is not None else now > caller.until - SOON_S:
+        if ends_soon(caller, certificate, now):
             self._ending[key] = caller.until, now
 
     def note_plain_client(self, address: str) -> None:

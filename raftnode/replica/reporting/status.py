@@ -17,6 +17,7 @@ from raftnode.replica.snapshots.healing import Healer
 from raftnode.replica.snapshots.scheduler import Snapshots
 from raftnode.storage.data_dir import public_instance
 from raftnode.wire.client import MemberStatus, NodeStatus
+from raftnode.wire.gateway import registered_gateways
 
 
 class StatusReport(Component):
@@ -99,6 +100,7 @@ class StatusReport(Component):
             machine=identity.machine,
             damaged_files=self._healer.damaged_files,
             snapshot_failure=self._snapshots.failure,
+            gateways=registered_gateways(self._machine.query) if identity.machine is None else {},
         )
 
     def _with_snapshot(self, member: MemberStatus) -> MemberStatus:

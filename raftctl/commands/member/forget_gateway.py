@@ -1,0 +1,48 @@
+"""raftctl member forget-gateway."""
+
+from typing import Annotated
+
+from raftctl.cli.command import Arg, command
+from raftctl.cli.context import CommandContext
+from raftctl.commands.kv.store import DRY_RUN, read
+from raftctl.commands.kv.values import kv_result
+from raftctl.output.report import Report
+from raftctl.output.text import escape_text
+from raftctl.view.cluster_view import find_one_member
+from raftctl.view.fetch import view_with_leader
+from raftctl.view.gateway_health import ask_gateways
+from raftnode.cli_common.errors import RefusedError
+from raftnode.wire import kv
+from raftnode.wire.gateway import member_key
+
+
+@command("member forget-gateway", connects=True, timeout=10.0)
+def forget_gateway(
+    ctx: CommandContext,
+    member: Annotated[str, Arg("MEMBER", "The member whose gateway was retired: its name, id or address.")],
+    *,
+    dry_run: Annotated[bool, DRY_RUN] = False,
+) -> None:
+    """Forget a member's etcd gateway that was stopped for good.
+
+    `status` and `doctor` no longer report it, and clients of etcd no longer get its URL. The command needs the right to
+    write all keys, and refuses a gateway that still answers. A gateway registers again when it starts.
+
+    Example: raftctl member forget-gateway n2
+    """
+    with ctx.cluster() as cluster:
+        view = view_with_leader(cluster)
+        found = find_one_member(view, member)
+        key, name = member_key(found.id), escape_text(found.name)
+        item = read(cluster, kv.Get(key), kv.GetResult, "linearizable")[0].item
+        if any(each.member_id == found.id and each.answers for each in ask_gateways(view, cluster.authorities)):
+            raise RefusedError(
+                f"the gateway of {name} still runs",
+                "clients may be using it",
+                "stop it first, on its machine: systemctl disable --now raftnode-gateway",
+            )
+        if item is not None and not dry_run:
+            # The condition fails if the gateway has just started again.
+            kv_result(cluster.write(kv.encode(kv.Delete(key, item.mod_revision))).result, kv.DeleteResult, key)
+    record, title = ctx.changed(item is not None, f"the gateway of {name}", id=found.id, name=found.name)
+    ctx.output.emit(Report("member.forget-gateway", record, title, names=[found.name]))
