@@ -1,9 +1,11 @@
 """Compares raftnode.embedded with PySyncObj in one run: python -m tests.benchmarks.embedded [--seconds N] [--kills N]
 
-Each cluster has three processes on loopback, and the calls come from within them. Install PySyncObj first.
+Each cluster has three processes on loopback, and the calls come from within them. The libraries take turns, and
+each figure is the median of the rounds. Install PySyncObj first.
 """
 
 import argparse
+import contextlib
 import importlib.util
 import json
 import select
@@ -12,13 +14,16 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
 from tests.benchmarks.embedded_worker import KINDS
 from tests.support.processes import free_ports
 
-IN_FLIGHT: Final = (1, 100, 1000)
+LOADS: Final = (("str", 1), ("str", 100), ("str", 1000), ("dataclass", 1000))
+"""The argument of the calls, and how many are in flight."""
+
 PATIENCE_SECONDS: Final = 60.0
 
 
@@ -69,51 +74,69 @@ class Workers:
         return self.ask(self.start(), "lost")
 
 
-def measure(kind: str, seconds: float, kills: int) -> dict[str, str]:
-    """Return the figures of one library."""
-    figures: dict[str, str] = {}
+@contextlib.contextmanager
+def cluster(kind: str) -> Iterator[Workers]:
     with tempfile.TemporaryDirectory() as directory:
         workers = Workers(kind, Path(directory))
         try:
-            for count in IN_FLIGHT:
-                leader, cpu = workers.start(), workers.cpu_seconds()
-                calls, pause = workers.ask(leader, "rate", count, seconds)
-                cpu = workers.cpu_seconds() - cpu
-                figures[f"calls per second, {count:,} in flight"] = f"{calls / seconds:,.0f}"
-                figures[f"CPU time of a call, {count:,} in flight"] = f"{cpu / calls * 1e6:,.0f} µs" if calls else "-"
-            figures[f"longest pause of the loop, {count:,} in flight"] = f"{pause * 1000:.0f} ms"
-            pauses = []
-            for _ in range(kills):
-                leader = workers.start()
-                follower = (leader + 1) % 3
-                workers.ask(leader, "record")
-                pauses.append(workers.ask(follower, "next_call", workers.kill(leader)))
-            figures["kill -9 of the leader to the next call, median"] = f"{statistics.median(pauses):.2f} s"
-            figures["acknowledged calls lost, leader killed"] = str(before := workers.lost())
-            for _ in range(kills):
-                workers.ask(workers.start(), "record")
-                workers.kill()
-            figures["acknowledged calls lost, all killed"] = str(workers.lost() - before)
+            yield workers
         finally:
             workers.kill()
-    return figures
+
+
+def measure_rates(kind: str, seconds: float) -> dict[str, float]:
+    """Return one round's figures of one library."""
+    rates, costs, pauses = {}, {}, []
+    with cluster(kind) as workers:
+        for argument, count in LOADS:
+            leader, cpu = workers.start(), workers.cpu_seconds()
+            calls, pause = workers.ask(leader, "rate", argument, count, seconds)
+            costs[f"calls per CPU second: {argument}, {count:,} in flight"] = calls / (workers.cpu_seconds() - cpu)
+            rates[f"calls per second: {argument}, {count:,} in flight"] = calls / seconds
+            pauses.append(pause)
+    return {**costs, **rates, "longest pause of the leader's loop, ms": max(pauses) * 1000}
+
+
+def measure_kills(kind: str, kills: int) -> dict[str, float]:
+    """Return what kill -9 costs with one library."""
+    pauses = []
+    with cluster(kind) as workers:
+        for _ in range(kills):
+            leader = workers.start()
+            workers.ask(leader, "record")
+            pauses.append(workers.ask((leader + 1) % 3, "next_call", workers.kill(leader)))
+        before = workers.lost()
+        for _ in range(kills):
+            workers.ask(workers.start(), "record")
+            workers.kill()
+        return {
+            "from `kill -9` of the leader to the next call, ms": statistics.median(pauses) * 1000,
+            "acknowledged calls lost, leader killed": before,
+            "acknowledged calls lost, all killed": workers.lost() - before,
+        }
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--seconds", type=float, default=5.0, help="how long each rate is measured")
-    parser.add_argument("--kills", type=int, default=5, help="how often the leader, and then all nodes, are killed")
+    parser.add_argument("--seconds", type=float, default=2.0, help="how long each rate is measured")
+    parser.add_argument("--rounds", type=int, default=3, help="how often each rate is measured")
+    parser.add_argument("--kills", type=int, default=3, help="how often the leader, and then all nodes, are killed")
     parser.add_argument("--only", action="append", choices=KINDS, help="measure this column; may be repeated")
     options = parser.parse_args()
-    if options.kills < 1 or not 0 < options.seconds < PATIENCE_SECONDS / 2:
-        parser.error(f"--kills must be at least 1, and --seconds between 0 and {PATIENCE_SECONDS / 2:g}")
+    if options.rounds < 1 or not 0 < options.seconds < PATIENCE_SECONDS / 2:
+        parser.error(f"--rounds must be at least 1, and --seconds between 0 and {PATIENCE_SECONDS / 2:g}")
     if importlib.util.find_spec("pysyncobj") is None:
         parser.error(f"PySyncObj is missing: {sys.executable} -m pip install pysyncobj")
     kinds = options.only or list(KINDS)
-    columns = [measure(kind, options.seconds, options.kills) for kind in kinds]
+    rounds = [{kind: measure_rates(kind, options.seconds) for kind in kinds} for _ in range(options.rounds)]
+    columns = [
+        {row: statistics.median(each[kind][row] for each in rounds) for row in rounds[0][kind]}
+        | (measure_kills(kind, options.kills) if options.kills > 0 else {})
+        for kind in kinds
+    ]
     print(f"| | {' | '.join(kinds)} |\n| --- |{' ---: |' * len(kinds)}")
     for row in columns[0]:
-        print(f"| {row} | {' | '.join(column[row] for column in columns)} |")
+        print(f"| {row} | {' | '.join(format(column[row], ',.0f') for column in columns)} |")
 
 
 if __name__ == "__main__":

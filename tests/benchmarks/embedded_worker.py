@@ -9,8 +9,10 @@ import sys
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, Final
 
 from raftnode.client import NotDone, OutcomeUnknown
@@ -33,6 +35,17 @@ RECORDERS: Final = 10
 PROBE_SECONDS: Final = 0.01
 
 
+@dataclass
+class Order:
+    customer: str
+    quantity: int
+    price: float
+    tags: list[str]
+
+
+ARGUMENTS: Final = {"str": "", "dataclass": Order("customer-17", 3, 9.5, ["gift", "express"])}
+
+
 class Marks(Machine):
     count: int = 0
     marks: list[str] = []
@@ -42,6 +55,11 @@ class Marks(Machine):
         self.count += 1
         if mark:
             self.marks.append(mark)
+        return self.count
+
+    @command
+    def order(self, order: Order) -> int:
+        self.count += order.quantity
         return self.count
 
 
@@ -71,6 +89,7 @@ class Ours:
     def __init__(self, node: Node[Marks], name: str) -> None:
         self._node, self._name = node, name
         self.repeat = Tasks(partial(node.apply, Marks.add)).repeat
+        self.repeat_orders = Tasks(partial(node.apply, Marks.order)).repeat
 
     def leads(self) -> bool:
         return self._node.leader == self._name
@@ -102,23 +121,26 @@ def theirs(kind: str, path: Path, own: str, others: list[str]) -> Any:
         if len(answers) == 1:
             loop.call_soon_threadsafe(deliver)
 
-    def call(mark: str) -> asyncio.Future[object]:
+    def call(method: Any, mark: object) -> asyncio.Future[object]:
         future = loop.create_future()
-        node.add(mark, callback=partial(on_answer, future))
+        method(mark, callback=partial(on_answer, future))
         return future
 
-    def repeat_by_callbacks(marks: Callable[[], str | None], done: Callable[[str], None]) -> None:
+    def repeat_by_callbacks(method: Any, marks: Callable[[], str | None], done: Callable[[str], None]) -> None:
         def answered(result: object, error: int) -> None:
             if error == FAIL_REASON.SUCCESS:
                 done(mark)
-            repeat_by_callbacks(marks, done)
+            repeat_by_callbacks(method, marks, done)
 
         if (mark := marks()) is not None:
-            node.add(mark, callback=answered)
+            method(mark, callback=answered)
+
+    def repeater(method: Any) -> Any:
+        return (
+            partial(repeat_by_callbacks, method) if kind.endswith("callbacks") else Tasks(partial(call, method)).repeat
+        )
 
     class Theirs(SyncObj):
-        repeat = staticmethod(repeat_by_callbacks if kind.endswith("callbacks") else Tasks(call).repeat)
-
         def __init__(self) -> None:
             files = {"journalFile": f"{path}.journal", "fullDumpFile": f"{path}.dump"}
             super().__init__(own, others, SyncObjConf(**files, **KINDS[kind]))
@@ -131,14 +153,15 @@ def theirs(kind: str, path: Path, own: str, others: list[str]) -> Any:
                 self.kept.append(mark)
             return self.count
 
-        def leads(self) -> bool:
-            return self._isLeader()
-
-        def marks(self) -> list[str]:
-            return self.kept
+        @replicated
+        def order(self, order: Order) -> int:
+            self.count += order.quantity
+            return self.count
 
     node = Theirs()
-    return node
+    return SimpleNamespace(
+        repeat=repeater(node.add), repeat_orders=repeater(node.order), leads=node._isLeader, marks=lambda: node.kept
+    )
 
 
 class Work:
@@ -159,12 +182,13 @@ class Work:
         await self.next_call(0)
         return self._node.leads()
 
-    async def rate(self, in_flight: int, seconds: float) -> tuple[int, float]:
+    async def rate(self, argument: str, in_flight: int, seconds: float) -> tuple[int, float]:
         """Return the number of calls, and the longest time by which a timer of the program's loop was late."""
         times: list[float] = []
         end = time.monotonic() + seconds
+        repeat, value = self._node.repeat if argument == "str" else self._node.repeat_orders, ARGUMENTS[argument]
         for _ in range(in_flight):
-            self._node.repeat(lambda: "" if time.monotonic() < end else None, lambda _: times.append(time.monotonic()))
+            repeat(lambda: value if time.monotonic() < end else None, lambda _: times.append(time.monotonic()))
         pause = 0.0
         while (before := time.monotonic()) < end:
             await asyncio.sleep(PROBE_SECONDS)
