@@ -3,6 +3,7 @@
 import contextlib
 import importlib
 import json
+import logging
 import operator
 import os
 import subprocess
@@ -11,14 +12,19 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from raftnode.embedded.machine import Machine
-from raftnode.testing.machine_states import Sequence, Trace, run_calls
+from raftnode.testing.machine_replay import HOSTS, Sequence, Trace, replay
 
 
 @contextlib.contextmanager
-def other_process(cls: type[Machine], hash_seed: int, zone: str) -> Iterator[Callable[[Sequence], Trace]]:
-    """Give a function that runs a sequence in another process."""
-    environment = {**os.environ, "PYTHONHASHSEED": str(hash_seed), "TZ": zone, "PYTHONPATH": os.pathsep.join(sys.path)}
-    program = [sys.executable, "-m", __name__, cls.__module__, cls.__qualname__]
+def other_process(cls: type[Machine], host: int) -> Iterator[Callable[[Sequence], Trace]]:
+    """Give a function that runs a sequence in another process, which is like HOSTS[host]."""
+    environment = {
+        **os.environ,
+        "PYTHONHASHSEED": str(host + 1),
+        "TZ": HOSTS[host].zone,
+        "PYTHONPATH": os.pathsep.join(sys.path),
+    }
+    program = [sys.executable, "-m", __name__, cls.__module__, cls.__qualname__, str(host)]
     process: Any = subprocess.Popen(program, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment)
     with process:
 
@@ -43,14 +49,15 @@ def other_process(cls: type[Machine], hash_seed: int, zone: str) -> Iterator[Cal
                 process.stdin.close()
 
 
-def _serve(module: str, name: str) -> None:
+def _serve(module: str, name: str, host: str) -> None:
+    logging.disable()
     # The machine may print.
     with open(os.dup(1), "w") as answers:
         os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
         cls = operator.attrgetter(name)(importlib.import_module(module))
         for line in sys.stdin:
             sequence = [bytes.fromhex(call) for call in json.loads(line)]
-            print(json.dumps(list(run_calls(cls, sequence))), file=answers, flush=True)
+            print(json.dumps(replay(cls, sequence, HOSTS[int(host)])), file=answers, flush=True)
 
 
 if __name__ == "__main__":

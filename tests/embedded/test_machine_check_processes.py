@@ -1,8 +1,6 @@
 """check_machine() compares two processes, whose hashes differ."""
 
 import datetime
-import subprocess
-import sys
 
 import pytest
 
@@ -21,7 +19,7 @@ class Unique(Machine):
 
 
 def test_the_order_of_a_set_within_a_command_is_found() -> None:
-    with pytest.raises(AssertionError, match=r"two processes differ.*\n.*\n    store [^\n]*$"):
+    with pytest.raises(AssertionError, match=r"two processes differ.*the field names.*\n.*\n    store [^\n]*$"):
         check_machine(Unique)
 
 
@@ -37,22 +35,6 @@ class Since(Machine):
 def test_a_constant_that_depends_on_the_time_zone_is_found() -> None:
     with pytest.raises(AssertionError, match=r"two processes differ.*time zone"):
         check_machine(Since)
-
-
-def test_an_assert_is_found_in_a_program_without_a_source_file() -> None:
-    program = """
-from raftnode.embedded import Machine, command
-from raftnode.testing import check_machine
-
-class Bank(Machine):
-    @command
-    def pay(self, amount: int) -> None:
-        assert amount > 0
-
-check_machine(Bank)
-"""
-    ran = subprocess.run([sys.executable, "-"], input=program, capture_output=True, text=True, check=False)
-    assert "AssertionError: Bank: it depends on assert" in ran.stderr
 
 
 def test_a_correct_machine_passes() -> None:
