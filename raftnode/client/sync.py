@@ -68,16 +68,17 @@ class Semaphore:
         try:
             try:
                 self._callers.add(caller)
-                return await work() if self._try_acquire(caller) or await self._wait(caller, deadline) else None
+                return await work() if self.try_acquire(caller) or await self._wait(caller, deadline) else None
             finally:
-                self._release(caller)
+                self.release(caller)
         except BaseException:
             if caller in self._callers:
                 # A signal handler's exception has interrupted the release.
-                self._release(caller)
+                self.release(caller)
             raise
 
-    def _try_acquire(self, caller: object) -> bool:
+    def try_acquire(self, caller: object) -> bool:
+        """Take a permit if one is free. Unlike `run()`, it is not safe against the exceptions of signal handlers."""
         with self._lock:
             if is_free := len(self._holders) < self._permits:
                 self._holders.add(caller)
@@ -96,7 +97,8 @@ class Semaphore:
             await event.wait(deadline)
         return False
 
-    def _release(self, caller: object) -> None:
+    def release(self, caller: object) -> None:
+        """Give up the caller's permit, or its place in the queue."""
         with self._lock:
             self._holders.discard(caller)
             if self._waiters:

@@ -20,6 +20,7 @@ from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from typing import Final, Generic, NoReturn, TypeVar
 
 import msgspec
+from msgspec.structs import astuple
 
 from raftnode.embedded import results
 from raftnode.embedded.direct_calls import DirectCalls
@@ -61,7 +62,8 @@ class Adapter(Generic[M]):
         level: The cluster's feature level, as far as the log is applied.
         obstacle: A leader asks it before a call may switch the cluster to a version. It returns why not, such as a
             member with an older program, or None. Without it, such a member stops when it reaches the entry.
-        keep_alive: `snapshot()` calls it while it encodes a large state, so that a leader can send its heartbeats.
+        keep_alive: `snapshot()` calls it while it encodes a large state, so that the node does not fall silent.
+        is_migrating: Whether the state is being copied and migrated. The node's thread reads it.
     """
 
     def __init__(self, machine: M) -> None:
@@ -82,9 +84,16 @@ class Adapter(Generic[M]):
         self.level = 1
         self.obstacle: Callable[[int], str | None] = lambda version: None
         self.keep_alive: Callable[[], None] = lambda: None
+        self.is_migrating = False
         self.losses = Losses()
         self.direct_calls = DirectCalls(newest)
         self._signatures = {each.method: each for each in newest.commands.values()}
+        self._changed = {
+            own.name
+            for own in newest.commands.values()
+            if any(each.commands.get(own.name, own).declarations != own.declarations for each in history)
+        }
+        """The commands that an earlier version declares in another way."""
         self._machine = machine
         self._version: Version | None = None
         """The version of the state; None: no call was applied yet."""
@@ -101,9 +110,11 @@ class Adapter(Generic[M]):
 
     @property
     def machine(self) -> M:
-        """The object that was passed in, with the present state. Before an upgrade it is migrated from a copy."""
+        """The object that was passed in, with the present state as the newest version would have it."""
         if not self._is_shown:
-            self._show(isolated(self.level)(self._migrated, self._newest))
+            # The default migrate() only takes over fields, and the further fields of `_machine` have their defaults.
+            has_own = self._has_own_migrate(self._newest)
+            self._show(isolated(self.level)(self._migrated, self._newest) if has_own else self._state)
         return self._machine
 
     @property
@@ -111,10 +122,9 @@ class Adapter(Generic[M]):
         """The version of the state; 0: no call was applied yet."""
         return self._version.number if self._version else 0
 
-    @property
-    def is_current(self) -> bool:
-        """Whether the state has this program's newest version and feature level. It then keeps them."""
-        return self._version is self._newest and self.level >= EXACT_LEVEL
+    def is_settled(self, method: Callable[..., object]) -> bool:
+        """Return whether no later version or feature level of the state changes what `encode()` gives for a command."""
+        return self.level >= EXACT_LEVEL and (self._version is self._newest or not self.awaits_upgrade(method))
 
     def encode(self, method: Callable[..., object], args: Sequence[object], kwargs: Mapping[str, object]) -> bytes:
         """Return the command that calls `method`. Raises TypeError if it is no command or the arguments do not fit.
@@ -134,6 +144,8 @@ class Adapter(Generic[M]):
         """Return the shape that a command has in the state's version; 0: it has none."""
         if self._version is None or (earlier := self._version.commands.get(signature.name)) is None:
             return 0
+        if signature.name not in self._changed:
+            return earlier.shape
         newest = self._newest.number
         if change := signature.change_since(earlier, f"version {self.version}", f"version {newest}"):
             raise CommandRefused(
@@ -146,9 +158,7 @@ class Adapter(Generic[M]):
         """Return whether `encode()` of this command depends on the state's version, which may still change."""
         if self._version is self._newest or method is Machine.upgrade:
             return False
-        own = self._signature(method)
-        earlier = (each.commands.get(own.name, own) for each in self._versions.values())
-        return any(each.declarations != own.declarations for each in earlier)
+        return self._signature(method).name in self._changed
 
     def decode(self, method: Callable[..., R], result: bytes) -> R:
         """Return the result of a call of `method`, or raise the exception that the command raised.
@@ -178,6 +188,8 @@ class Adapter(Generic[M]):
         Below EXACT_LEVEL, raise LevelNeeded for each valid command.
         """
         try:
+            if self._version is not None and self.level >= EXACT_LEVEL and self._version.read(command):
+                return 0
             # The state of a new leader may be behind its log, so any version may be the right one.
             found = next(filter(None, (each.read(command) for each in self._versions.values())), None)
         except Exception as error:
@@ -231,7 +243,11 @@ class Adapter(Generic[M]):
             found = self._version.read(command) if self._version else None
             if found is None:
                 return self._apply_rare(index, command)
-            return self._run(found[0], found[1].arguments)
+            signature, call = found
+            self.change_count += 1
+            self._is_shown = self._state is self._machine
+            value = signature.run(self._state, *astuple(call.arguments))
+            return results.returned(signature.name, signature.result, value, self.level, self.losses)
         except BaseException as error:
             if isinstance(error, Exception) and not self._failure and not is_local(error):
                 return self._raised(error)
@@ -242,12 +258,6 @@ class Adapter(Generic[M]):
             if isinstance(error, KeyboardInterrupt | SystemExit | MachineFailed):
                 raise
             raise MachineFailed(self._failure) from error
-
-    def _run(self, signature: Signature, arguments: msgspec.Struct) -> bytes:
-        self.change_count += 1
-        self._is_shown = self._state is self._machine
-        value = signature.run(self._state, arguments)
-        return results.returned(signature.name, signature.result, value, self.level, self.losses)
 
     def _raised(self, error: Exception) -> bytes:
         try:
@@ -289,13 +299,24 @@ class Adapter(Generic[M]):
         self._failure = reason
         raise MachineFailed(reason)
 
+    def _has_own_migrate(self, wanted: Version) -> bool:
+        """Return whether code of the program runs on the way from the state's version to `wanted`."""
+        later = range(self.version + 1, wanted.number + 1)
+        return any(self._versions[number].cls.migrate is not Machine.migrate for number in later)
+
     def _migrated(self, wanted: Version) -> Machine:
         """Return the state in a later version. The present state stays as it is, also if `migrate()` raises."""
         assert self._version is not None, "a machine without a version has no state to migrate"
-        state = self._version.copy(self._state)
-        for number in range(self._version.number + 1, wanted.number + 1):
-            state, previous = self._versions[number].new(), state
-            state.migrate(previous)
+        # A copy by an own dump(), or below EXACT_LEVEL, may differ from the state. Earlier releases always make it.
+        needs_copy = self._has_own_migrate(wanted) or self._version.has_own_dump or self.level < EXACT_LEVEL
+        self.is_migrating = True
+        try:
+            state = self._version.copy(self._state) if needs_copy else self._state
+            for number in range(self._version.number + 1, wanted.number + 1):
+                state, previous = self._versions[number].new(), state
+                state.migrate(previous)
+        finally:
+            self.is_migrating = False
         return state
 
     def _install(self, version: Version | None, state: Machine, level: int) -> None:

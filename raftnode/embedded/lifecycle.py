@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import nullcontext
 from typing import Any, TypeVar
 
 from raftnode.cli_common.text import quote
@@ -13,6 +13,7 @@ from raftnode.daemon.loop import DRAIN_TIMEOUT
 from raftnode.embedded.adapter import Adapter
 from raftnode.embedded.network import NodeNetwork
 from raftnode.embedded.options import NodeOptions
+from raftnode.embedded.state_lock import Changing
 from raftnode.embedded.thread import NodeFailed, NodeThread, way_back
 from raftnode.wire.client import NodeStatus
 from raftnode.wire.codes import dial_refusal
@@ -37,7 +38,7 @@ class Lifecycle:
 
     # Start and stop.
 
-    async def start(self, changing: Callable[[], AbstractContextManager[object]] = nullcontext) -> None:
+    async def start(self, changing: Changing = nullcontext) -> None:
         """Start the node in this event loop. Raises NodeFailed. For `changing`, see `NodeThread`."""
         if self._thread is not None:
             raise RuntimeError("a Node runs once, because its machine has changed: make a new Node and a new machine")

@@ -1,6 +1,7 @@
 """The program's requests to its own node. They need no socket, and pass between the threads in batches."""
 
 import asyncio
+import time
 from collections.abc import Callable, Sequence
 from typing import Any, ClassVar, Final, Protocol
 
@@ -9,8 +10,10 @@ import msgspec
 from raftnode.client.connections.timeouts import Timeouts
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import ConnectionFailed
+from raftnode.core.messages import AppendEntriesResponse
 from raftnode.daemon.loop import Runtime
 from raftnode.wire.client import Answer, AnyRequest
+from raftnode.wire.peer import PeerResponse
 
 ABANDONED_MAX: Final = 10_000
 """How many requests may wait for a stuck node after their deadlines. Further ones are not sent."""
@@ -110,6 +113,8 @@ class LocalRuntime(Runtime):
     def __init__(self, **arguments: Any) -> None:
         super().__init__(**arguments)
         self._answered: list[LocalCall] = []
+        self._last_response: tuple[int, PeerResponse] | None = None
+        self._repeat_at = 0.0
         self.answer, self.is_writable = self._answer, self._is_writable
 
     @property
@@ -125,6 +130,22 @@ class LocalRuntime(Runtime):
     def close_port(self) -> None:
         """Close the port, also if the node could not start."""
         self._stop_listening()
+
+    def send_response(self, peer: int, message: PeerResponse) -> None:
+        if type(message) is AppendEntriesResponse:
+            self._last_response = (peer, message) if message.success else None
+        super().send_response(peer, message)
+
+    def keep_alive(self) -> None:
+        """Prevent an election during long work in a turn. Call it often.
+
+        A leader repeats its heartbeats, and a follower its last acknowledgement, or else check-quorum would depose
+        its leader. A network may also deliver a message twice, so this confirms no further entry, read or lease.
+        """
+        self._replica.send_due_heartbeats()
+        if self._last_response is not None and (now := time.monotonic()) >= self._repeat_at:
+            self._repeat_at = now + self.heartbeat_interval
+            self.send_response(*self._last_response)
 
     def local_requests(self, calls: list[LocalCall]) -> None:
         """Queue the program's requests for the next turn."""

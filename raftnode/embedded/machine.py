@@ -20,6 +20,7 @@ from raftnode.embedded.signature import Signature, declared_parameters
 Method = TypeVar("Method", bound=Callable[..., Any])
 
 _MARK: Final = "__raft_command__"
+_GUARD: Final = "__raft_guard__"
 
 
 def command(method: Method) -> Method:
@@ -42,7 +43,7 @@ def command(method: Method) -> Method:
     if hasattr(Machine, method.__name__):
         raise TypeError(f"{method.__qualname__} cannot be a command, because Machine uses that name: choose another")
     with suppress(NameError):
-        Signature(method.__name__, method)
+        Signature(method.__name__, method, method)
 
     @wraps(method)
     def guarded(self: object, /, *args: object, **kwargs: object) -> object:
@@ -51,7 +52,13 @@ def command(method: Method) -> Method:
         return method(self, *args, **kwargs)
 
     setattr(guarded, _MARK, True)
+    setattr(guarded, _GUARD, guarded)
     return cast(Method, guarded)
+
+
+def unguarded(method: Any) -> Any:
+    """Return a command without its guard against direct calls, unless another decorator is around that guard."""
+    return method.__wrapped__ if vars(method).get(_GUARD, False) is method else method
 
 
 class Machine(msgspec.Struct):

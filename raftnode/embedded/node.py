@@ -223,7 +223,7 @@ class Node(Generic[M]):
         """
         adapter = self._adapter
         try:
-            if adapter.is_current:
+            if adapter.is_settled(method):
                 call = adapter.encode(method, args, kwargs)
                 return adapter.decode(method, await self._write(*self._begin(), call))
             dispatcher, deadline = self._begin()
@@ -241,7 +241,14 @@ class Node(Generic[M]):
 
     async def _write(self, dispatcher: Dispatcher, deadline: Deadline, call: bytes) -> bytes:
         try:
-            return (await with_permit(dispatcher, partial(dispatcher.write, call, deadline), deadline)).result
+            semaphore, caller = dispatcher.network.scope().semaphore, object()
+            # Most calls get a permit at once, and so save two coroutines.
+            if not semaphore.try_acquire(caller):
+                return (await with_permit(dispatcher, partial(dispatcher.write, call, deadline), deadline)).result
+            try:
+                return (await dispatcher.write(call, deadline)).result
+            finally:
+                semaphore.release(caller)
         except (ClientClosed, NotDone, OutcomeUnknown) as error:
             raise self._lifecycle.explained(error) from None
 

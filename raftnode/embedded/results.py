@@ -38,6 +38,8 @@ class Converted(bytes):
 def returned(name: str, codec: Codec, value: object, level: int, losses: Losses) -> bytes:
     """Return the result of the command `name`, which has returned `value`."""
     try:
+        if type(value) is codec.simple_class and len(data := encode(value)) <= RESULT_BYTES_MAX:
+            return _RETURNED + data
         if level >= EXACT_LEVEL:
             return _of_packed(name, codec.pack(value, Use.RESULT))
         # A float may be an int here, and a float on a node that has loaded a snapshot.

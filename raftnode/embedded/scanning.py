@@ -149,8 +149,17 @@ def _record(kind: Any, records: dict[int, Scanner]) -> Scanner:
             return None
         if not has_dict:
             return _scan_all(names, [getattr(value, name, ABSENT) for name in names], checks.values())
-        own = value.__dict__
-        return _scan_all(own, own.values(), map(checks.get, own)) if len(own) == len(names) else None
+        if len(own := value.__dict__) != len(names):
+            return None
+        # This is _scan_all(), whose iterators would double the time of a small object.
+        found: Times = ()
+        for name, item in own.items():
+            if type(item) is not (check := checks.get(name)):
+                if type(check) is not FunctionType or (inner := check(item)) is None:
+                    return None
+                if inner:
+                    found = [*found, *(((name, *path), each) for path, each in inner)]
+        return found
 
     def scan_tuple(value: Any) -> Times | None:
         return _scan_all(count(), value, checks.values()) if type(value) is cls else None

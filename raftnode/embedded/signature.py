@@ -31,10 +31,12 @@ class Signature:
 
     Attributes:
         call_type: Reads a `raftnode.wire.calls.Call` of this command, with typed arguments.
+        run: Takes the machine, and the values of all parameters in their order.
         declarations: The types and defaults of its parameters and its result.
     """
 
-    def __init__(self, name: str, method: Callable[..., Any]) -> None:
+    def __init__(self, name: str, method: Callable[..., Any], body: Callable[..., Any]) -> None:
+        """Callers name `method`, and a node runs `body`."""
         self.name = name
         self.method = method
         self._title = title = method.__qualname__
@@ -46,6 +48,7 @@ class Signature:
         self.parameters = {each.name: Codec(hints[each.name], f"{title}: {each.name}") for each in parameters}
         self.positional = [each.name for each in parameters if each.kind is not each.KEYWORD_ONLY]
         self._named = [each.name for each in parameters if each.kind is each.KEYWORD_ONLY]
+        self.run = partial(self._run_with_names, body) if self._named else body
         given = {each.name: each.default for each in parameters if each.default is not each.empty}
         packed = {name: self._argument(name, value) for name, value in given.items()}
         defaults = {name: self.parameters[name].encode(value) for name, value in given.items()}
@@ -54,6 +57,10 @@ class Signature:
         self.declarations = self._declare({name: self.parameters[name].unpack(*each) for name, each in packed.items()})
         self._required = len(parameters) - len(defaults)
         self._needs_names = any(name not in defaults for name in self._named)
+        classes = [self.parameters[name].simple_class for name in self.positional]
+        counts = () if self._needs_names or self._zoned_defaults else range(self._required, len(classes) + 1)
+        self._simple_calls = {tuple(classes[:count]) for count in counts}
+        """The classes of positional arguments that need no further check."""
         declared = [(name, codec.shape, defaults.get(name)) for name, codec in self.parameters.items()]
         self.shape: int = shape_of(declared, self.result.shape)
         fields: list[Any] = []
@@ -102,6 +109,11 @@ class Signature:
 
         `shape` is that of an earlier version of this command, if that version is to run the call.
         """
+        if not kwargs and tuple(map(type, args)) in self._simple_calls:
+            try:
+                return encode((self.name, version, shape or self.shape, len(args), dict(zip(self.positional, args))))  # noqa: B905
+            except UNFIT:
+                pass  # An int is too large, or a str is not Unicode. The code below names the argument.
         if kwargs or self._needs_names or not self._required <= len(args) <= len(self.positional):
             try:
                 self._signature.bind(None, *args, **kwargs)
@@ -127,13 +139,9 @@ class Signature:
             field = f"p{list(self.parameters).index(name)}"
             setattr(call.arguments, field, corrected(getattr(call.arguments, field), corrections))
 
-    def run(self, machine: object, arguments: msgspec.Struct) -> object:
-        """Call the method with the arguments of a `call_type`."""
-        values = msgspec.structs.astuple(arguments)
-        if not self._named:
-            return self.method(machine, *values)
+    def _run_with_names(self, body: Callable[..., Any], machine: object, *values: object) -> object:
         count = len(self.positional)
-        return self.method(machine, *values[:count], **dict(zip(self._named, values[count:], strict=True)))
+        return body(machine, *values[:count], **dict(zip(self._named, values[count:], strict=True)))
 
     def _argument(self, name: str, value: object) -> Packed:
         codec = self.parameters[name]

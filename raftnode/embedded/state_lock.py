@@ -2,9 +2,15 @@
 
 import contextlib
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager
 
 from raftnode.client.errors import NotDone
+
+Acquire = Callable[[Callable[..., bool]], None]
+"""Calls the `acquire` method of a lock with a timeout, until that succeeds."""
+
+Changing = Callable[[Acquire], AbstractContextManager[object]]
 
 
 class _Depth(threading.local):
@@ -45,11 +51,14 @@ class StateLock:
             self._depth.value = depth
 
     @contextlib.contextmanager
-    def changing(self) -> Iterator[None]:
+    def changing(self, acquire: Acquire) -> Iterator[None]:
         """Keep readers out of the block, and for good if it raises."""
-        with self._turnstile, self._lock:
+        with self._turnstile:
+            acquire(self._lock.acquire)
             try:
                 yield
             except BaseException as error:
                 self._damage = f"the state may hold half of a command, because the node has failed: {error}"
                 raise
+            finally:
+                self._lock.release()

@@ -6,7 +6,8 @@
     gets the answers    <-- one batch --       the end of the turn
 
 So the program's loop never waits for a disk, and the machine changes only between two steps of the program's tasks.
-If the program blocks its loop, the node stops too, and the other nodes choose another leader.
+If the program blocks its loop, the node stops too, and the other nodes choose another leader. A migration is
+the exception, because it would take as long on any other leader.
 """
 
 import asyncio
@@ -16,7 +17,6 @@ import signal
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import AbstractContextManager
 from functools import partial
 from heapq import heappop, heappush
 from itertools import count
@@ -40,6 +40,7 @@ from raftnode.embedded.applying import ProgramMachine
 from raftnode.embedded.errors import LOGGER, MachineFailed
 from raftnode.embedded.local import LocalCall, LocalCalls, LocalRuntime
 from raftnode.embedded.options import NodeOptions
+from raftnode.embedded.state_lock import Changing
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.provisioning.ownership import denials_explained
 from raftnode.replica.replica import Replica
@@ -54,6 +55,9 @@ STATUS_MAX_AGE_S: Final = 0.05
 
 LOOP_CHECK_SECONDS: Final = 0.25
 """How often a waiting node checks whether the program has closed its loop."""
+
+MIGRATION_SECONDS_MAX: Final = 60.0
+"""For how long a node that waits for a migration prevents an election. After that, `migrate()` probably hangs."""
 
 _LEVELS: Final = {"debug": logging.DEBUG, "info": logging.INFO, "warn": logging.WARNING, "error": logging.ERROR}
 
@@ -83,9 +87,7 @@ class NodeThread:
     status: NodeStatus
     """The node's latest status. It exists once `started` is done."""
 
-    def __init__(
-        self, options: NodeOptions, adapter: Adapter[Any], changing: Callable[[], AbstractContextManager[object]]
-    ) -> None:
+    def __init__(self, options: NodeOptions, adapter: Adapter[Any], changing: Changing) -> None:
         """The node's thread is in a `changing()` block while the machine changes."""
         self._options = options
         self._changing = changing
@@ -224,7 +226,7 @@ class NodeThread:
     def attach(self, runtime: Runtime, replica: Replica, on_settings: Callable[[NodeSettings], None]) -> SettingsSource:
         assert isinstance(runtime, LocalRuntime)
         self._runtime, self._replica = runtime, replica
-        self._adapter.keep_alive = replica.send_due_heartbeats
+        self._adapter.keep_alive = runtime.keep_alive
         self._opened.callback(runtime.close_port)
         runtime.after_turn = self._after_turn
         # The other half of the descriptors is the program's.
@@ -324,14 +326,21 @@ class NodeThread:
                 done.release()
 
         # This thread waits for readers, not the program's loop, so that calls still end at their deadlines.
-        with self._changing():
+        with self._changing(self._acquire):
             _soon(self._program, run)
-            while not done.acquire(timeout=LOOP_CHECK_SECONDS):
-                if self._program.is_closed():
-                    raise MachineFailed("the program closed its event loop before it stopped the node")
+            self._acquire(done.acquire)
             if not results:
                 raise errors[0] if errors else MachineFailed("the program was interrupted while the machine changed")
         return results[0]
+
+    def _acquire(self, acquire: Callable[..., bool]) -> None:
+        """Wait for a lock that the program holds."""
+        began = time.monotonic()
+        while not acquire(timeout=min(LOOP_CHECK_SECONDS, self.settings.heartbeat_interval)):
+            if self._program.is_closed():
+                raise MachineFailed("the program closed its event loop before it stopped the node")
+            if self._adapter.is_migrating and time.monotonic() - began < MIGRATION_SECONDS_MAX:
+                self._runtime.keep_alive()
 
 
 def block_signals() -> None:

@@ -61,6 +61,7 @@ class Codec:
 
     Attributes:
         shape: The type as a text that does not depend on the names of classes, nor on the version of Python.
+        simple_class: The annotation, if msgpack keeps every instance of exactly that class; else None.
         is_flat: Whether all types inside this type are immutable.
         is_divisible: Whether each part of a value fits the type too: a list or dict without a limit of its length.
     """
@@ -74,7 +75,7 @@ class Codec:
             raise TypeError(f"{what} has a type that cannot be replicated: {error}") from None
         self.annotation = annotation
         self._scan = scanner_of(self.kind)
-        self._simple_class = annotation if annotation in (type(None), bool, int, float, str, bytes) else None
+        self.simple_class = annotation if annotation in (type(None), bool, int, float, str, bytes) else None
         self.has_sets = any(isinstance(kind, SETS) for kind in within(self.kind))
         self.has_floats = any(isinstance(kind, kinds.FloatType) for kind in within(self.kind))
         self._has_json = any(map(is_json, within(self.kind)))
@@ -98,7 +99,7 @@ class Codec:
         The error is Inexact if the loaded value would at least be equal, or if it is a result that fits its type.
         If the value is a part of a list, `first_index` is where that part begins.
         """
-        if type(value) is self._simple_class:
+        if type(value) is self.simple_class:
             return encode(value), ()
         data = self.encode(value)
         if (times := self._scan(value)) is None:

@@ -14,7 +14,7 @@ from raftnode.embedded.declarations import Declaration, declare, order_of, text_
 from raftnode.embedded.fields import codecs_of, dump_fields
 from raftnode.embedded.isolation import current_level
 from raftnode.embedded.kinds import RECORDS, within
-from raftnode.embedded.machine import Machine, commands_of
+from raftnode.embedded.machine import Machine, commands_of, unguarded
 from raftnode.embedded.signature import Signature, shape_of
 from raftnode.embedded.structure import children, is_mutable
 from raftnode.embedded.values import Codec
@@ -40,7 +40,7 @@ class Version:
         self.has_own_dump = cls.dump is not Machine.dump
         try:
             self._check_class()
-            commands = {name: Signature(name, method) for name, method in commands_of(cls).items()}
+            commands = {name: Signature(name, method, unguarded(method)) for name, method in commands_of(cls).items()}
             fields = self._fields()
             declarations = [
                 *self._declare_fields(),

@@ -90,9 +90,9 @@ def measure_rates(kind: str, seconds: float) -> dict[str, float]:
     with cluster(kind) as workers:
         for argument, count in LOADS:
             leader, cpu = workers.start(), workers.cpu_seconds()
-            calls, pause = workers.ask(leader, "rate", argument, count, seconds)
+            calls, took, pause = workers.ask(leader, "rate", argument, count, seconds)
             costs[f"calls per CPU second: {argument}, {count:,} in flight"] = calls / (workers.cpu_seconds() - cpu)
-            rates[f"calls per second: {argument}, {count:,} in flight"] = calls / seconds
+            rates[f"calls per second: {argument}, {count:,} in flight"] = calls / took
             pauses.append(pause)
     return {**costs, **rates, "longest pause of the leader's loop, ms": max(pauses) * 1000}
 

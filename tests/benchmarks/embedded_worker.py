@@ -31,6 +31,7 @@ KINDS: Final[dict[str, dict[str, Any]]] = {
 The callers are tasks of an asyncio program. Only "callbacks" has none: each call begins in PySyncObj's own thread.
 """
 
+DRAIN_SECONDS: Final = 5.0
 RECORDERS: Final = 10
 PROBE_SECONDS: Final = 0.01
 
@@ -182,18 +183,25 @@ class Work:
         await self.next_call(0)
         return self._node.leads()
 
-    async def rate(self, argument: str, in_flight: int, seconds: float) -> tuple[int, float]:
-        """Return the number of calls, and the longest time by which a timer of the program's loop was late."""
+    async def rate(self, argument: str, in_flight: int, seconds: float) -> tuple[int, float, float]:
+        """Return the number of calls, their seconds, and the longest time by which a timer of the loop was late.
+
+        Calls begin for `seconds`. Those that end later count too, because their CPU time does.
+        """
         times: list[float] = []
-        end = time.monotonic() + seconds
+        ended: list[None] = []
+        end = (began := time.monotonic()) + seconds
         repeat, value = self._node.repeat if argument == "str" else self._node.repeat_orders, ARGUMENTS[argument]
         for _ in range(in_flight):
-            repeat(lambda: value if time.monotonic() < end else None, lambda _: times.append(time.monotonic()))
+            repeat(
+                lambda: value if time.monotonic() < end else ended.append(None),
+                lambda _: times.append(time.monotonic()),
+            )
         pause = 0.0
-        while (before := time.monotonic()) < end:
+        while len(ended) < in_flight and (before := time.monotonic()) < end + DRAIN_SECONDS:
             await asyncio.sleep(PROBE_SECONDS)
             pause = max(pause, time.monotonic() - before - PROBE_SECONDS)
-        return sum(each <= end for each in times), pause
+        return len(times), max(times, default=end) - began, pause
 
     async def cpu(self) -> float:
         return time.process_time()
