@@ -27,11 +27,17 @@ class ProgramMachine(SessionMachine):
 
     def apply_commands(self, entries: list[LogEntry]) -> list[Applied]:
         """Apply all these commands with one switch of threads."""
-        outcomes: list[Applied] = self._in_program(lambda: [self.apply(entry.index, entry.data) for entry in entries])
-        return [
-            Result(each.result.answer) if type(each) is Result and type(each.result) is Converted else each
-            for each in outcomes
-        ]
+        outcomes: list[Applied] = self._in_program(partial(self._apply_all, entries))
+        return outcomes
+
+    def _apply_all(self, entries: list[LogEntry]) -> list[Applied]:
+        outcomes = []
+        for entry in entries:
+            outcome = self.apply(entry.index, entry.data)
+            if type(outcome) is Result and type(outcome.result) is Converted:
+                outcome = Result(outcome.result.answer)
+            outcomes.append(outcome)
+        return outcomes
 
     def apply_level(self, index: int, data: bytes) -> LevelEntry:
         entry = decode_level(data)

@@ -98,6 +98,20 @@ def is_immutable(kind: kinds.Type) -> bool:
     return isinstance(kind, (*_SCALARS, *frozen, kinds.NamedTupleType))
 
 
+def always_loads(kind: kinds.Type) -> bool:
+    """Return whether every value with the class of this type loads again, apart from the values inside it."""
+    scalars = (kinds.NoneType, kinds.BoolType, kinds.IntType, kinds.FloatType, kinds.StrType, kinds.BytesType)
+    others = (
+        kinds.UnionType,
+        kinds.ListType,
+        kinds.VarTupleType,
+        kinds.DictType,
+        kinds.DataclassType,
+        kinds.StructType,
+    )
+    return isinstance(kind, (*scalars, *others)) and all(getattr(kind, limit, None) is None for limit in LIMITS)
+
+
 def shape_text(kind: kinds.Type, outer: list[int]) -> str:
     """Return a type as version 0.2.0 describes it. Raises TypeError if it is not supported."""
     if id(kind) in outer:

@@ -57,10 +57,10 @@ class Signature:
         self.declarations = self._declare({name: self.parameters[name].unpack(*each) for name, each in packed.items()})
         self._required = len(parameters) - len(defaults)
         self._needs_names = any(name not in defaults for name in self._named)
-        classes = [self.parameters[name].simple_class for name in self.positional]
-        counts = () if self._needs_names or self._zoned_defaults else range(self._required, len(classes) + 1)
-        self._simple_calls = {tuple(classes[:count]) for count in counts}
-        """The classes of positional arguments that need no further check."""
+        self._plain_counts = (
+            () if self._needs_names or self._zoned_defaults else range(self._required, len(self.positional) + 1)
+        )
+        """The numbers of positional arguments that make a whole call."""
         declared = [(name, codec.shape, defaults.get(name)) for name, codec in self.parameters.items()]
         self.shape: int = shape_of(declared, self.result.shape)
         fields: list[Any] = []
@@ -109,11 +109,22 @@ class Signature:
 
         `shape` is that of an earlier version of this command, if that version is to run the call.
         """
-        if not kwargs and tuple(map(type, args)) in self._simple_calls:
+        if not kwargs and len(args) in self._plain_counts:
+            # Most calls can be written in one step.
             try:
-                return encode((self.name, version, shape or self.shape, len(args), dict(zip(self.positional, args))))  # noqa: B905
-            except UNFIT:
-                pass  # An int is too large, or a str is not Unicode. The code below names the argument.
+                plain = {}
+                for place, value in enumerate(args):
+                    codec = self.parameters[name := self.positional[place]]
+                    if type(value) is not codec.simple_class and not codec.needs_no_check(value):
+                        break
+                    plain[name] = value
+                else:
+                    return encode((self.name, version, shape or self.shape, len(args), plain))
+            except (*UNFIT, RecursionError):
+                pass  # The other way fails too, and names the argument.
+        return self._encode_checked(version, args, kwargs, shape)
+
+    def _encode_checked(self, version: int, args: Sequence[object], kwargs: Mapping[str, object], shape: int) -> bytes:
         if kwargs or self._needs_names or not self._required <= len(args) <= len(self.positional):
             try:
                 self._signature.bind(None, *args, **kwargs)

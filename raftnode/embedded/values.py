@@ -14,6 +14,7 @@ from raftnode.embedded.equality import Difference, differences, is_equal
 from raftnode.embedded.kinds import (
     JSON_DEPTH_MAX,
     SETS,
+    always_loads,
     find_not_json,
     is_immutable,
     is_json,
@@ -79,6 +80,7 @@ class Codec:
         self.has_sets = any(isinstance(kind, SETS) for kind in within(self.kind))
         self.has_floats = any(isinstance(kind, kinds.FloatType) for kind in within(self.kind))
         self._has_json = any(map(is_json, within(self.kind)))
+        self._always_loads = all(map(always_loads, within(self.kind)))
         self.is_flat = all(is_immutable(kind) for part in parts(self.kind) for kind in within(part))
         self._has_mutable_twins = any(
             isinstance(kind, kinds.BytesType | kinds.FrozenSetType)
@@ -157,6 +159,10 @@ class Codec:
     def is_plain(self, value: object) -> bool:
         """Return whether the value surely loses nothing in msgpack. It may break a constraint."""
         return (times := self._scan(value)) is not None and not times
+
+    def needs_no_check(self, value: object) -> bool:
+        """Return whether msgpack alone gives the same as `pack()`."""
+        return self._always_loads and (times := self._scan(value)) is not None and not times
 
     def unpack(self, data: bytes | msgspec.Raw, corrections: Sequence[Correction] = ()) -> Any:
         """Return a packed value. Raises those in UNFIT, and ZoneMissing."""

@@ -122,6 +122,8 @@ class SessionMachine:
         if min(sessions_max, results_max, session_bytes_max, results_bytes_max) < 1:
             raise ValueError("every limit of a SessionMachine must be at least 1")
         self.inner = inner
+        # Each status has the level, and isinstance() with a protocol is slow.
+        self._leveled = inner if isinstance(inner, LeveledMachine) else None
         self._limits = (sessions_max, results_max, session_bytes_max, results_bytes_max)
         self._sessions_max, self._results_max, self._session_bytes_max, self._results_bytes_max = self._limits
         # Least recently used first.
@@ -236,7 +238,7 @@ class SessionMachine:
     @property
     def level(self) -> int:
         """The feature level up to which commands can be applied."""
-        return self.inner.level if isinstance(self.inner, LeveledMachine) else 1
+        return 1 if self._leveled is None else self._leveled.level
 
     def apply_level(self, index: int, data: bytes) -> LevelEntry:
         """Apply the committed LEVEL entry `index`, and return what its data holds.
@@ -249,8 +251,8 @@ class SessionMachine:
                 f"entry {index} raises the feature level to {entry.level}, and this program knows {FEATURE_LEVEL}: "
                 "run the version of raftnode that wrote it, or a newer one"
             )
-        if isinstance(self.inner, LeveledMachine):
-            self.inner.raise_level(entry.level)
+        if self._leveled is not None:
+            self._leveled.raise_level(entry.level)
         return entry
 
     def evaluate(self, command: bytes) -> bytes:
