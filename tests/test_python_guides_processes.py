@@ -7,6 +7,7 @@ line that it prints.
 import re
 import subprocess
 import sys
+import urllib.error
 import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -133,11 +134,30 @@ def test_the_machines_pass_their_checks(embedded: Path) -> None:
     assert "3 passed" in run_python(embedded, "-m", "pytest", "-q", "test_counters.py", "test_blobs.py")
 
 
-def test_the_starlette_application_counts_visits(embedded: Path) -> None:
-    """The applications for aiohttp and Flask are only compiled, because the tests do not depend on these."""
+def ask(method: str, url: str) -> tuple[int, bytes]:
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    with started(embedded, "-m", "uvicorn", "starlette_app:app", "--port", "0") as server:
-        url = await_line(server, r"running on (http://\S+)")[1]
-        for expected in (b"1", b"2"):
-            with opener.open(url, timeout=READY_SECONDS) as response:
-                assert response.read() == expected
+    try:
+        response = opener.open(urllib.request.Request(url, method=method), timeout=READY_SECONDS)
+    except urllib.error.HTTPError as error:
+        response = error
+    with response:
+        return response.status, response.read()
+
+
+def test_the_web_service_counts_visits_and_exits_when_its_node_fails(embedded: Path) -> None:
+    """The applications for aiohttp and Flask are only compiled, because the tests do not depend on these."""
+    machine = embedded / "counters.py"
+    machine.write_text(machine.read_text().replace("by < 0", "name == 'fatal'").replace("ValueError", "MemoryError"))
+    with started(embedded, "service.py", "a", "0", f"a=127.0.0.1:{free_ports(1)[0]}") as server:
+        url = await_line(server, r"running on (http://\S+)")[1] + "/counters"
+        assert [ask(method, f"{url}/visits")[1] for method in ("POST", "POST", "GET")] == [b"1", b"2", b"2"]
+        assert ask("POST", f"{url}/fatal")[0] == 504
+        assert server.wait(READY_SECONDS) == 1
+
+
+def test_the_web_service_asks_for_a_retry_without_a_majority(embedded: Path) -> None:
+    (embedded / "data/a").mkdir(parents=True)
+    (embedded / "data/a/node.toml").write_text("[limits]\nrequest_timeout = 1\n")
+    members = [f"{name}=127.0.0.1:{port}" for name, port in zip("ab", free_ports(2), strict=True)]
+    with started(embedded, "service.py", "a", "0", *members) as server:
+        assert ask("POST", await_line(server, r"running on (http://\S+)")[1] + "/counters/visits")[0] == 503

@@ -8,8 +8,7 @@ import sys
 import time
 from dataclasses import dataclass
 
-from raftnode.client import NotDone, OutcomeUnknown
-from raftnode.embedded import Machine, Node, command
+from raftnode.embedded import Machine, Node, NotDone, OutcomeUnknown, command
 
 LEASE_SECONDS = 10.0
 

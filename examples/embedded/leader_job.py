@@ -14,8 +14,7 @@ import asyncio
 import sys
 import time
 
-from raftnode.client import NotDone, OutcomeUnknown
-from raftnode.embedded import Machine, Node, command
+from raftnode.embedded import Machine, Node, NotDone, OutcomeUnknown, command
 
 
 class Reports(Machine):

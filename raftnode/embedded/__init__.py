@@ -10,6 +10,7 @@ Begin with machine.py and node.py, which programs use. blocking.py has the node 
     upgrades        version.py and declarations.py describe a class; transition.py makes calls during an upgrade
 """
 
+from raftnode.client.errors import NotDone, OutcomeUnknown, Refused
 from raftnode.embedded.blocking import BlockingNode
 from raftnode.embedded.errors import CommandFailed
 from raftnode.embedded.kinds import Json
@@ -18,4 +19,16 @@ from raftnode.embedded.node import Node
 from raftnode.embedded.thread import NodeFailed
 from raftnode.machine.errors import MachineFailed
 
-__all__ = ["BlockingNode", "CommandFailed", "Json", "Machine", "MachineFailed", "Node", "NodeFailed", "command"]
+__all__ = [
+    "BlockingNode",
+    "CommandFailed",
+    "Json",
+    "Machine",
+    "MachineFailed",
+    "Node",
+    "NodeFailed",
+    "NotDone",
+    "OutcomeUnknown",
+    "Refused",
+    "command",
+]
