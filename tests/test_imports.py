@@ -94,7 +94,7 @@ RULES = (
     Rule("raftnode.testing.machine_calls", _own("embedded")),
     *(
         Rule(f"raftnode.testing.machine_{name}", _own("testing", "embedded", "machine", "wire", "core"))
-        for name in ("constants", "outside", "process", "reads", "source", "states", "surroundings", "trials")
+        for name in ("process", "replay", "trials")
     ),
     # Real nodes, for tests of services and of this project.
     Rule(
