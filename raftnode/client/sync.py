@@ -68,17 +68,28 @@ class Semaphore:
         try:
             try:
                 self._callers.add(caller)
-                return await work() if self.try_acquire(caller) or await self._wait(caller, deadline) else None
+                return await work() if self._try_acquire(caller) or await self._wait(caller, deadline) else None
             finally:
-                self.release(caller)
+                self._release(caller)
         except BaseException:
             if caller in self._callers:
                 # A signal handler's exception has interrupted the release.
-                self.release(caller)
+                self._release(caller)
             raise
 
-    def try_acquire(self, caller: object) -> bool:
-        """Take a permit if one is free. Unlike `run()`, it is not safe against the exceptions of signal handlers."""
+    def take(self, caller: object) -> bool:
+        """Take a permit if one is free. It is faster than `run()`, but only for the tasks of one event loop."""
+        if is_free := len(self._holders) < self._permits:
+            self._holders.add(caller)
+        return is_free
+
+    def give_back(self, caller: object) -> None:
+        """Return a permit of `take()`."""
+        self._holders.discard(caller)
+        if self._waiters:
+            self._grant()
+
+    def _try_acquire(self, caller: object) -> bool:
         with self._lock:
             if is_free := len(self._holders) < self._permits:
                 self._holders.add(caller)
@@ -97,8 +108,7 @@ class Semaphore:
             await event.wait(deadline)
         return False
 
-    def release(self, caller: object) -> None:
-        """Give up the caller's permit, or its place in the queue."""
+    def _release(self, caller: object) -> None:
         with self._lock:
             self._holders.discard(caller)
             if self._waiters:

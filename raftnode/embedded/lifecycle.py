@@ -9,6 +9,7 @@ from raftnode.cli_common.text import quote
 from raftnode.client.connections.guard import ClusterGuard, load_tls_config
 from raftnode.client.dispatch.dispatcher import Dispatcher
 from raftnode.client.errors import ClientClosed, ClientError, NotDone, OutcomeUnknown
+from raftnode.client.sync import Semaphore
 from raftnode.daemon.loop import DRAIN_TIMEOUT
 from raftnode.embedded.adapter import Adapter
 from raftnode.embedded.network import NodeNetwork
@@ -24,6 +25,10 @@ T = TypeVar("T")
 
 class Lifecycle:
     """The running part of a `Node`, which it shares with the results of its `with_timeout()`."""
+
+    permits: Semaphore
+    """Limits the calls in flight. It exists once the node has started, like `request_timeout`."""
+    request_timeout: float
 
     def __init__(self, options: NodeOptions, adapter: Adapter[Any]) -> None:
         self.name = options.name
@@ -67,6 +72,7 @@ class Lifecycle:
         if trust is not None:
             trust.on_expired = warn
         self._network = network = NodeNetwork(guard, thread)
+        self.permits, self.request_timeout = network.scope().semaphore, thread.settings.request_timeout
         endpoints = dict.fromkeys([status.address, *(member.address for member in status.members if member.address)])
         self._dispatcher = Dispatcher(list(endpoints), network, explain_s=0.0)
         thread.ended.add_done_callback(lambda _: network.close())

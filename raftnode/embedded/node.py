@@ -5,7 +5,7 @@ import contextlib
 import copy
 import math
 import os
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from functools import partial
 from types import TracebackType
 from typing import Any, Concatenate, Final, Generic, ParamSpec, Self, TypeVar
@@ -221,34 +221,41 @@ class Node(Generic[M]):
             CommandFailed: The command ran, but its result or exception cannot be returned to the caller.
             Exception: The command raised it. Its changes up to that point remain, on every node alike.
         """
-        adapter = self._adapter
+        adapter, lifecycle = self._adapter, self._lifecycle
         try:
-            if adapter.is_settled(method):
-                call = adapter.encode(method, args, kwargs)
-                return adapter.decode(method, await self._write(*self._begin(), call))
+            if not adapter.is_settled(method):
+                return await self._apply_in_transition(method, args, kwargs)
+            call = adapter.encode(method, args, kwargs)
             dispatcher, deadline = self._begin()
-            return await call_in_transition(
-                adapter,
-                method,
-                args,
-                kwargs,
-                write=partial(self._write, dispatcher, deadline),
-                refresh=partial(self._refresh, dispatcher, deadline),
-                has_older_member=self._lifecycle.started().has_older_member,
-            )
+            if not lifecycle.permits.take(deadline):
+                return adapter.decode(method, await self._write(dispatcher, deadline, call))
+            # Most calls get a permit at once, and so save the three coroutines of `_write()`.
+            try:
+                return adapter.decode(method, (await dispatcher.write(call, deadline)).result)
+            except (ClientClosed, NotDone, OutcomeUnknown) as error:
+                raise lifecycle.explained(error) from None
+            finally:
+                lifecycle.permits.give_back(deadline)
         except CommandRefused as error:
             raise Refused(str(error), ErrorCode.BAD_REQUEST) from None
 
+    async def _apply_in_transition(
+        self, method: Callable[..., T], args: Sequence[object], kwargs: Mapping[str, object]
+    ) -> T:
+        dispatcher, deadline = self._begin()
+        return await call_in_transition(
+            self._adapter,
+            method,
+            args,
+            kwargs,
+            write=partial(self._write, dispatcher, deadline),
+            refresh=partial(self._refresh, dispatcher, deadline),
+            has_older_member=self._lifecycle.started().has_older_member,
+        )
+
     async def _write(self, dispatcher: Dispatcher, deadline: Deadline, call: bytes) -> bytes:
         try:
-            semaphore, caller = dispatcher.network.scope().semaphore, object()
-            # Most calls get a permit at once, and so save two coroutines.
-            if not semaphore.try_acquire(caller):
-                return (await with_permit(dispatcher, partial(dispatcher.write, call, deadline), deadline)).result
-            try:
-                return (await dispatcher.write(call, deadline)).result
-            finally:
-                semaphore.release(caller)
+            return (await with_permit(dispatcher, partial(dispatcher.write, call, deadline), deadline)).result
         except (ClientClosed, NotDone, OutcomeUnknown) as error:
             raise self._lifecycle.explained(error) from None
 
@@ -340,7 +347,7 @@ class Node(Generic[M]):
         """Return what a call needs. Raises NotDone if the node takes no calls."""
         lifecycle, seconds = self._lifecycle, self._timeout
         dispatcher = lifecycle.dispatcher()
-        return dispatcher, Deadline(lifecycle.started().settings.request_timeout if seconds is None else seconds)
+        return dispatcher, Deadline(lifecycle.request_timeout if seconds is None else seconds)
 
     def _step(self, deadline: Deadline, wait: float = 0.0) -> Deadline:
         """Return the deadline for one request of an operation. After `with_timeout()`, they all share `deadline`."""

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from raftnode.client import NotDone, Refused
+from raftnode.client.dispatch.async_network import CALLS_MAX
 from raftnode.embedded import NodeFailed
 from raftnode.wire.address import parse_address
 from tests.embedded.nodes import Counters, CountersWithSum, Registers, address, cluster, until
@@ -176,3 +177,18 @@ def test_a_forked_worker_keeps_no_lock_port_connection_or_file_of_the_node(tmp_p
         finally:
             here.send("end")
             worker.join()
+
+
+def test_calls_beyond_the_limit_get_the_permits_of_finished_and_cancelled_calls(tmp_path: Path) -> None:
+    async def main() -> None:
+        async with cluster(tmp_path, "a") as nodes:
+            node = nodes["a"]
+            await node.apply(Counters.add, "first")
+            cancelled = [asyncio.create_task(node.apply(Counters.add, "y")) for _ in range(CALLS_MAX)]
+            waiting = asyncio.gather(*(node.apply(Counters.add, "x") for _ in range(2 * CALLS_MAX)))
+            await asyncio.sleep(0)
+            for task in cancelled:
+                task.cancel()
+            assert sorted(await waiting) == list(range(1, 2 * CALLS_MAX + 1))
+
+    asyncio.run(main())
