@@ -322,6 +322,27 @@ def test_the_scripts_keep_the_data_where_the_cluster_file_says(machines: Machine
     assert not (machines.prefix("n1") / "data").exists()
 
 
+@pytest.mark.parametrize("case", ["system prefix", "no venv", "new data_dir"])
+def test_a_restore_finds_the_old_data_in_a_relative_directory(machines: Machines, case: str) -> None:
+    """It took the machine for a new one. The running node shows that the script has found its directory."""
+    machines.document["node"] = [machines.document["node"][0] | {"data_dir": "state"}]
+    machines.write()
+    machines.start("scripted-bootstrap.sh", "n1").finish()
+    machines.document["cluster"]["id"] = "new@20200101T000000Z"
+    machines.document["node"][0]["data_dir"] = "other" if case == "new data_dir" else "state"
+    machines.write()
+    prefix = str(machines.prefix("n1"))
+    scripts = shutil.copytree(CLUSTERS, machines.path / "examples" / "clusters")
+    if case == "system prefix":
+        common = scripts / "common.bash"
+        common.write_text(common.read_text().replace("system_prefix=/etc/raftnode", f"system_prefix='{prefix}'"))
+    (machines.path / "a.snap").touch()
+    options = ["--prefix", prefix, "--cluster-file", str(machines.cluster_file), "--background"]
+    options += [] if case == "no venv" else ["--python", sys.executable]
+    said = Running(machines.path / "log", str(scripts / "restore.sh"), "a.snap", "n1", *options).finish(2)
+    assert f"{prefix}/state/LOCK" in said
+
+
 @pytest.mark.parametrize("script", TOURS)
 def test_a_tour_ends_well(tours: dict[str, Running], script: str) -> None:
     """Each step of it has succeeded, or it would have stopped there."""

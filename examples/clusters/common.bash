@@ -113,7 +113,8 @@ print(own["address"])
 print(",".join(node["address"] for node in nodes.values() if node is not own and node.get("kind", "voter") == "voter"))
 print(",".join(addresses.values()))
 data = os.path.expanduser(own.get("data_dir", f"data/{name}"))
-if prefix == system_prefix and not os.path.isabs(data):
+# Version 0.2.0 kept a relative directory under any prefix.
+if prefix == system_prefix and not os.path.isabs(data) and not os.path.isdir(os.path.join(prefix, data, "tls")):
     data = "/var/lib/raftnode"
 print(os.path.normpath(os.path.join(prefix, data)))
 ' "$1" "$2" "$3" "$system_prefix"
@@ -131,7 +132,7 @@ data_directory() { # the output of read_node, the node's name, the prefix
 # Makes a node's data directory from a backup. A time at the end of the cluster's id says where the new log begins.
 restore_node() { # the backup, the cluster file, the node's name, its data directory, options
   local skip=() dated="@[0-9]{8}T[0-9]{6}Z'"
-  if ! [[ $(read_node "$2" "$3" / | sed -n 1p) =~ $dated ]]; then
+  if ! [[ $(python=${python:-$(system_python)} read_node "$2" "$3" / | sed -n 1p) =~ $dated ]]; then
     skip=(--skip-indexes $((2 ** 40)))
     say "warning: the id in $2 has no time, so the revisions and lock tokens of an earlier restore or recovery may be used again"
     say "to rule that out, restore all nodes with id = \"$(date -u +restored@%Y%m%dT%H%M%SZ)\""

@@ -54,22 +54,25 @@ if [ -z "$cluster_file" ]; then
   cluster_file=$here/three-node/cluster.toml
   options+=(--cluster-file "$cluster_file")
 fi
-if [ -z "$python" ] && ! python=$(find_python "$prefix"); then
-  # A new machine has no data to move aside.
-  exec "$here/scripted-bootstrap.sh" "$name" --backup "$backup" "${options[@]}"
-fi
-# Use the installed programs, so that nothing needs PyPI.
-[ -n "$package" ] || options+=(--python "$python")
 # This checks the options, and changes nothing.
 "$here/scripted-bootstrap.sh" "$name" "${options[@]}" --print-unit >/dev/null
-facts=$(read_node "$cluster_file" "$name" "$prefix")
+python=${python:-$(find_python "$prefix" || true)}
+reader=${python:-$(system_python)}
+facts=$(python=$reader read_node "$cluster_file" "$name" "$prefix")
 old=$(data_directory "$facts" "$name" "$prefix")
 data=$(sed -n 6p <<<"$facts")
+# The machine's copy of the old cluster file may name another directory.
+earlier=$(python=$reader read_node "$prefix/cluster.toml" "$name" "$prefix" 2>/dev/null | sed -n 6p || true)
+if [ ! -e "$old/identity.json" ] && [ -e "$earlier/identity.json" ] && ! mountpoint --quiet "$earlier"; then
+  [[ $data == "$earlier"/* ]] || old=$earlier
+fi
+# Use the installed programs, so that nothing needs PyPI. If they are not under the prefix, raftctl is on the PATH.
+if [ -n "$python" ] && [ -z "$package" ]; then options+=(--python "$python"); fi
 if [ -d "$old" ] && ! { [ -r "$old" ] && [ -w "$(dirname "$old")" ]; }; then
   fail "$(id -un) cannot move $old aside" "run this with sudo"
 fi
 is_restored() { # whether the data directory is of the cluster in the file
-  "$python" -P -c '
+  "$reader" -P -c '
 import json, sys, tomllib
 with open(sys.argv[1], "rb") as identity, open(sys.argv[2], encoding="utf-8-sig") as cluster:
     sys.exit(json.load(identity)["content"]["cluster_id"] != tomllib.loads(cluster.read())["cluster"].get("id"))
