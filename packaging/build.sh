@@ -14,6 +14,7 @@
 #   --python-version X.Y  the machines' version of Python (default: that of /usr/bin/python3)
 #   --machine NAME        what `uname -m` prints there: x86_64 or aarch64 (default: as here)
 #   --output DIR          where the result goes (default: dist in the checkout)
+#   --print-version       print the version that the package would have, and build nothing
 set -euo pipefail
 umask 022
 
@@ -31,6 +32,7 @@ while [ $# -gt 0 ]; do
   case $1 in
     -h | --help) usage && exit 0 ;;
     --wheels) format=wheels ;;
+    --print-version) format=none ;;
     --python-version | --machine | --output)
       [ $# -ge 2 ] || fail "$1 needs a value" "see: $script --help"
       case $1 in
@@ -77,7 +79,7 @@ find_pip() {
 fetch_wheels() {
   # pip builds in the directory that it is given, so it gets a copy.
   mkdir "$work/source"
-  tar -C "$checkout" --exclude __pycache__ --exclude "examples/*/pki" -c "${sources[@]}" | tar -C "$work/source" -x
+  tar -C "$checkout" --exclude __pycache__ --exclude "examples/*/pki" --exclude "examples/*/deployed" -c "${sources[@]}" | tar -C "$work/source" -x
   "${pip[@]}" wheel --no-deps --wheel-dir "$work" "$work/source" || return
   "${pip[@]}" download "${target[@]}" --dest "$work/wheels" "$(echo "$work"/raftctl-*.whl)[$extras]" pip
 }
@@ -134,6 +136,7 @@ SOURCE_DATE_EPOCH=$(source_time)
 export SOURCE_DATE_EPOCH PIP_QUIET=1 PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_ROOT_USER_ACTION=ignore
 # With the time in it, a later commit of the same release is an upgrade.
 version=$(sed -n 's/^__version__.* = "\(.*\)"$/\1/p' "$checkout/raftnode/__init__.py")+$(date -u -d "@$SOURCE_DATE_EPOCH" +%Y%m%d%H%M%S)
+if [ $format = none ]; then echo "$version" && exit 0; fi
 if [ $format = deb ]; then suffix=$architecture.deb; else suffix=wheels; fi
 result=$output/raftctl_${version}_$suffix
 

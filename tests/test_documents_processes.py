@@ -57,7 +57,7 @@ def test_the_readme_and_the_steps_that_form_a_cluster_can_be_typed(tmp_path: Pat
     """Their snippets work in one shell. Three directories play the machines, and loopback ports their addresses.
 
     The installation is typed in the deep run. Else, the programs are those of this environment. The package and
-    deploy.sh need machines: see tests/deployment.
+    `raftctl deploy` need machines: see tests/deployment.
     """
     base, ports = neighboring_ports(3), free_ports(3)
     checkout, homes = tmp_path / "checkout", [tmp_path / f"10.0.0.1{number}" for number in (1, 2, 3)]
@@ -94,7 +94,7 @@ def readme_session() -> str:
     """Return the snippets as one script, with the lines for the first machine repeated for the others."""
     _tour_and_tests, start, _deploy, program = blocks(README)
     assert start.startswith(INSTALL)
-    steps = OPERATIONS["install"].partition("\n## Use cloud-init or Ansible\n")[2].partition("\n##")[0]
+    steps = OPERATIONS["by-hand"].partition("\n## Use cloud-init or Ansible\n")[2].partition("\n##")[0]
     snippets = re.findall(r"^ +```sh\n(.*?)^ +```$", steps, re.MULTILINE | re.DOTALL)
     certificates, copy, bootstrap, check = map(textwrap.dedent, snippets)
     bootstrap = bootstrap.replace("/usr/share/doc/raftctl/", "")
@@ -173,7 +173,8 @@ def shape(table: list[str]) -> tuple[list[str], list[list[str]]]:
 
 def test_a_backup_restores_into_a_new_cluster_as_the_manual_says(tmp_path: Path) -> None:
     """Backup and restore: the page's own lines, run one after the other, end in a cluster with the old keys."""
-    lines = re.findall(r"^ *raftctl (snapshot .+)$", OPERATIONS["backup"], re.MULTILINE)
+    by_hand = OPERATIONS["by-hand"].partition("\n## Recover a lost")[0]
+    lines = re.findall(r"^ *raftctl (snapshot .+)$", OPERATIONS["backup"] + by_hand, re.MULTILINE)
     assert [line.split()[1] for line in lines] == ["save", "verify", "inspect", "rehearse", "restore"]
     with running_cluster(tmp_path) as cluster:
         cluster.raftctl("kv", "put", "greeting", "hello")
@@ -203,10 +204,10 @@ def test_a_node_that_lost_its_disk_comes_back_as_the_manual_says(tmp_path: Path)
     base = neighboring_ports(4)  # the last one plays the default, where no node listens
     cluster_file, data = tmp_path / "prod" / "cluster.toml", tmp_path / "prod" / "data" / "n3"
     commands = re.compile(r"^ *(raft(?:ctl|node) .+)$", re.MULTILINE)
-    section = OPERATIONS["membership"].partition("\n## Recover from a dead disk\n")[2].partition("\n## ")[0]
-    # Without deploy.sh, the section refers to the steps for a new node, whose example is n4.
-    assert "](#add-a-node-without-the-script)" in section
-    steps = OPERATIONS["membership"].partition("\n### Add a node without the script\n")[2].partition("\n## ")[0]
+    section = OPERATIONS["by-hand"].partition("\n## Remove a node by hand\n")[2].partition("\n## ")[0]
+    # The section refers to the steps for a new node, whose example is n4.
+    assert "](#add-a-node-by-hand)" in section
+    steps = OPERATIONS["by-hand"].partition("\n## Add a node by hand\n")[2].partition("\n## ")[0]
     typed = commands.findall(section + steps.replace("n4", "n3").replace("10.0.0.14", "10.0.0.13"))
     assert [line.split()[1] for line in typed] == ["member", "join", "run", "member"]
     typed[2] += " >node.log 2>&1 &"

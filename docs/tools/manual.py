@@ -41,6 +41,7 @@ class Manual(NamedTuple):
 
 _TASKS: Final = (
     "install",
+    "deploy",
     "tls",
     "membership",
     "maintenance",
@@ -48,6 +49,7 @@ _TASKS: Final = (
     "disaster-recovery",
     "troubleshooting",
     "monitoring",
+    "by-hand",
 )
 MANUALS: Final = (
     Manual(

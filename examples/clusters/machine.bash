@@ -1,5 +1,5 @@
-# The steps of scripted-bootstrap.sh that depend on the machine: its programs and its service. That script sources this
-# file, and sets the variables.
+# Installs a machine's programs and service. scripted-bootstrap.sh and the steps.sh of `raftctl deploy` source this file,
+# and set the variables. It is also installed as a part of the Python package raftctl.
 # shellcheck shell=bash disable=SC2154
 
 unit_override=/etc/systemd/system/raftnode.service
@@ -73,8 +73,8 @@ install_programs() {
 }
 
 package_format() { # which one this machine takes
-  # Programs in /usr/local would hide those of a Debian package.
-  if type -P dpkg >/dev/null && [ "$base_python" -ef /usr/bin/python3 ] && [ ! -e /usr/local/lib/raftctl ]; then
+  # Programs in /usr/local would hide those of a Debian package. The example units keep their scripts there too.
+  if type -P dpkg >/dev/null && [ "$base_python" -ef /usr/bin/python3 ] && [ ! -e /usr/local/lib/raftctl/current ]; then
     echo deb
   else
     echo wheels
@@ -151,6 +151,25 @@ install_service() {
     return 0
   fi
   systemctl daemon-reload
+}
+
+# These four characters have a meaning in a systemd unit, and no path needs them.
+check_paths() {
+  local path
+  for path in "$prefix" "$data"; do
+    case $path in *[\"\\\$%]*) fail "$path has one of the characters \" \\ \$ %" "choose another --prefix or data_dir" ;; esac
+  done
+}
+
+# A node with a second data directory would forget its votes.
+check_no_other_data() {
+  local path earlier
+  earlier=("$(python=$base_python read_node "$prefix/cluster.toml" "$name" "$prefix" 2>/dev/null | sed -n 6p || true)")
+  if [ "$is_packaged" = yes ]; then earlier+=("$(unit_data)" /var/lib/raftnode); fi
+  for path in "${earlier[@]}"; do
+    [ ! -e "$path/identity.json" ] ||
+      fail "this machine has a node's data in $path, not in $data" "if it is that of $name, write its path as data_dir into the cluster file"
+  done
 }
 
 # Fails unless other machines could reach a new node at its address.

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Restarts the nodes of a cluster one after the other, while clients go on reading and writing: after an upgrade of the
-# programs, or for new settings that need a restart. Run it from any machine that reaches the nodes.
+# programs, or for new settings that need a restart. Run it from any machine that reaches the nodes. It needs no
+# cluster file; with one, `raftctl deploy` restarts the nodes that need it.
 #
 # A node is stopped only if the others are a quorum without it, and it has no damaged files or invalid settings. Otherwise
 # the exit code is 6. Each voter is drained first, and the next node has its turn when the last one works again. The leader

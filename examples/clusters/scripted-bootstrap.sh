@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Makes this machine a member of a cluster: installs the programs and the certificate, creates the data directory, and
-# starts the service raftnode. deploy.sh runs it over ssh; cloud-init and Ansible can run it too. Run it as root on each
+# starts the service raftnode. It is for cloud-init and Ansible, in place of `raftctl deploy`. Run it as root on each
 # machine, in any order, with that machine's name in the cluster file:
 #
 #   scripted-bootstrap.sh n1 --cluster-file cluster.toml --credentials pki/n1 --package raftctl.deb
@@ -107,24 +107,13 @@ base_python=${python:-$(PATH=/usr/bin:$PATH system_python 2>/dev/null || find_py
 facts=$(python=$base_python read_node "$cluster_file" "$name" "$prefix")
 { read -r _ && read -r kind && read -r address && read -r voters && read -r endpoints && read -r planned; } <<<"$facts"
 data=$(data_directory "$facts" "$name" "$prefix")
-# These four have a meaning in a systemd unit, and no path needs them.
-for path in "$prefix" "$data"; do
-  case $path in *[\"\\\$%]*) fail "$path has one of the characters \" \\ \$ %" "choose another --prefix or data_dir" ;; esac
-done
+check_paths
 if [ "$goal" = print-unit ]; then
   if [ $is_packaged = yes ]; then python=${python:-$(packaged_python || true)}; fi
   print_unit && exit 0
 fi
 
-# A node with a second data directory would forget its votes.
-if [ ! -e "$data/identity.json" ] && [ -z "$backup" ]; then
-  earlier=("$(python=$base_python read_node "$prefix/cluster.toml" "$name" "$prefix" 2>/dev/null | sed -n 6p || true)")
-  if [ $is_packaged = yes ]; then earlier+=("$(unit_data)" /var/lib/raftnode); fi
-  for path in "${earlier[@]}"; do
-    [ ! -e "$path/identity.json" ] ||
-      fail "this machine has a node's data in $path, not in $data" "if it is that of $name, write its path as data_dir into the cluster file"
-  done
-fi
+if [ ! -e "$data/identity.json" ] && [ -z "$backup" ]; then check_no_other_data; fi
 cluster_id=-
 if [ -e "$data/identity.json" ]; then
   found=$("$base_python" -P -c '

@@ -21,6 +21,7 @@ COMMANDS: Final = {
     "top": Entry("top:top", "Show members, throughput and recent events live"),
     "wait": Entry("wait:wait", "Wait until all given conditions are true"),
     "whoami": Entry("whoami:whoami", "Show your identity and permissions in the cluster"),
+    "deploy": Entry("deploy:deploy", "Form, change, upgrade or restore a cluster over ssh"),
     "cluster init": Entry("cluster.init:init", "Create a cluster file and its data directories on this machine"),
     "cluster up": Entry("cluster.local:up", "Start the nodes of a cluster file, and wait for a leader"),
     "cluster down": Entry("cluster.local:down", "Stop the nodes of a cluster file that run on this machine"),

@@ -16,7 +16,7 @@ from raftctl.offline.data_dir import of_later_version, storage_errors
 from raftctl.offline.node_directory import read_settings
 from raftctl.output.report import Column, Report, table_rows
 from raftctl.output.text import escape_text
-from raftctl.recovery.rescue import HOST, OldNodes, RescueStep, rescue_steps
+from raftctl.recovery.rescue import HOST, OldNodes, RescueStep, deployed_from, rescue_steps
 from raftctl.recovery.survivors import (
     Survivor,
     Voters,
@@ -56,7 +56,8 @@ def recover(
     entry that a directory proves to be committed.
 
     The commands form a new cluster from the best directory's whole log, with the same names, addresses and use of TLS.
-    Run them on this machine. If the cluster had locks, first stop any lost node that still runs.
+    Run them on this machine. If the cluster had locks, first stop any lost node that still runs. For the
+    nodes of raftctl deploy, the only command is raftctl deploy FILE --recover.
 
     Standard output has only the commands, so that a shell can run them from a pipe or a file. If the directories make
     up a quorum, the commands are printed as comments. The states of a directory are:
@@ -96,7 +97,7 @@ def recover(
             + raftctl("snapshot restore BACKUP -f cluster.toml --name NODE"),
             code="E_EMPTY",
         )
-    if not voters.quorum:
+    if not voters.quorum and not deployed_from(survivors):
         ctx.note(advise("the new cluster gets a new id; then, for each context", "context set NAME --cluster-id", ""))
         warnings = list(_moves(ranked))
         steps[:0] = (RescueStep(warning, ()) for warning in warnings)
@@ -181,6 +182,11 @@ def _script(steps: list[RescueStep], *, runs: bool) -> Iterator[str]:
 
 
 def _steps(ordered: list[Survivor], voters: Voters, records: list[dict[str, Any]]) -> list[RescueStep]:
+    if file := deployed_from(ordered):
+        if voters.quorum:
+            return [RescueStep("These directories form a quorum. Start their nodes:", (raftctl("deploy", file),))]
+        purpose = "Run this on the machine that has the cluster file. Replace the lost machines in that file first."
+        return [RescueStep(purpose, (raftctl("deploy", file, "--recover"),))]
     best = ordered[0]
     name = f"{best.cluster_name or 'cluster'}-recovered"
     folder = next(f for f in chain([name], (f"{name}-{n}" for n in count(2))) if not os.path.lexists(f))

@@ -8,7 +8,7 @@ from typing import Any
 import tomli_w
 import tomlkit
 from tomlkit.exceptions import TOMLKitError
-from tomlkit.items import Table
+from tomlkit.items import AoT, Table
 
 
 def change_toml(text: str, wanted: Mapping[str, Any]) -> str:
@@ -36,6 +36,9 @@ def _update(table: MutableMapping[str, Any], wanted: Mapping[str, Any]) -> None:
     for key, value in wanted.items():
         if isinstance(value, dict) and isinstance(table.get(key), dict):
             _update(table[key], value)
+        elif isinstance(table.get(key), AoT) and isinstance(value, list) and len(value) == len(table[key]):
+            for old, new in zip(table[key], value, strict=True):
+                _update(old, new)
         elif table.get(key) != value:
             table[key] = value
 

@@ -379,7 +379,11 @@ SETTINGS: Final = tuple(
 
 def read_values(path: Path, *, missing_ok: bool = True, opener: Opener | None = None) -> dict[str, Any]:
     """Return the file's parsed values by dotted key; empty if there is no file. Raises SettingsError."""
-    document = parse_toml(path, read_file(path, missing_ok=missing_ok, opener=opener) or b"")
+    return parse_values(path, parse_toml(path, read_file(path, missing_ok=missing_ok, opener=opener) or b""))
+
+
+def parse_values(path: Path, document: dict[str, Any]) -> dict[str, Any]:
+    """Add the missing headings to a document, and return its values by dotted key. Raises SettingsError."""
     known = {setting.key: setting for setting in SETTINGS}
     sections = {key.partition(".")[0] for key in known}
     values: dict[str, Any] = {}

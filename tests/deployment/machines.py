@@ -18,7 +18,7 @@ from pathlib import Path
 
 from tests.support.paths import ROOT
 
-PACKAGES = "systemd,systemd-sysv,dbus,openssh-server,sudo,python3,python3-venv,man-db"
+PACKAGES = "systemd,systemd-sysv,dbus,openssh-server,sudo,python3,python3-venv,man-db,fish,tcsh"
 ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin", "LANG": "C.UTF-8"}
 STEP_SECONDS = 600
 
@@ -101,7 +101,7 @@ class Machine:
         for line in ("link set lo up", "link set eth0 up", f"address add {self.address}/24 dev eth0"):
             host("ip", "-n", self._namespace, *line.split())
         for name in ("changes/etc", "work", "root"):
-            (self._disk / name).mkdir(parents=True)
+            (self._disk / name).mkdir(parents=True, exist_ok=True)
         (self._disk / "changes/etc/hostname").write_text(f"{self._name}\n")
         (self._disk / "changes/etc/hosts").write_text(f"127.0.0.1 localhost\n127.0.1.1 {self._name}\n")
         self._group.mkdir()
@@ -133,7 +133,7 @@ class Machine:
             os.rmdir(group)
 
     def destroy(self) -> None:
-        """Kill all its processes, and take it off the network."""
+        """Kill all its processes, and take it off the network. Its disk stays for another `boot()`."""
         self._cleanup.close()
 
     def _run(self, *words: str) -> "subprocess.CompletedProcess[str]":
@@ -149,7 +149,8 @@ class Machine:
 
     def type(self, lines: str, code: int = 0) -> str:
         """Run lines of bash as admin, in the home directory. Return all that they printed."""
-        done = self._run("runuser", "-l", "admin", "-c", f"export LANG=C.UTF-8; set -eo pipefail\n{lines}")
+        script = f"export LANG=C.UTF-8; set -eo pipefail\n{lines}"
+        done = self._run("runuser", "-l", "admin", "-s", "/bin/bash", "-c", script)
         assert done.returncode == code, f"on {self.address}: {lines}\n{done.stdout}"
         return done.stdout
 

@@ -1,17 +1,26 @@
-"""deploy.sh and the bootstrap check first. These cases need no machines."""
+"""The deployment and the scripts check first. These cases need no machines."""
 
 import os
+import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
+from raftctl.commands.tls.ssh import unattended_ssh
 from tests.support.paths import ROOT
 
 CLUSTERS = ROOT / "examples" / "clusters"
 EXAMPLE = (CLUSTERS / "three-node" / "cluster.toml").read_text()
 ONE_MACHINE = EXAMPLE.replace("10.0.0.12:7001", "10.0.0.11:7002").replace("data_dir", "# data_dir")
+REPORT = """cat <<END
+welcome
+raftctl-deploy: begin
+{"platform": ["deb", "3.11", "x86_64"],
+ "identity": {"cluster_id": "$id", "cluster_name": "prod", "node_id": 1, "node_name": "n1"}}
+raftctl-deploy: done
+END"""
 
 
 def run(folder: Path, *words: str | Path, **environment: str) -> subprocess.CompletedProcess[str]:
@@ -31,13 +40,14 @@ def install_program(folder: Path, name: str, lines: str) -> Path:
 @pytest.mark.parametrize(
     ("text", "answer", "reason"),
     [
-        (EXAMPLE, "case $* in *10.0.0.12*) exit 255;; esac; echo deb 3.11 x86_64 - -", "failed on n2 (10.0.0.12)\n"),
-        (EXAMPLE, "echo deb 3.11 x86_64 0.3.0 one", "has no certificate admin"),
-        (EXAMPLE, "case $* in *10.0.0.13*) id=b;; esac; echo deb 3.11 x86_64 0.3.0 ${id:-a}", "different clusters"),
+        (EXAMPLE, "echo no route >&2; exit 255", "n2 (10.0.0.12): no route"),
+        (EXAMPLE, "echo welcome", "reported nothing"),
+        (EXAMPLE, f"id=a; {REPORT}", "E_TLS_FILES"),
+        (EXAMPLE, f"id=a; case $* in *10.0.0.13*) id=b;; esac; {REPORT}", "E_WRONG_CLUSTER"),
         (ONE_MACHINE, "exit 255", "two nodes are on 10.0.0.11"),
         (EXAMPLE.replace("id = 2", "id = 1"), "exit 255", "error: cannot use cluster.toml"),
     ],
-    ids=["unreachable", "no CA", "two clusters", "one machine", "invalid file"],
+    ids=["unreachable", "nothing ran", "no CA", "two clusters", "one machine", "invalid file"],
 )
 def test_deploy_changes_nothing_if_a_check_fails(tmp_path: Path, text: str, answer: str, reason: str) -> None:
     """In particular, it makes no second CA for a cluster that exists."""
@@ -47,7 +57,19 @@ def test_deploy_changes_nothing_if_a_check_fails(tmp_path: Path, text: str, answ
     assert (done.returncode, reason in done.stderr) == (2, True), done.stderr
     assert sorted(path.name for path in tmp_path.iterdir()) == ["bin", "cluster.toml"]
     calls = "".join(log.read_text() for log in tmp_path.glob("bin/*.log"))
-    assert calls.count("scripted-bootstrap.sh") == calls.count(" --check ")
+    assert calls.count("steps.sh") == calls.count(" report ")
+
+
+@pytest.mark.parametrize("shell", ["sh", "bash", "zsh", "fish", "tcsh"])
+def test_any_login_shell_runs_the_same_script(tmp_path: Path, shell: str) -> None:
+    """fish ran nothing and succeeded, and tcsh failed."""
+    if shutil.which(shell) is None:
+        pytest.skip(f"{shell} is not installed")
+    install_program(tmp_path, "sudo", 'shift; exec "$@"')
+    text = r'a!b \\ $HOME "c" {d,e} *'
+    line = unattended_ssh("host", "", f"printf %s '{text}'; exit 3")[-1]
+    done = run(tmp_path, shell, "-c", line, HOME=str(tmp_path))
+    assert (done.returncode, done.stdout) == (3, text)
 
 
 def test_the_bootstrap_says_that_venv_is_missing(tmp_path: Path) -> None:

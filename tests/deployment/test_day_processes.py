@@ -1,5 +1,6 @@
 """An operator's day on fresh machines, with the commands of the documents. It runs on request: see CONTRIBUTING.md."""
 
+import contextlib
 import json
 import os
 import re
@@ -8,13 +9,12 @@ import shutil
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 from pathlib import Path
 
 import pytest
 
 from tests.compatibility.releases import RELEASES
-from tests.deployment.machines import Machine, host, make_image, network, wait_until
+from tests.deployment.machines import Machine, host, make_image, network
 from tests.support.documents import OPERATIONS, README, blocks
 from tests.support.paths import ROOT
 
@@ -25,7 +25,14 @@ pytestmark = [pytest.mark.skipif(not CACHE, reason="RAFT_TEST_MACHINES is not se
 
 Boot = Callable[[int], Machine]
 
-DEPLOY = "cd checkout; examples/clusters/deploy.sh ~/prod/cluster.toml"
+DEPLOY = "raftctl deploy ~/prod/cluster.toml"
+SCRIPT = "examples/clusters/deploy.sh ~/prod/cluster.toml"
+TOKEN = "raftctl lock job --ttl 8s -- printenv RAFT_LOCK_TOKEN"
+SCRAPE = """
+import json, urllib.request
+for target in json.load(open("prod/targets.json"))[0]["targets"]:
+    print(target, b"# HELP raft" in urllib.request.urlopen(f"http://{target}/metrics").read())
+"""
 NODE = '\n[[node]]\nid = {0}\nname = "n{0}"\naddress = "10.0.0.1{0}:7001"\ndata_dir = "/var/lib/raftnode"\n'
 PROCESS = "systemctl show --property MainPID --property NRestarts raftnode"
 STATE = f"{PROCESS}; sudo find /etc/raftnode /etc/systemd /usr/lib/raftctl/current /var/lib/raftnode/tls -printf %p%T@"
@@ -59,7 +66,7 @@ import time
 from pathlib import Path
 from raftnode.client import Client
 
-with Client("10.0.0.11:7001,10.0.0.12:7001,10.0.0.13:7001", credentials="prod/pki/admin") as client:
+with Client("10.0.0.11:7001,10.0.0.12:7001,10.0.0.13:7001", credentials="prod/pki/admin", timeout=60) as client:
     count = 0
     while not Path("stop").exists():
         count += 1
@@ -127,140 +134,221 @@ def assert_healthy(ops: Machine, *names: str) -> None:
     assert [(member["name"], member["kind"]) for member in members] == [(name, "voter") for name in names]
 
 
-def test_a_cluster_from_bare_machines_to_its_restoration(boot: Boot, ops: Machine) -> None:
-    """Only the operator's machine has PyPI."""
+def interrupt(ops: Machine, command: str, at: str) -> None:
+    """Kill a deployment and its ssh connections, shortly after it has begun the step with these words."""
+    ops.type(
+        f"set -m; : >log; ({command}) >log 2>&1 &\n"
+        f"until grep -q '^\\[.*{at}' log; do kill -0 $! || {{ cat log; exit 1; }}; sleep 0.1; done\n"
+        "sleep 0.3; kill -KILL -- -$!"
+    )
+
+
+def row(title: str, ops: Machine, options: str, at: str, directory: str = ".") -> str:
+    """Run a row of the table in deploy.md: interrupted at a step, then to its end, then without a change."""
+    command = f"cd {directory}; {DEPLOY} {options}"
+    begun = time.monotonic()
+    interrupt(ops, command, at)
+    said = ops.type(command)
+    print(f"{time.monotonic() - begun:4.0f} s  {title}: {options}", flush=True)
+    assert "changed: true" in said
+    again = json.loads(ops.type(f"{command} -o json"))
+    assert (again["changed"], again["steps"]) == (False, [])
+    return said
+
+
+@contextlib.contextmanager
+def writing(ops: Machine, python: str = "/usr/lib/raftctl/current/bin/python") -> Iterator[None]:
+    """Write during the block. No write may fail, be lost, or be applied twice."""
+    ops.write("writer.py", WRITER)
+    with ThreadPoolExecutor() as pool:
+        writer = pool.submit(ops.type, f"{python} writer.py")
+        try:
+            yield
+        finally:
+            ops.type("touch stop")
+        written = writer.result()
+    print(f"{int(written)} writes")
+    assert ops.type("raftctl kv get count") == written
+
+
+def edit_nodes(ops: Machine, *, delete: tuple[int, ...] = (), add: tuple[int, ...] = ()) -> None:
+    """Delete and add the nodes with these numbers in their names."""
+    head, *tables = ops.type("cat prod/cluster.toml").split("\n[[node]]")
+    kept = [table for table in tables if not any(f'"n{number}"' in table for number in delete)]
+    ops.write("prod/cluster.toml", "\n[[node]]".join([head, *kept]) + "".join(map(NODE.format, add)))
+
+
+def install(ops: Machine) -> None:
+    *lines, last = blocks(README)[2].splitlines()
+    assert last == DEPLOY
+    step("build and install", ops, "\n".join(["cd checkout", *lines]))
+
+
+def assert_gateways_serve(ops: Machine, nodes: dict[str, Machine], value: str) -> None:
+    for machine in nodes.values():
+        assert ops.type(f"cd prod/pki/admin; python3 -c {shlex.quote(JSON_READER)} {machine.address}") == f"{value}\n"
+
+
+def test_the_days_on_which_the_cluster_stays_up(boot: Boot, ops: Machine) -> None:
+    """Only the operator's machine has PyPI, and only the first deployment has the checkout."""
     nodes = {f"n{number}": bare(boot(10 + number)) for number in (1, 2, 3)}
-    step("three commands", ops, f"cd checkout\n{blocks(README)[2]}")
-    assert_healthy(ops, "n1", "n2", "n3")
-    ops.type("raftctl kv put greeting hello")
-    assert "HEALTHY" in nodes["n1"].type("man -w raftctl; sudo raftctl status")
-    assert nodes["n1"].type("sudo find /home /root /run /tmp -name '*.key'") == ""
-
-    before = {name: machine.type(STATE) for name, machine in nodes.items()}
-    assert "changed: true" not in step("deploy again", ops, DEPLOY)
-    ops.type(f"printf %s '{NODE.format(4)}' >>prod/cluster.toml")
-    assert "failed on n4" in ops.type(DEPLOY, code=2), "its machine does not exist yet"
-    assert {name: machine.type(STATE) for name, machine in nodes.items()} == before
-
-    nodes["n4"] = bare(boot(14))
-    step("add a node", ops, f"cd checkout; {documented('membership', 'examples/clusters/deploy.sh')}")
+    nodes["n1"].type("sudo chsh -s /usr/bin/fish admin; sudo mkdir /usr/local/lib/raftctl")
+    nodes["n2"].type("sudo chsh -s /usr/bin/tcsh admin; echo 'echo -n welcome' >.tcshrc")
+    install(ops)
+    row("form a cluster", ops, "", "create an empty", "checkout")
     assert_healthy(ops, *nodes)
+    ops.type("raftctl kv put greeting hello")
+    assert "HEALTHY" in nodes["n1"].type("dpkg --status raftctl; man -w raftctl; sudo raftctl status")
+    assert nodes["n1"].type("sudo find /home /root /run /tmp /var/tmp -name '*.key'") == ""
+    before = [machine.type(STATE) for machine in nodes.values()]
+    assert "HEALTHY" in ops.type(f"checkout/{SCRIPT}")
+    assert [machine.type(STATE) for machine in nodes.values()] == before
 
-    certificate = "sudo cat /var/lib/raftnode/tls/node.crt"
-    old = nodes["n4"].type(certificate)
-    step("renew all certificates", ops, f"cd prod; {documented('tls', 'raftctl tls renew --all --install')}")
-    assert nodes["n4"].type(certificate) != old
+    with writing(ops):
+        before = [machine.type(PROCESS) for machine in nodes.values()]
+        row("start gateways", ops, "--gateway", "start the gateway")
+        nodes["n1"].type("sudo -u raft-gateway cat /var/lib/raftnode/tls/node.key", code=1)
+        renew_certificates(ops, nodes["n2"])
+        assert [machine.type(PROCESS) for machine in nodes.values()] == before
+        ops.write("prod/node.toml", '[http]\nlisten = "{host}:9701"\n[raft]\nelection_timeout_max = "3s"\n')
+        row("settings, metrics", ops, "", "restart the node")
+        assert {machine.type(PROCESS) for machine in nodes.values()}.isdisjoint(before)
+        change_members(boot, ops, nodes)
+    assert_gateways_serve(ops, nodes, "hello")
+    assert ops.type(f"python3 -c {shlex.quote(SCRAPE)}") == "".join(f"{m.address}:9701 True\n" for m in nodes.values())
+
+    nodes["n5"].destroy()
+    nodes["n2"].type("sudo systemctl stop raftnode")
+    assert "n5 (10.0.0.15)" in ops.type(DEPLOY, code=7).partition("error: ")[2]
+    ops.type("raftctl kv put greeting again")
+
+
+def renew_certificates(ops: Machine, n2: Machine) -> None:
+    ops.type("cd prod; raftctl tls renew n1 n2 n2-gateway --days 20 --install")
+    certificates = "sudo sha256sum /var/lib/raftnode/tls/node.crt /etc/raftnode-gateway/tls/client.crt"
+    old = set(n2.type(certificates).splitlines())
+    row("renew certificates", ops, "", "TLS files")
+    assert old.isdisjoint(n2.type(certificates).splitlines())
 
     billing = "cd prod; raftctl kv get greeting --credentials pki/billing"
-    ops.type(f"(cd prod; raftctl tls client billing --role reader); {billing}")
-    step("revoke a client", ops, f"cd prod; {documented('tls', 'raftctl tls revoke billing --install')}")
+    gateway = f"cd prod/pki/billing; python3 -c {shlex.quote(JSON_READER)} {n2.address}"
+    ops.type(f"(cd prod; raftctl tls client billing --role reader); ({billing}); {gateway}")
+    ops.type(f"cd prod; {documented('tls', 'raftctl tls revoke billing --install')}")
     assert "revoked" in ops.type(f"! ({billing})")
+    ops.type(gateway, code=1)
+
+
+def change_members(boot: Boot, ops: Machine, nodes: dict[str, Machine]) -> None:
+    edit_nodes(ops, add=(4,))
+    assert "n4 (10.0.0.14)" in ops.type(f"checkout/{SCRIPT} --check", code=2), "its machine does not exist yet"
+    nodes["n4"] = bare(boot(14))
+    row("add a node", ops, "", "join the cluster")
+    assert_healthy(ops, *nodes)
+
+    edit_nodes(ops, delete=(4,))
+    ops.type(f"{DEPLOY} --remove n4", code=2)
+    row("remove a node", ops, "--remove n4 --yes", "stop and disable")
+    assert nodes["n4"].type("systemctl is-active raftnode{,-gateway}", code=3).split() == ["inactive"] * 2
+    nodes.pop("n4").destroy()
 
     nodes.pop("n3").destroy()
     nodes["n5"] = bare(boot(15))
-    replace_n3(ops, nodes)
+    edit_nodes(ops, delete=(3,), add=(5,))
+    row("replace a dead machine", ops, "--remove n3 --yes", "give it the vote")
+    for name in ("n3", "n3-gateway"):
+        assert "revoked" in ops.type(f"raftctl kv get greeting --credentials prod/pki/{name}", code=9)
+    assert "10.0.0.15" in ops.type("raftctl context show prod")
+
+    nodes["n5"].type("sudo systemctl stop raftnode; sudo rm -r /var/lib/raftnode")
+    ops.type(DEPLOY, code=6)
+    row("a dead disk", ops, "--remove n5 --yes", "start the node")
+    assert "id = 6\n" in ops.type("cat prod/cluster.toml")
     assert_healthy(ops, *nodes)
 
-    restore(ops, nodes)
-    assert_healthy(ops, *nodes)
-    assert ops.type("raftctl kv get greeting") == "hello\n"
-    assert "formatted" not in ops.type(DEPLOY)
 
-
-def test_gateways_are_added_and_then_operated_like_nodes(boot: Boot, ops: Machine) -> None:
+def test_a_cluster_of_deploy_sh_is_upgraded_restored_and_recovered(boot: Boot, ops: Machine, tmp_path: Path) -> None:
+    """Version 0.3.0 deploys it. The data directory of n1 is a mount point."""
     nodes = {f"n{number}": boot(10 + number) for number in (1, 2, 3)}
-    ops.type(f"cd checkout\n{blocks(README)[2]}")
-    before = [machine.type(PROCESS) for machine in nodes.values()]
-    step("add gateways", ops, f"{DEPLOY} --gateway")
-    assert [machine.type(PROCESS) for machine in nodes.values()] == before
-    nodes["n1"].type("sudo -u raft-gateway cat /var/lib/raftnode/tls/node.key", code=1)
-
-    ops.type("cd prod; raftctl tls client app --role writer; raftctl kv put greeting hello")
-    ask = f"cd prod/pki/app; python3 -c {shlex.quote(JSON_READER)}"
-    assert ops.type(f"{ask} 10.0.0.11") == "hello\n"
-
-    running = nodes["n1"].type(GATEWAY)
-    nodes["n3"].type("sudo systemctl stop raftnode-gateway")
-    step("restart", ops, f"cd checkout; {documented('maintenance', 'examples/clusters/rolling-restart.sh')}")
-    assert nodes["n1"].type(GATEWAY) not in (running, "0\n")
-    assert nodes["n3"].type(GATEWAY) == "0\n"
-
-    nodes.pop("n3").destroy()
-    nodes["n5"] = boot(15)
-    replace_n3(ops, nodes)
-    lines = "; ".join(map(for_n5, ("raftctl tls revoke n3-gateway", "CHECKOUT/examples", "raftctl tls revoke n3 ")))
-    step("replace its gateway", ops, f"cd prod; {lines}")
-
-    before = [machine.type(GATEWAY) for machine in nodes.values()]
-    restore(ops, nodes)
+    nodes["n1"].type("sudo mkdir /srv/disk /var/lib/raftnode; sudo mount --bind /srv/disk /var/lib/raftnode")
+    host("git", "-C", ROOT, "archive", "--output", tmp_path / "old.tar", "b9d9d362")
+    ops.unpack(tmp_path / "old.tar", "old")
+    ops.type(f"cd old; sudo apt install $(packaging/build.sh); {SCRIPT} --gateway; raftctl kv put greeting hello")
+    install(ops)
+    with writing(ops):
+        row("take over and upgrade", ops, "--upgrade", "restart the node", "checkout")
     for machine in nodes.values():
-        wait_until(partial(ops.type, f"{ask} {machine.address} 2>/dev/null || true"), "a gateway's answer")
-        assert ops.type(f"{ask} {machine.address}") == "hello\n"
-    for machine, process in zip(nodes.values(), before, strict=True):
-        assert machine.type(GATEWAY) == process, machine.type("sudo journalctl --unit raftnode-gateway")
+        for process in (GATEWAY, GATEWAY.removesuffix("-gateway")):
+            machine.type(f"grep -F $(realpath /usr/lib/raftctl/current) /proc/$({process})/cmdline")
 
-    ops.type("cd prod; raftctl tls renew n1-gateway --install; raftctl tls revoke app --install")
-    ops.type(f"{ask} 10.0.0.11", code=1)
+    ops.type(f"{documented('backup', 'raftctl snapshot save backup.snap')}; raftctl kv put greeting wrong")
+    tokens = [int(ops.type(TOKEN))]
+    assert "waiting 8 s" in row("restore a backup", ops, "--restore backup.snap --yes", "move the old data")
+    assert_healthy(ops, *nodes)
+    assert_gateways_serve(ops, nodes, "hello")
+    nodes["n1"].type("sudo sh -c 'raftctl log verify --data-dir /var/lib/raftnode/lost+found/raftnode.old-*'")
+    nodes["n2"].type("sudo raftctl log verify --data-dir /var/lib/raftnode.old-*")
+    tokens.append(int(ops.type(TOKEN)))
 
+    recover(boot, ops, nodes)
+    tokens.append(int(ops.type(TOKEN)))
 
-def for_n5(start: str) -> str:
-    """Return a command of the page on membership, for n5 in place of n4."""
-    line = documented("membership", start)
-    return line.replace("n4", "n5").replace("10.0.0.14", "10.0.0.15").replace("CHECKOUT", "~/checkout")
-
-
-def replace_n3(ops: Machine, nodes: dict[str, Machine]) -> None:
-    text = ops.type("cat prod/cluster.toml")
-    ops.write("prod/cluster.toml", re.sub(r"\n\[\[node]]\nid = 3\n[^[]*", "\n", text) + NODE.format(5))
-    step("copy to a new machine", ops, f"cd prod; {for_n5('raftctl tls node n4')}; {for_n5('scp -r cluster.toml')}")
-    script = "sudo /usr/share/doc/raftctl/examples/clusters/replace-dead-node.sh"
-    lines = f"{for_n5('sudo apt install')} --yes; {for_n5(script)}; {for_n5('rm -r n4')}"
-    step("replace a dead node", nodes["n5"], lines)
-    ops.type("raftctl context set prod -e " + ",".join(f"{machine.address}:7001" for machine in nodes.values()))
+    side_by_side(nodes, "sudo systemctl stop raftnode; sudo find /var/lib/raftnode -mindepth 1 -delete")
+    assert "E_LOST_DATA" in ops.type(DEPLOY, code=6)
+    step("restore on empty machines", ops, f"{DEPLOY} --restore backup.snap --yes")
+    assert ops.type("raftctl kv get greeting") == "hello\n"
+    tokens.append(int(ops.type(TOKEN)))
+    assert tokens == sorted(set(tokens))
 
 
-def restore(ops: Machine, nodes: dict[str, Machine]) -> None:
-    ops.type(f"cd prod; {documented('backup', 'raftctl snapshot save backup.snap')}; raftctl kv put greeting wrong")
-    side_by_side(nodes, documented("backup", "sudo systemctl disable"))
-    ops.type(f"""sed -i '/^name = "prod"/a id = "'$({documented("backup", "date -u")})'"' prod/cluster.toml""")
-    for machine in nodes.values():
-        ops.type(f"scp prod/backup.snap prod/cluster.toml {machine.address}:")
-    begun = time.monotonic()
-    side_by_side(nodes, documented("backup", "sudo /usr/share/doc/raftctl/examples/clusters/restore.sh"))
-    print(f"{time.monotonic() - begun:4.0f} s  restore a backup")
-    ops.type(documented("backup", "raftctl context set prod --cluster-id"))
+def recover(boot: Boot, ops: Machine, nodes: dict[str, Machine]) -> None:
+    """n2 and n3 are lost, and n4 replaces n3. Then both come back, as a majority of the old cluster."""
+    ops.type("raftctl kv put greeting last; raftctl wait --lag 0")
+    ops.type(f"{DEPLOY} --recover --yes", code=6)
+    n2, n3 = nodes.pop("n2"), nodes.pop("n3")
+    n2.destroy()
+    n3.destroy()
+    advice = json.loads(nodes["n1"].type("sudo raftctl recover /var/lib/raftnode -o json"))
+    assert advice["commands"] == ["raftctl deploy /home/admin/prod/cluster.toml --recover"]
+    nodes["n4"] = boot(14)
+    edit_nodes(ops, delete=(3,), add=(4,))
+    command, begun = f"{DEPLOY} --recover --yes", time.monotonic()
+    interrupt(ops, command, "create the data directory")
+    assert "E_RESTORING" in ops.type(DEPLOY, code=6)
+    assert "n2 (10.0.0.12)" in ops.type(command, code=7).partition("error: ")[2]
+    print(f"{time.monotonic() - begun:4.0f} s  a lost majority: --recover --yes")
+    assert ops.type("raftctl kv get greeting") == "last\n"
+
+    n2.boot()
+    n3.boot()
+    nodes["n2"] = n2
+    assert step("the lost machines come back", ops, DEPLOY).count("is back with a replaced cluster") == 2
+    n3.type("systemctl is-enabled raftnode || systemctl is-active raftnode", code=3)
+    assert "changed: false" in ops.type(command)
+    assert_healthy(ops, *nodes)
+    assert_gateways_serve(ops, nodes, "last")
 
 
-def test_a_cluster_of_the_last_release_is_upgraded_under_writes(boot: Boot, ops: Machine, tmp_path: Path) -> None:
+def test_a_cluster_under_opt_raft_is_upgraded_under_writes(boot: Boot, ops: Machine, tmp_path: Path) -> None:
     """It is installed as the README of 0.2.0 says. No write fails, and none is lost or applied twice."""
     nodes = {f"n{number}": boot(10 + number) for number in (1, 2, 3)}
     host("git", "-C", ROOT, "archive", "--output", tmp_path / "old.tar", RELEASES["0.2.0"]["commit"])
     for machine in (ops, *nodes.values()):
         machine.unpack(tmp_path / "old.tar", "old")
         machine.give_pypi()
-    install, certificates, bootstrap, context = blocks(ops.type("cat old/README.md"), "sh")[:4]
+    venv, certificates, bootstrap, context = blocks(ops.type("cat old/README.md"), "sh")[:4]
     copies = "scp -r cluster.toml pki/n2 10.0.0.12:; scp -r cluster.toml pki/n3 10.0.0.13:"
     ops.type(
-        f"cd old\n{install.partition('raftctl cluster')[0]}cp examples/clusters/three-node/cluster.toml ~/prod\n"
+        f"cd old\n{venv.partition('raftctl cluster')[0]}cp examples/clusters/three-node/cluster.toml ~/prod\n"
         f"cd ~/prod\n{certificates}{copies}\n{context}"
     )
     side_by_side(nodes, f"cd old; {bootstrap}")
 
-    ops.write("writer.py", WRITER)
-    with ThreadPoolExecutor() as pool:
-        writer = pool.submit(ops.type, "old/.venv/bin/python writer.py")
-        try:
-            before = nodes["n1"].type(PROCESS)
-            build, apt = documented("install", "packaging/build.sh"), documented("install", "sudo apt install")
-            step("build and install", ops, f"cd checkout; {build}; {apt}")
-            step("upgrade", ops, f"cd checkout; {documented('maintenance', 'examples/clusters/deploy.sh')}")
-            assert nodes["n1"].type(PROCESS) == before
-            step("restart", ops, f"cd checkout; {documented('maintenance', 'examples/clusters/rolling-restart.sh')}")
-        finally:
-            ops.type("touch stop")
-        written = writer.result()
-    print(f"{int(written)} writes")
-    assert ops.type("raftctl kv get count") == written
+    with writing(ops, "old/.venv/bin/python"):
+        before = nodes["n1"].type(PROCESS)
+        install(ops)
+        step("upgrade", ops, f"cd checkout; {SCRIPT} --upgrade")
+        assert nodes["n1"].type(PROCESS) == before
+        step("restart", ops, f"cd checkout; {documented('maintenance', 'examples/clusters/rolling-restart.sh')}")
     assert_healthy(ops, *nodes)
     for name, machine in nodes.items():
         command = machine.type("cat /proc/$(systemctl show --property MainPID --value raftnode)/cmdline")
@@ -281,15 +369,13 @@ def test_a_package_leaves_a_running_node_and_its_data_alone(
     if not option and shutil.which("lintian"):
         host("lintian", "--allow-root", "--fail-on", "error,warning", shutil.copy(ops.path(package), tmp_path))
 
-    ops.type(f"(set -m; {DEPLOY} --package {package} >../log 2>&1 & echo $! >../pid)")
-    wait_until(lambda: "n1: installing" in ops.type("cat log"), "the installation")
-    ops.type("kill -- -$(cat pid)")
+    interrupt(ops, f"{DEPLOY} --package {package}", "install the package")
     ops.type(f"{DEPLOY} --package {package} --gateway; raftctl kv put greeting hello")
 
     before = node.type(f"{PROCESS}; {GATEWAY}")
     ops.type("sed -i '1i raise SystemExit(99)' checkout/raftnode/metrics.py")
     package = ops.type(f"checkout/packaging/build.sh {option}").split()[-1]
-    assert "n1: installing" in ops.type(f"{DEPLOY} --upgrade --package {package}")
+    assert "n1: installed" in ops.type(f"checkout/{SCRIPT} --upgrade --package {package}")
     node.type(r"""printf '[http]\nlisten = "127.0.0.1:9100"\n' | sudo tee /var/lib/raftnode/node.toml""")
     scrape = "import urllib.request as r; print(r.urlopen('http://127.0.0.1:9100/metrics').read().decode())"
     assert "# HELP raft" in node.type(f'sudo systemctl reload raftnode; python3 -c "{scrape}"')

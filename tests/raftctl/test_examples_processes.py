@@ -225,7 +225,8 @@ def prepare(shell: Shell, path: str) -> None:
 @pytest.mark.timeout(300)  # It runs every command, and each of them has its own limit.
 def test_every_example_works_as_printed(shell: Shell) -> None:
     """A user who types what the help says gets what it says; only addresses and durations are others here."""
-    assert sorted(ORDER) == sorted(registry.COMMANDS)
+    # The example of deploy needs machines: see tests/deployment.
+    assert sorted((*ORDER, "deploy")) == sorted(registry.COMMANDS)
     said: dict[str, str] = {}
     for path in ORDER:
         prepare(shell, path)

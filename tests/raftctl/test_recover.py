@@ -462,3 +462,12 @@ def test_the_directories_of_embedded_nodes_get_no_plan(data_dir: Path, tmp_path:
     copy = shutil.copytree(data_dir, tmp_path / "copy")
     said = cli("doctor", "--data-dir", str(data_dir), "--data-dir", str(copy)).out
     assert ("raftctl recover" in said, "man raftnode-embedded" in said) == (False, True)
+
+
+def test_a_deployed_cluster_is_recovered_with_one_command(data_dir: Path, cli: Cli) -> None:
+    """The script would kill the services' processes, and start nodes outside of systemd."""
+    (data_dir / "tls").mkdir()
+    (data_dir / "tls" / "deployed-from").write_text("/my prod/cluster.toml")
+    command = "raftctl deploy '/my prod/cluster.toml' --recover"
+    assert cli("recover", str(data_dir), "-o", "json").json["commands"] == [command]
+    assert [line for line in cli("recover", str(data_dir)).out.splitlines() if not line.startswith("#")] == [command]

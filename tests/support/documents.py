@@ -10,7 +10,18 @@ PARAGRAPH_WORDS_MAX = 100
 README = (ROOT / "README.md").read_text()
 
 
-TASKS = ("install", "tls", "membership", "maintenance", "backup", "disaster-recovery", "troubleshooting", "monitoring")
+TASKS = (
+    "install",
+    "deploy",
+    "tls",
+    "membership",
+    "maintenance",
+    "backup",
+    "disaster-recovery",
+    "troubleshooting",
+    "monitoring",
+    "by-hand",
+)
 OPERATIONS = {task: (ROOT / "docs" / "how-to" / f"{task}.md").read_text() for task in TASKS}
 """The pages of the operator's manual."""
 

@@ -1,0 +1,153 @@
+"""raftctl deploy: make the machines match the directory of a cluster file."""
+
+import os
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Annotated
+
+from raftctl.cli.command import Arg, Opt, command
+from raftctl.cli.context import CommandContext
+from raftctl.cli.options import YES
+from raftctl.deploy.backups import read_backup
+from raftctl.deploy.facts import Wishes
+from raftctl.deploy.records import is_own_context
+from raftctl.deploy.session import DeploySession, plan_lines
+from raftctl.deploy.site import Site
+from raftctl.deploy.state import RESCUE, load_state, only_run
+from raftctl.deploy.steps import DeployStep, Do, Plan
+from raftctl.local.contexts import config_path, load_contexts
+from raftctl.output.report import Report
+from raftnode.cli_common.advice import advise, join
+from raftnode.cli_common.errors import CommandError, RefusedError, UnknownOutcomeError, UsageError
+from raftnode.cli_common.interrupts import Interrupted, tell_if_interrupted
+from raftnode.cli_common.text import printable
+
+
+@command("deploy", timed=True, timeout=300.0)
+def deploy(
+    ctx: CommandContext,
+    file: Annotated[str, Arg("FILE", "The cluster file.")],
+    *,
+    gateway: Annotated[
+        bool | None, Opt("--gateway", "Run etcd gateways from now on, or stop them.", negative="--no-gateway")
+    ] = None,
+    remove: Annotated[tuple[str, ...], Opt("--remove", "Remove, replace or rebuild it. May be repeated.", "NODE")] = (),
+    restore: Annotated[
+        str | None, Opt("--restore", "Replace all data with this backup.", "SNAPSHOT", once=True)
+    ] = None,
+    again: Annotated[bool, Opt("--again", "Restore the same backup once more.")] = False,
+    recover: Annotated[bool, Opt("--recover", "Form a new cluster from the best survivor.")] = False,
+    forget: Annotated[tuple[str, ...], Opt("--forget", "Stop looking for a lost node.", "NODE")] = (),
+    upgrade: Annotated[bool, Opt("--upgrade", "Install the package, and restart in turn.")] = False,
+    package: Annotated[str | None, Opt("--package", "A result of packaging/build.sh, or a checkout.", "FILE")] = None,
+    no_restart: Annotated[bool, Opt("--no-restart", "Restart no running node or gateway.")] = False,
+    user: Annotated[str | None, Opt("--user", "The ssh login on the machines.", "LOGIN")] = None,
+    yes: Annotated[bool, YES] = False,
+    dry_run: Annotated[bool, Opt("--dry-run", "Show the steps, and change nothing.")] = False,
+) -> None:
+    """Make the machines match the directory of a cluster file, over ssh.
+
+    It forms the cluster, adds the new nodes of the file, starts stopped nodes, renews the certificates that expire
+    within 30 days, and applies a node.toml beside the file. It prints its steps first. --remove, --restore and
+    --recover need confirmation on a terminal, or --yes. See OPERATE A CLUSTER in raft-operations(7).
+
+    After an interruption, repeat the command. A machine that is off does not block the others. --timeout applies to
+    each step. The exit codes are:
+
+    - 0: The machines match. `changed` in the output says whether that took any step.
+    - 7: Something was changed, and something is left. The error names it.
+    - 130: The command was interrupted.
+    - 2 to 6, 8, 9: Nothing was changed.
+
+    Example: raftctl deploy prod/cluster.toml --dry-run
+    """
+    _check_options(ctx)
+    # The cluster and the credentials come from the directory alone.
+    os.environ.pop("RAFTCTL_TOKEN_FILE", None)
+    site = Site(file, user or "", ctx.timeout, package, upgrade=upgrade)
+    backup = None if restore is None else read_backup(Path(restore))
+    source = backup.sha256 if backup else RESCUE if recover else ""
+    wishes = Wishes(remove, forget, source, again, upgrade, not no_restart, gateway)
+    session = DeploySession(ctx, site, wishes, backup, yes=yes)
+    ctx.note(f"checking {', '.join(node.name for node in site.file.nodes)}")
+    if dry_run:
+        _, plan = session.plan()
+    else:
+        with only_run(site.path):
+            site.state = load_state(site.path)
+            plan = _run(ctx, session)
+        _warn_of_context(ctx, site)
+    ctx.output.emit(_report(ctx, site, session, plan, plan.steps if dry_run else session.done))
+    if plan.left:
+        kind = UnknownOutcomeError if session.is_changed else RefusedError
+        code = session.failure.code if session.failure else "E_INCOMPLETE"
+        error = kind(
+            f"not all machines match {file}", plan.left[0], "correct that; " + _repeat(ctx, session), code=code
+        )
+        error.details = plan.left[1:]
+        raise error
+
+
+def _check_options(ctx: CommandContext) -> None:
+    given = [f"--{name}" for name in ("remove", "restore", "recover") if ctx.option(name)]
+    if len(given) > 1:
+        why = "a new cluster has exactly the nodes of the file, and one source"
+        raise UsageError(f"{' and '.join(given)} cannot be used together", why, "use only one of them")
+    if ctx.option("again") and not ctx.option("restore"):
+        raise UsageError("--again needs --restore", "only a restore can be done again", "leave it out")
+    if not ctx.timeout:
+        raise UsageError("--timeout cannot be 0", "machines need time to answer", "write 90s or 5m, or leave it out")
+
+
+def _repeat(ctx: CommandContext, session: DeploySession) -> str:
+    """Return the advice to continue. After a restore, --again would discard the new cluster's writes."""
+    has_begun = any(step.action in (Do.NEW_ID, Do.OUTWAIT_LOCKS) for step in session.done)
+    return "to continue: " + ctx.command_line(again=ctx.option("again") and not has_begun)
+
+
+def _run(ctx: CommandContext, session: DeploySession) -> Plan:
+    """Run the deployment. After the first change, no error keeps an exit code that means "nothing was changed"."""
+
+    def progress() -> str:
+        if not session.is_changed:
+            return "nothing was changed"
+        return f"the last finished step was: {session.done[-1]}" if session.done else "the first step was begun"
+
+    try:
+        with tell_if_interrupted(lambda: ("interrupted", progress(), _repeat(ctx, session))):
+            return session.run()
+    except CommandError as error:
+        if isinstance(error, Interrupted) or not session.is_changed:
+            raise
+        advice = join("; ", filter(None, (error.next_step, _repeat(ctx, session))))
+        partial = UnknownOutcomeError(error.what, error.why, advice, code=error.code)
+        partial.details = (*error.details, progress())
+        raise partial from None
+    except OSError as error:
+        kind = UnknownOutcomeError if session.is_changed else UsageError
+        raise kind(str(error), progress(), _repeat(ctx, session), code="E_FILE") from error
+
+
+def _warn_of_context(ctx: CommandContext, site: Site) -> None:
+    saved = load_contexts(config_path()).saved.get(site.file.name)
+    if saved and saved.cluster_id != site.state.cluster_id and not is_own_context(saved, site.file):
+        options = ("-e", ",".join(site.endpoints), "--credentials", site.pki.directory / "admin")
+        ctx.note(
+            advise(f"the context {site.file.name} is another cluster's; save a new one", "context set NAME", *options)
+        )
+
+
+def _report(ctx: CommandContext, site: Site, session: DeploySession, plan: Plan, steps: Sequence[DeployStep]) -> Report:
+    dry_run = ctx.option("dry_run")
+    matches = not plan.left and not (dry_run and steps)
+    record, line = ctx.changed(
+        bool(steps) if dry_run else session.is_changed,
+        f"cluster {site.file.name} {'matches' if matches else 'does not match'} {site.path}",
+        cluster={"id": plan.state.cluster_id or None, "name": site.file.name},
+        endpoints=site.endpoints,
+        steps=[{"action": s.action.name.lower(), "nodes": [p.name for p in s.places], "text": s.text} for s in steps],
+        left=plan.left,
+        notes=session.notes,
+    )
+    text = "\n".join(map(printable, [*(plan_lines(plan) if dry_run else []), line]))
+    return Report("deploy", record, text, items="steps", item_schema="deploy.step", names=list(map(str, steps)))

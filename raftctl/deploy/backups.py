@@ -1,0 +1,126 @@
+"""The data of a restored cluster: a backup, or the best directory that has survived."""
+
+import json
+import math
+import subprocess
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from raftctl.commands.snapshot.files import level_of, machine_of, opened, sha256_of
+from raftctl.deploy.facts import Facts
+from raftctl.deploy.site import Site, run_quietly
+from raftctl.deploy.ssh import MachineError
+from raftctl.deploy.state import Placement
+from raftctl.offline.data_dir import chunks_of, of_later_version, storage_errors
+from raftctl.offline.snapshot_contents import read_ttls
+from raftctl.recovery.dated_id import INDEXES_PER_S
+from raftctl.recovery.survivors import DAMAGED, Survivor, mark_reformatted, rank, read_survivor, remarks
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import NotFound, RefusedError, Unreachable
+from raftnode.wire.kv import SHORT_TTL_MS_MAX
+
+UNKNOWN_TTL_MS: Final = 60_000
+"""The longest TTL of a lock that is assumed if no directory of the old cluster can be read."""
+
+
+class Backup(NamedTuple):
+    """A verified snapshot file."""
+
+    path: Path
+    sha256: str
+    cluster_id: str
+    last_index: int
+    longest_ttl_ms: int
+
+
+def read_backup(path: Path) -> Backup:
+    """Verify a whole backup. Raises CommandError."""
+    run_quietly("snapshot verify", str(path.absolute()))
+    with opened(str(path)) as (stored, _):
+        level_of(stored)
+        if machine := machine_of(stored):
+            why = f"it belongs to the embedded machine {machine}"
+            raise RefusedError(f"cannot deploy {path}", why, "see raftnode-embedded(7)", code="E_MACHINE")
+        longest = max((ttl for _, ttl in read_ttls(chunks_of(stored)) if ttl <= SHORT_TTL_MS_MAX), default=0)
+    check_clock(stored.index)
+    return Backup(path, sha256_of(str(path)), stored.cluster_id, stored.index, longest)
+
+
+def check_clock(index: int) -> None:
+    """Raise RefusedError if a log that begins at the present time would not begin after `index`."""
+    if index >= int(time.time()) * INDEXES_PER_S:
+        raise RefusedError(
+            "the old log is ahead of this machine's clock",
+            f"it reaches index {index}, so the new cluster would repeat revisions and lock tokens",
+            "check the clock: date -u; if it is correct, see RESTORE A BACKUP BY HAND in raft-operations(7)",
+        )
+
+
+def _holders(facts: Facts) -> list[Placement]:
+    """Return the reachable machines that may have data of the cluster."""
+    places = {place.host: place for place in (*facts.members, *facts.places)}
+    found = [(place, facts.reports[host]) for host, place in places.items() if host in facts.reports]
+    return [place for place, report in found if report.has_data and report.cluster_id in ("", facts.cluster_id)]
+
+
+def longest_lock_s(site: Site, facts: Facts, backup: Backup) -> int:
+    """Return the longest TTL of a lock in the backup, and in the directories of the stopped cluster."""
+    # A directory that cannot be read is a reason for the restore, and must not prevent it.
+    outputs, _ = site.machines.each(_holders(facts), lambda place: site.run(place, "examine"))
+    records = [json.loads(output) for output in outputs.values() if output.strip()]
+    check_clock(max((found["last_index"] or 0 for record in records for found in record["directories"]), default=0))
+    ttls = [record.get("longest_ttl_ms") or 0 for record in records if record["best"]]
+    return math.ceil(max(backup.longest_ttl_ms, *(ttls or [UNKNOWN_TTL_MS])) / 1000)
+
+
+@contextmanager
+def survivors(site: Site, facts: Facts) -> Iterator[list[Survivor]]:
+    """Yield temporary copies of the directories that have data, the best one first. Raises CommandError."""
+    with tempfile.TemporaryDirectory(prefix="raft-survivors.") as folder:
+
+        def copy(place: Placement) -> str:
+            target = Path(folder, str(place))
+            target.mkdir()
+            with site.machines.output_of(place, site.files_for(place), "copy") as archive:
+                done = subprocess.run(["tar", "-C", target, "-xof", "-"], stdin=archive, capture_output=True, text=True)
+            if done.returncode:
+                raise MachineError(done.stderr.strip())
+            return str(target)
+
+        copies, failures = site.machines.each(_holders(facts), copy)
+        if failures:
+            why = "; ".join(f"{host}: {reason}" for host, reason in failures.items())
+            raise Unreachable("cannot copy a directory that may be the best one", why, "correct that, or move it away")
+        with storage_errors():
+            found = mark_reformatted([read_survivor(path) for path in copies.values()])
+        for survivor in found:
+            if survivor.is_whole:
+                raise of_later_version(Path(survivor.data_dir).name, "; ".join(survivor.reasons))
+        if not (ranked := rank(found)):
+            raise NotFound(
+                "no machine has recoverable data",
+                "; ".join(reason for survivor in found for reason in survivor.reasons) or "none has a data directory",
+                advise("restore a backup", "deploy", site.path, "--restore", "BACKUP"),
+                code="E_EMPTY",
+            )
+        check_clock(ranked[0].last_index)
+        yield ranked
+
+
+def possible_losses(ranked: list[Survivor]) -> list[str]:
+    """Return what each directory has, and what may be lost."""
+    named = [replace(survivor, data_dir=Path(survivor.data_dir).name) for survivor in ranked]
+    said = [f"{survivor.data_dir}: {remark}" for survivor in named for remark in remarks(survivor, named)]
+    return [f"{named[0].data_dir} has the best directory; all its entries are kept", *said]
+
+
+def rescue(site: Site, facts: Facts) -> None:
+    """Save the whole log of the best directory. The nodes are stopped, so none can acknowledge a later write."""
+    with survivors(site, facts) as (best, *_):
+        options = ["--entries", "all", "--force", *(["--accept-damage"] if best.state == DAMAGED else [])]
+        run_quietly("snapshot save", str(site.rescue_file), "--data-dir", best.data_dir, *options)

@@ -1,0 +1,134 @@
+"""The input of the planner: what the operator asks for, and what the files, machines and nodes show."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+import msgspec
+
+from raftctl.deploy.state import Placement, State
+from raftctl.view.cluster_view import View
+from raftnode.config.cluster_file import ClusterFile, ClusterNode
+
+
+@dataclass(frozen=True)
+class Wishes:
+    """The options of the command."""
+
+    remove: tuple[str, ...] = ()
+    forget: tuple[str, ...] = ()
+    source: str = ""
+    """The SHA-256 of the backup to restore, or RESCUE."""
+    again: bool = False
+    upgrade: bool = False
+    may_restart: bool = True
+    gateways: bool | None = None
+
+
+class Platform(NamedTuple):
+    """The kind of package that fits a machine."""
+
+    format: str
+    python: str
+    machine: str
+
+
+class DataOwner(msgspec.Struct, frozen=True):
+    """The identity in a data directory."""
+
+    cluster_id: str
+    cluster_name: str
+    node_id: int
+    node_name: str
+
+
+class ServiceReport(msgspec.Struct, frozen=True):
+    """The systemd service of a node or a gateway."""
+
+    is_enabled: bool = False
+    is_running: bool = False
+    is_outdated: bool = False
+    """Whether it runs other programs than the installed ones."""
+    tls: dict[str, str] = {}
+    """The SHA-256 of each of its TLS files."""
+
+    @property
+    def is_on(self) -> bool:
+        """Whether it runs now, or after a reboot."""
+        return self.is_enabled or self.is_running
+
+
+class MachineReport(msgspec.Struct, frozen=True):
+    """The output of machine/report.py. A missing file has the text ""."""
+
+    platform: Platform
+    has_programs: bool = False
+    package: str = ""
+    """The version of the installed package."""
+    has_data: bool = False
+    """Whether the data directory has any file of a node, even without an identity."""
+    has_run: bool = False
+    identity: DataOwner | None = None
+    cluster_file: str = ""
+    settings: str = ""
+    authorities: str = ""
+    node: ServiceReport = ServiceReport()
+    gateway: ServiceReport = ServiceReport()
+
+    @property
+    def cluster_id(self) -> str:
+        return self.identity.cluster_id if self.identity else ""
+
+
+class IssuedFiles(NamedTuple):
+    """The current certificate of a node, a gateway or a client in pki/."""
+
+    serial: str
+    files: Mapping[str, str]
+    """The SHA-256 of each file that its machine should have."""
+    valid_serials: tuple[str, ...]
+    """All certificates of this name that are not revoked."""
+    is_due: bool = False
+    """Whether it must be renewed."""
+
+
+@dataclass(frozen=True)
+class Facts:
+    """The result of one survey."""
+
+    file: ClusterFile
+    state: State
+    reports: Mapping[str, MachineReport]
+    """By host."""
+    failures: Mapping[str, str] = field(default_factory=dict)
+    """By host: why a machine has no report."""
+    cluster_id: str = ""
+    """The cluster that exists or has existed; "": a new one may be formed."""
+    view: View | None = None
+    """None: no node of that cluster answers."""
+    certificates: Mapping[str, IssuedFiles] = field(default_factory=dict)
+    settings: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """By node: the keys whose values from node.toml are not in force."""
+    package: str = ""
+    """The version to upgrade to."""
+    unrecorded: tuple[str, ...] = ()
+    """The records on this machine that are out of date."""
+
+    @property
+    def places(self) -> list[Placement]:
+        """The nodes of the file."""
+        return [place_of(node) for node in self.file.nodes]
+
+    @property
+    def members(self) -> list[Placement]:
+        """The members. Without a leader, these are all nodes that may be members."""
+        seen = [Placement(m.name, m.address) for m in self.view.members if m.address] if self.view else []
+        return seen if self.has_leader else list(dict.fromkeys((*seen, *self.state.members)))
+
+    @property
+    def has_leader(self) -> bool:
+        return self.view is not None and self.view.leader is not None and self.view.voters_up >= self.view.quorum
+
+
+def place_of(node: ClusterNode) -> Placement:
+    return Placement(node.name, node.address)

@@ -1,0 +1,149 @@
+"""Plans a new cluster: an empty one, or one that replaces the old cluster with a backup.
+
+Two steps divide a restore. Before NEW_ID, no data has been touched, and a plain deployment starts the old cluster
+again. From there to COMMIT, only a restore is accepted. No new node starts before COMMIT, so a repeated restore never
+discards a write of the new cluster.
+"""
+
+from collections.abc import Collection
+
+from msgspec.structs import replace
+
+from raftctl.deploy.facts import Facts, Wishes, place_of
+from raftctl.deploy.state import RESCUE, Founding, Placement, State
+from raftctl.deploy.steps import Do, Plan, Planner
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import RefusedError
+from raftnode.config.cluster_file import ClusterFile, derived_id
+
+
+def voters_digest(file: ClusterFile) -> str:
+    return derived_id(file.name, file.voters)
+
+
+class FoundingPlanner(Planner):
+    """Plans up to the first leader. The other nodes and the gateways are left to the next plan."""
+
+    def __init__(self, facts: Facts, wishes: Wishes) -> None:
+        super().__init__(facts, wishes)
+        self.founders = [place for place in map(place_of, facts.file.voters) if place in self.reachable]
+        if 2 * len(self.founders) <= len(facts.file.voters):
+            raise self._refusal(
+                "a new cluster needs the machines of a majority of its voters",
+                "bring them back, or write other machines into the file",
+            )
+
+    def _refusal(self, what: str, advice: str) -> RefusedError:
+        return RefusedError(what, "; ".join(self.plan.left), advice, code="E_QUORUM")
+
+    def form(self) -> Plan:
+        """Plan an empty cluster."""
+        facts, plan, begun = self.facts, self.plan, self.facts.state.founding
+        for place in self.founders:
+            if self.report(place).has_run or (self.report(place).has_data and not begun):
+                raise RefusedError(
+                    f"{place} has the remains of a data directory",
+                    "an empty cluster is formed only on empty machines",
+                    advise("move them away, or restore a backup", "deploy", facts.file.path, "--restore", "BACKUP"),
+                    code="E_LOST_DATA",
+                )
+        # Certificates are the only trace of a cluster that another tool has formed.
+        may_have_existed = not begun and any(place.name in facts.certificates for place in facts.places)
+        if may_have_existed and plan.left:
+            raise self._refusal("a machine that cannot be used may have the cluster's data", "bring it back")
+        self.install(self.founders, self.founders)
+        self.stop(self.founders)
+        if may_have_existed and not facts.file.given_id:
+            plan.add(Do.NEW_ID)
+        else:
+            plan.state = plan.state.with_founding(Founding(facts.file.id, "", voters_digest(facts.file)))
+        self._create(self.founders, Do.FORMAT)
+        return self._start()
+
+    def restore(self) -> Plan:
+        """Plan a cluster from a backup, or from the best surviving directory."""
+        facts, plan, source = self.facts, self.plan, self.wishes.source
+        begun = facts.state.founding if facts.state.founding and facts.state.founding.source == source else None
+        kept_id = begun.cluster_id if begun and begun.voters == voters_digest(facts.file) else None
+        if kept_id != facts.file.given_id:
+            kept_id = None
+        missing = [place for place in self.founders if self.report(place).cluster_id != kept_id]
+        needs_rescue = source == RESCUE and not begun
+        old = self._old_nodes()
+
+        self.install(self.founders, self.founders)
+        if not needs_rescue:
+            plan.on(missing, Do.SEND_BACKUP)
+        plan.on(old, Do.STOP)
+        if needs_rescue:
+            plan.add(Do.RESCUE)
+            plan.on(missing, Do.SEND_BACKUP)
+        if kept_id is None:
+            plan.add(Do.NEW_ID)
+        for place in facts.members:
+            if place not in facts.places:
+                self.revoke(place, self.serials_of(place.name))
+        self._create(missing, Do.RESTORE)
+        plan.add(Do.OUTWAIT_LOCKS)
+        origin = "the best surviving directory" if source == RESCUE else "the backup"
+        plan.question = f"replace cluster {facts.file.name} with a new one from {origin}, without any later write"
+        return self._start()
+
+    def _old_nodes(self) -> list[Placement]:
+        """Return the nodes to stop, and remember those that cannot be stopped. Refuse if such a node runs."""
+        facts, plan = self.facts, self.plan
+        for member in facts.view.members if facts.view else ():
+            place = Placement(member.name, member.address)
+            if (member.up or member.status is not None) and place.host not in facts.reports:
+                raise RefusedError(
+                    f"{place} still runs, and cannot be stopped from here",
+                    facts.failures[place.host],
+                    "repair the login, or run this there: sudo systemctl disable --now raftnode",
+                    code="E_STILL_RUNS",
+                )
+        members = facts.members or (facts.places if facts.cluster_id else [])
+        old_id = facts.cluster_id or facts.state.cluster_id
+        nodes = {place.host: place for place in (*plan.state.unstopped, *members)}
+        unstopped = tuple(place for place in nodes.values() if place.host not in facts.reports)
+        plan.state = replace(plan.state, cluster_id=old_id, members=tuple(members), unstopped=unstopped)
+        if unstopped:
+            plan.notes.append(
+                f"warning: cannot stop {', '.join(map(str, unstopped))}. Make sure that these machines stay off: a "
+                "majority of the old voters would work as a second cluster. Each later run tries to stop them"
+            )
+        ours = (facts.cluster_id, *facts.state.old_ids)
+        nodes |= {place.host: place for place in self.reachable}
+        found = [(place, facts.reports[host]) for host, place in nodes.items() if host in facts.reports]
+        return [p for p, report in found if p in self.reachable or (report.identity and report.cluster_id in ours)]
+
+    def _create(self, places: list[Placement], action: Do) -> None:
+        self.issue(self.reachable, self.reachable)
+        self.plan.on((place for place in places if self.report(place).has_data), Do.SET_ASIDE)
+        self.send_certificates(self.founders)
+        self.send_settings(self.founders)
+        self.plan.on(places, action)
+
+    def _start(self) -> Plan:
+        self.plan.add(Do.COMMIT, *(place.name for place in self.founders))
+        self.plan.on(self.founders, Do.START)
+        self.plan.add(Do.AWAIT_LEADER)
+        self.plan.on(self.founders, Do.AWAIT_UP)
+        self.plan.continues = True
+        return self.plan
+
+
+def committed(state: State, file: ClusterFile, founders: Collection[str]) -> State:
+    """Return the state after COMMIT. `founders` are the voters that have a data directory."""
+    assert state.founding is not None, "a cluster is being formed"
+    gone = [place for place in state.members if file.node(place.name) is None]
+    return replace(
+        state,
+        cluster_id=state.founding.cluster_id,
+        source=state.founding.source,
+        old_ids=tuple(old for old in (*state.old_ids, state.cluster_id) if old not in ("", state.founding.cluster_id)),
+        members=tuple(sorted(map(place_of, file.voters))),
+        founding=None,
+        absent={node.name: node.id for node in file.voters if node.name not in founders},
+        removals=(),
+        removed=tuple(dict.fromkeys((*gone, *state.removed))),
+    )

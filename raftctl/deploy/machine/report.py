@@ -1,0 +1,80 @@
+"""Prints a `MachineReport` as JSON, for steps.sh. It changes nothing, and uses only the standard library."""
+
+import hashlib
+import json
+import os
+import platform
+import subprocess
+import sys
+from pathlib import Path
+
+NODE_FILES = {"identity.json", "instances.json", "boots.json", "watermark-boot.json", "LOCK", "wal", "snapshots"}
+NOT_DATA = ("tls", "node.toml", "lost+found", "restore-")
+
+
+def output(*command: str) -> str:
+    return subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip()
+
+
+def text(path: Path) -> str:
+    try:
+        return path.read_text("utf-8-sig", errors="replace")
+    except (FileNotFoundError, ProcessLookupError):
+        return ""
+
+
+def identity(data: Path) -> dict[str, object] | None:
+    """Return whose data this is; None if identity.json is missing or damaged."""
+    try:
+        content = json.loads(text(data / "identity.json"))["content"]
+        return {key: content[key] for key in ("cluster_id", "cluster_name", "node_id", "node_name")}
+    except (ValueError, KeyError, TypeError):
+        return None
+
+
+def package_version(python: str) -> str:
+    """Return the version of the package that has this Python; "" if its installation did not finish."""
+    if python.startswith("/usr/local/lib/raftctl/"):
+        return text(Path("/usr/local/lib/raftctl/VERSION")).partition(" ")[0]
+    if python.startswith("/usr/lib/raftctl/"):
+        return output("dpkg-query", "-W", "-f", "${Status} ${Version}", "raftctl").partition(" ok installed ")[2]
+    return ""
+
+
+def service(unit: str, python: str, tls: Path) -> dict[str, object]:
+    lines = output("systemctl", "show", "--property=ActiveState,UnitFileState,MainPID", f"{unit}.service")
+    found = dict(line.split("=", 1) for line in lines.splitlines())
+    command = text(Path("/proc", found["MainPID"], "cmdline"))
+    return {
+        "is_enabled": found.get("UnitFileState") == "enabled",
+        "is_running": found["ActiveState"] in ("active", "reloading"),
+        "is_outdated": bool(command) and not command.startswith(os.path.realpath(os.path.dirname(python))),
+        "tls": {path.name: hashlib.sha256(path.read_bytes()).hexdigest() for path in tls.glob("*") if path.is_file()},
+    }
+
+
+def report(data: Path, prefix: Path, package_format: str, python: str) -> dict[str, object]:
+    names = os.listdir(data) if data.exists() else []
+    has_data = not NODE_FILES.isdisjoint(names) or (bool(names) and (prefix / "aside").is_dir())
+    if not has_data and (others := sorted(name for name in names if not name.startswith(NOT_DATA))):
+        sys.exit(f"{data} is not a data directory, and is not empty: it has {others[0]}")
+    return {
+        "platform": [package_format, ".".join(platform.python_version_tuple()[:2]), platform.machine()],
+        "has_programs": bool(python),
+        "package": package_version(python),
+        "has_data": has_data,
+        "has_run": "boots.json" in names,
+        "identity": identity(data),
+        "cluster_file": text(prefix / "cluster.toml"),
+        "settings": text(data / "node.toml"),
+        "authorities": text(data / "tls" / "ca.crt"),
+        "node": service("raftnode", python, data / "tls"),
+        "gateway": service("raftnode-gateway", python, Path("/etc/raftnode-gateway/tls")),
+    }
+
+
+if __name__ == "__main__":
+    try:
+        print(json.dumps(report(Path(sys.argv[1]), Path(sys.argv[2]), sys.argv[3], sys.argv[4])))
+    except OSError as error:
+        sys.exit(str(error))

@@ -1,0 +1,209 @@
+#!/usr/bin/env bash
+# The steps that `raftctl deploy` takes on a machine, as root. It is shell because it runs before the programs exist.
+# The files of a step arrive in the working directory, along with this script. Every step may be repeated.
+#
+# common.bash and machine.bash are shared with scripted-bootstrap.sh, so that both set up a machine in the same way.
+#
+# usage: steps.sh NAME TIMEOUT STEP [ARGUMENT...]
+set -euo pipefail
+umask 022
+PATH=$PATH:/usr/sbin:/sbin
+
+here=$PWD work=$PWD checkout=$PWD
+. "$here/common.bash"
+. "$here/machine.bash"
+name=$1 timeout=$2 step=$3
+shift 3
+
+gateway_dir=/etc/raftnode-gateway
+gateway_options=/etc/default/raftnode-gateway
+backup=/var/lib/raftctl-backup.snap
+
+raftnode() { "$python" -P -m raftnode "$@"; }
+has_unit() { systemctl cat "$1.service" >/dev/null 2>&1; }
+launch() { # start or restart, the unit
+  systemctl reset-failed "$2.service" 2>/dev/null || true
+  timeout "$timeout" systemctl "$1" "$2.service" 2>/dev/null ||
+    fail "$2 did not start" "$(journalctl --unit "$2.service" --lines 8 --output cat --no-pager)"
+}
+halt() { if has_unit "$1"; then systemctl disable --quiet --now "$1.service"; fi; }
+update_service() { if [ "$python" = "$(packaged_python)" ]; then install_service; fi; }
+check_stopped() {
+  [ ! -e "$data/LOCK" ] || flock --nonblock "$data/LOCK" true ||
+    fail "process $(cat "$data/LOCK") uses $data, and is not the service raftnode" "stop it"
+}
+
+# Replaces files when all new ones are on the disk. They get the owner of the directory.
+put_files() { # the directory, the files
+  rm -rf "$1/.new"
+  install -d -m 700 "$1/.new"
+  install -m 600 "${@:2}" "$1/.new"
+  chown --reference="$1" "$1"/.new/*
+  sync "$1"/.new/*
+  mv "$1"/.new/* "$1"
+  rmdir "$1/.new"
+}
+put_tls() { # the parent of the directory tls
+  install -d -m 700 "$1/tls"
+  chown --reference="$1" "$1/tls"
+  put_files "$1/tls" tls/*
+}
+put_settings() { # the file
+  install -m 600 "$1" "$data/node.toml.part"
+  chown --reference="$data" "$data/node.toml.part"
+  sync "$data/node.toml.part"
+  mv "$data/node.toml.part" "$data/node.toml"
+}
+
+step_report() { # "probe" to check that a new node could listen at its address
+  local mount
+  if [ ! -e "$data/identity.json" ] && [ -n "$address" ]; then
+    while read -r mount; do
+      [[ $data/ != "$mount"/* ]] || mountpoint --quiet "$mount" || fail "$mount is in /etc/fstab, but is not mounted" "mount it"
+    done < <(findmnt --fstab --noheadings --list --output TARGET)
+    check_no_other_data
+    if [ "${1:-}" = probe ] && ! systemctl is-active --quiet raftnode && ! grep -qs '^listen' "$data/node.toml"; then check_address; fi
+  fi
+  "$base_python" -I report.py "$data" "$prefix" "$(package_format)" "$python"
+}
+
+step_install() {
+  install_package "$work/$1"
+  python=$(packaged_python)
+  if [ -e "$data/identity.json" ]; then install_service; fi
+}
+
+step_certificate() {
+  [ -d "$data" ] || install -d -m 700 "$data"
+  put_tls "$data"
+}
+
+step_gateway_certificate() { put_tls "$gateway_dir"; }
+
+step_reload() {
+  local process
+  process=$(systemctl show --property MainPID --value raftnode.service)
+  if [ "$process" = 0 ]; then
+    return
+  elif grep -qF /lib/raftctl/ "/proc/$process/cmdline"; then
+    raftnode config reload --data-dir "$data"
+  else
+    # Without a package, the node may be too old for that command.
+    kill -HUP "$process"
+  fi
+}
+
+step_settings() { # "reload" to apply them now
+  raftnode config check --config node.toml >/dev/null
+  mkdir -p "$prefix"
+  if [ -e "$data/node.toml" ]; then cat "$data/node.toml"; fi >previous.toml
+  cmp -s node.toml previous.toml || cp previous.toml "$prefix/node.toml.before"
+  put_settings node.toml
+  if [ "${1:-}" = reload ] && ! step_reload; then
+    put_settings previous.toml
+    step_reload
+    fail "the node refused the settings" "it has the previous ones again"
+  fi
+}
+
+step_backup() {
+  raftctl snapshot verify backup.snap >/dev/null
+  chmod 600 backup.snap
+  mv backup.snap "$backup"
+}
+
+step_format() { raftnode format --cluster-file cluster.toml --name "$name" --data-dir "$data"; }
+
+step_restore() {
+  rm -rf "$data"/restore-*.part
+  raftctl snapshot restore "$backup" -f cluster.toml --name "$name" --data-dir "$data"
+}
+
+step_join() { raftnode join --name "$name" --address "$address" --data-dir "$data" --timeout "$timeout" "$@"; }
+
+step_start() {
+  rm -f "$backup"
+  install -D -m 644 cluster.toml "$prefix/cluster.toml"
+  update_service
+  systemctl enable --quiet raftnode.service
+  launch start raftnode
+}
+
+step_restart() {
+  update_service
+  raftnode config check --data-dir "$data" >/dev/null
+  launch restart raftnode
+}
+
+# The services also stay off after a reboot.
+step_stop() {
+  halt raftnode-gateway
+  halt raftnode
+  check_stopped
+}
+
+# Moves the data away, and prints where it is. The settings and the certificate stay. The directory itself may be a mount
+# point, so its files move one by one, and the link `aside` lets a repeated step continue.
+step_set_aside() {
+  local real aside
+  check_stopped
+  real=$(realpath "$data")
+  if [ ! -d "$prefix/aside" ]; then
+    aside=$real
+    # A new data directory may have no other subdirectory.
+    if mountpoint --quiet "$real"; then install -d -m 700 "$real/lost+found" && aside=$real/lost+found/raftnode; fi
+    aside+=.old-$(date -u +%Y%m%dT%H%M%SZ)
+    mkdir -m 700 "$aside"
+    mkdir -p "$prefix"
+    ln -sfn "$aside" "$prefix/aside"
+  fi
+  aside=$(readlink "$prefix/aside")
+  # Without this file, no node starts on the rest.
+  if [ -e "$real/identity.json" ]; then mv --backup=numbered -t "$aside" "$real/identity.json"; fi
+  find "$real" -mindepth 1 -maxdepth 1 ! -name tls ! -name node.toml ! -name lost+found -exec mv --backup=numbered -t "$aside" {} +
+  sync -f "$aside"
+  rm "$prefix/aside"
+  echo "$aside"
+}
+
+step_start_gateway() {
+  has_unit raftnode-gateway || fail "the installed programs have no gateway" "add --upgrade"
+  if grep -qs '^NODE=' $gateway_options; then
+    sed -i "s/^NODE=.*/NODE=$address/" $gateway_options
+  else
+    echo "NODE=$address" >>$gateway_options
+  fi
+  systemctl enable --quiet raftnode-gateway.service
+  launch restart raftnode-gateway
+}
+
+step_stop_gateway() { halt raftnode-gateway; }
+
+# Prints what `raftctl recover` finds in the data directory. It exits with 3 if that is nothing.
+step_examine() { raftctl recover "$data" -o json || [ $? = 3 ]; }
+
+# Prints the data directory without its keys. tar exits with 1 if a running node has changed a file.
+step_copy() { tar -C "$data/" --anchored --exclude ./tls --exclude ./lost+found --exclude ./events -chf - . || [ $? = 1 ]; }
+
+[ -d /run/systemd/system ] || fail "this machine does not run systemd" "see USE CLOUD-INIT OR ANSIBLE in raft-operations(7)"
+# A step whose ssh connection broke may still be at work.
+exec 9>/run/raftctl-deploy.lock
+flock --timeout "$timeout" 9 || fail "an earlier step is still at work" "wait for it"
+
+prefix=$(find_prefix) is_packaged=yes package='' cluster_id=- address=''
+python=$(find_python "$prefix") || python=''
+base_python=$(PATH=/usr/bin:$PATH system_python 2>/dev/null || find_python "$prefix" || system_python) || exit
+data=$(unit_data)
+# The machine of a node that is no longer in the cluster file does not get that file.
+if [ -e cluster.toml ]; then
+  facts=$(python=$base_python read_node cluster.toml "$name" "$prefix")
+  address=$(sed -n 3p <<<"$facts")
+  [ "$data" = "$prefix/data/$name" ] || data=$(data_directory "$facts" "$name" "$prefix")
+fi
+data=${data:-/var/lib/raftnode}
+check_paths
+
+# The login shell may print something too, or run nothing at all.
+printf '\nraftctl-deploy: begin\n'
+"step_$step" "$@"
+printf '\nraftctl-deploy: done\n'

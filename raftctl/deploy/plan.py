@@ -1,0 +1,116 @@
+"""Decides which cluster the machines belong to, and whether to keep it or to form a new one. It does no I/O."""
+
+from collections.abc import Collection, Mapping
+
+from raftctl.deploy.facts import Facts, MachineReport, Wishes, place_of
+from raftctl.deploy.founding import FoundingPlanner
+from raftctl.deploy.state import RESCUE, State
+from raftctl.deploy.steps import Plan
+from raftctl.deploy.upkeep import UpkeepPlanner
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import ConflictError, NotFound, RefusedError, Unreachable
+from raftnode.config.cluster_file import ClusterFile
+
+
+def existing_cluster(
+    file: ClusterFile, state: State, reports: Mapping[str, MachineReport], traces: Collection[str]
+) -> str:
+    """Return the id of the cluster that exists or has existed; "" if an empty one may be formed.
+
+    `traces` are the ids that a context or a machine's old cluster file has. They count if there is no state, as after a
+    deployment by version 0.3.0. Raises ConflictError if the machines have the data of another cluster.
+    """
+    unfinished = state.founding.cluster_id if state.founding else None
+    found: dict[str, list[str]] = {}
+    for place in map(place_of, file.nodes):
+        report = reports.get(place.host)
+        if report is None or (owner := report.identity) is None:
+            continue
+        if owner.cluster_name != file.name:
+            raise _wrong_cluster(file, f"{place} has the data of cluster {owner.cluster_name}")
+        if owner.cluster_id not in state.old_ids and (owner.cluster_id != unfinished or report.has_run):
+            found.setdefault(owner.cluster_id, []).append(place.name)
+    if len(found) > 1:
+        each = "; ".join(f"{', '.join(names)}: {cluster_id}" for cluster_id, names in found.items())
+        raise _wrong_cluster(file, f"they have the data of different clusters: {each}")
+    if found:
+        (cluster_id,) = found
+        # The file names a cluster that was restored by hand.
+        if state.cluster_id and cluster_id not in (state.cluster_id, file.given_id):
+            raise _wrong_cluster(file, f"they have the data of {cluster_id}, but {state.cluster_id} was deployed")
+        return cluster_id
+    known = [state.cluster_id, *state.old_ids] if state.cluster_id else list(traces)
+    has_new_id = file.given_id and file.given_id not in known
+    is_all_gone = all(place_of(node).host in reports for node in file.nodes) and not any(
+        report.cluster_id in known for report in reports.values()
+    )
+    return known[0] if known and not (has_new_id and is_all_gone) else ""
+
+
+def _wrong_cluster(file: ClusterFile, why: str, advice: str = "") -> ConflictError:
+    advice = advice or "correct the addresses, the name or the id in the file"
+    return ConflictError(f"the machines do not belong to {file.path}", why, advice, code="E_WRONG_CLUSTER")
+
+
+def make_plan(facts: Facts, wishes: Wishes) -> Plan:
+    """Return the steps that are safe now. Raises CommandError if the wishes cannot or must not be met."""
+    file, state = facts.file, facts.state
+    if not facts.reports:
+        raise Unreachable(
+            "no machine can be used",
+            "; ".join(f"{place}: {facts.failures[place.host]}" for place in facts.places),
+            "correct that; this must work without a question: ssh HOST sudo -n true",
+        )
+    _check_names(facts, wishes)
+    if wishes.source and not _is_restored(facts, wishes):
+        return FoundingPlanner(facts, wishes).restore()
+    if state.founding and state.founding.source and state.founding.cluster_id != facts.cluster_id:
+        option = ["--recover"] if state.founding.source == RESCUE else ["--restore", "BACKUP"]
+        raise RefusedError(
+            "a restore was interrupted",
+            "the old cluster is stopped, and the new one is not complete",
+            advise("finish it", "deploy", file.path, *option),
+            code="E_RESTORING",
+        )
+    if not facts.cluster_id:
+        return FoundingPlanner(facts, wishes).form()
+    _check_data_exists(facts)
+    if file.given_id not in ("", facts.cluster_id):
+        why = f"their cluster has the id {facts.cluster_id}, not {file.given_id}"
+        raise _wrong_cluster(file, why, f'write id = "{facts.cluster_id}" under [cluster]')
+    plan = UpkeepPlanner(facts, wishes).build()
+    if wishes.source:
+        plan.notes.append("the cluster was already restored from this backup; to go back to it once more, add --again")
+    return plan
+
+
+def _is_restored(facts: Facts, wishes: Wishes) -> bool:
+    """Return whether the command is repeated. A second restore would discard the writes since the first one."""
+    state = facts.state
+    if wishes.source == RESCUE or wishes.again or state.founding:
+        return False
+    is_gone = not facts.failures and all(r.cluster_id != state.cluster_id for r in facts.reports.values())
+    return (state.source, state.cluster_id) == (wishes.source, facts.cluster_id) and not is_gone
+
+
+def _check_names(facts: Facts, wishes: Wishes) -> None:
+    state = facts.state
+    former = (*state.members, *state.removed, *state.unstopped, *(removal.place for removal in state.removals))
+    known = sorted({place.name for place in (*facts.places, *facts.members, *former)})
+    for name in (*wishes.remove, *wishes.forget):
+        if name not in known:
+            raise NotFound(f"there is no node {name!r}", f"the known nodes are {', '.join(known)}", "correct the name")
+
+
+def _check_data_exists(facts: Facts) -> None:
+    """Refuse to go on without any data. An empty cluster with the old id would repeat revisions and lock tokens."""
+    if facts.view is None and all(report.cluster_id != facts.cluster_id for report in facts.reports.values()):
+        error = RefusedError(
+            f"cluster {facts.file.name} was formed before, but no machine that answers has its data",
+            "an empty cluster in its place would have no keys, and would give out old lock tokens again",
+            "mount the data volumes; or, for an empty cluster, write a new id under [cluster]; "
+            + advise("or restore a backup", "deploy", facts.file.path, "--restore", "BACKUP"),
+            code="E_LOST_DATA",
+        )
+        error.details = [f"{host}: {reason}" for host, reason in facts.failures.items()]
+        raise error

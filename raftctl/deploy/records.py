@@ -1,0 +1,114 @@
+"""Keeps the operator's files up to date: the ids in the cluster file, the contexts, and the targets for Prometheus."""
+
+import json
+import os
+import tomllib
+from collections.abc import Mapping
+from itertools import count
+from pathlib import Path
+from typing import Any, Final
+
+from raftctl.deploy.facts import Facts
+from raftctl.deploy.settings import values_in
+from raftctl.deploy.steps import ADMIN
+from raftctl.local.atomic_write import whole_file
+from raftctl.local.contexts import EndpointSource, changing_contexts, config_path
+from raftctl.local.toml_edit import change_toml
+from raftnode.config.cluster_file import ClusterFile
+from raftnode.wire.address import parse_address
+from raftnode.wire.files import decode_text, expand_home
+
+TARGETS: Final = "targets.json"
+GATEWAY_PORT: Final = 2379
+
+
+def update_records(facts: Facts, *, dry_run: bool) -> tuple[str, ...]:
+    """Make the records match a cluster that has a leader. Return the names of those that were out of date."""
+    file, ids = facts.file, _node_ids(facts)
+    has_wrong_ids = file.id != facts.cluster_id or any(ids[node.name] != node.id for node in file.nodes)
+    if has_wrong_ids and not dry_run:
+        write_ids(file, facts.cluster_id, ids)
+    changes = {
+        f"the ids in {file.path.name}": has_wrong_ids,
+        "the context": update_contexts(facts, dry_run=dry_run),
+        TARGETS: _update_targets(facts, dry_run=dry_run),
+    }
+    return tuple(name for name, is_changed in changes.items() if is_changed)
+
+
+def _node_ids(facts: Facts) -> dict[str, int]:
+    """Return the members' ids. A node that has not joined keeps its id in the file, unless a member has got it."""
+    assert facts.view is not None, "there is a leader"
+    ids = {member.name: member.id for member in facts.view.members}
+    free = count(max(*ids.values(), *(node.id for node in facts.file.nodes)) + 1)
+    for node in facts.file.nodes:
+        if node.name not in ids:
+            ids[node.name] = next(free) if node.id in ids.values() else node.id
+    return ids
+
+
+def write_ids(file: ClusterFile, cluster_id: str, node_ids: Mapping[str, int]) -> None:
+    """Change ids in the cluster file. Its comments stay."""
+    text = decode_text(file.path.read_bytes())
+    document = tomllib.loads(text)
+    document["cluster"]["id"] = cluster_id
+    for node in document["node"]:
+        node["id"] = node_ids.get(node["name"], node["id"])
+    with whole_file(str(file.path), replace=True, keep_access=True) as write:
+        write(change_toml(text, document).encode())
+
+
+def is_own_context(context: EndpointSource, file: ClusterFile) -> bool:
+    """Return whether a context has credentials from the pki/ beside this file."""
+    return Path(expand_home(context.credentials or "/")).resolve().parent == (file.path.parent / "pki").resolve()
+
+
+def update_contexts(facts: Facts, *, dry_run: bool) -> bool:
+    """Save a context with the cluster's name, and give the contexts of a replaced cluster the new id."""
+    file, endpoints = facts.file, tuple(place.address for place in facts.members)
+    with changing_contexts(config_path(), dry_run=dry_run) as contexts:
+        before = dict(contexts.saved)
+        for name, context in before.items():
+            if context.cluster_id in facts.state.old_ids:
+                contexts.saved[name] = context._replace(cluster_id=facts.cluster_id)
+        own = contexts.saved.get(file.name)
+        if own is None:
+            own = EndpointSource((), credentials=os.path.abspath(file.path.parent / "pki" / ADMIN))
+            contexts.current = file.name
+        if is_own_context(own, file) or own.cluster_id == facts.cluster_id:
+            contexts.saved[file.name] = own._replace(endpoints=endpoints, cluster_id=facts.cluster_id)
+        return contexts.saved != before
+
+
+def _update_targets(facts: Facts, *, dry_run: bool) -> bool:
+    """Write the file for `file_sd_configs`. A machine that is off stays a target, so that its alert fires."""
+    path = facts.file.path.with_name(TARGETS)
+    before = path.read_bytes() if path.exists() else b""
+    nodes, gateways = [], []
+    for place in facts.members:
+        host, report = place.address.rpartition(":")[0], facts.reports.get(place.host)
+        values = values_in(report.settings) if report and report.identity else None
+        if values is None:
+            nodes += [target for target in _node_targets(before) if target.startswith(f"{host}:")]
+        elif listen := values.get("http.listen"):
+            bound, port = parse_address(listen)
+            nodes.append(f"{host}:{port}" if bound in ("0.0.0.0", "::") else listen)
+        if facts.state.has_gateways:
+            gateways.append(f"{host}:{GATEWAY_PORT}")
+    groups: list[dict[str, Any]] = [
+        {"targets": nodes, "labels": {"job": "raft"}},
+        {"targets": gateways, "labels": {"job": "raft-gateway", "__scheme__": "https"}},
+    ]
+    after = f"{json.dumps(groups, indent=2)}\n".encode()
+    if after != before and not dry_run:
+        with whole_file(str(path), replace=True, exact_mode=0o644) as write:
+            write(after)
+    return after != before
+
+
+def _node_targets(content: bytes) -> list[str]:
+    """Return the nodes in a file of targets; none if it is missing or damaged."""
+    try:
+        return [str(target) for target in json.loads(content)[0]["targets"]]
+    except (ValueError, LookupError, TypeError):
+        return []

@@ -1,0 +1,187 @@
+"""Takes the steps of a plan."""
+
+import dataclasses
+import os
+import time
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Final
+
+from raftctl.deploy import backups, certificates
+from raftctl.deploy.facts import Facts, Platform, Wishes
+from raftctl.deploy.founding import committed, voters_digest
+from raftctl.deploy.records import update_records, write_ids
+from raftctl.deploy.site import Site
+from raftctl.deploy.ssh import Files
+from raftctl.deploy.state import Founding, Placement
+from raftctl.deploy.steps import DeployStep, Do
+from raftctl.deploy.survey import find_view, with_reports
+from raftctl.deploy.upkeep import settled
+from raftctl.recovery.dated_id import dated_id
+from raftctl.recovery.rescue import DEPLOYED_FROM
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import CommandError, NoLeaderError, RefusedError, UnknownOutcomeError
+from raftnode.wire.gateway import GATEWAY_SUFFIX
+
+PLAIN: Final = {
+    Do.STOP: "stop",
+    Do.FORMAT: "format",
+    Do.RESTORE: "restore",
+    Do.START: "start",
+    Do.RESTART: "restart",
+    Do.START_GATEWAY: "start_gateway",
+    Do.RESTART_GATEWAY: "start_gateway",
+    Do.STOP_GATEWAY: "stop_gateway",
+}
+"""The steps of machine/steps.sh that need no files or arguments."""
+
+
+class StepFailed(UnknownOutcomeError):
+    """A step failed on some machines. `failures` has the reasons by host."""
+
+    def __init__(self, step: DeployStep, failures: Mapping[str, str], code: str = "E_MACHINE_FAILED") -> None:
+        self.step, self.failures = step, failures
+        why = "; ".join(f"{place}: {failures[place.host]}" for place in step.places if place.host in failures)
+        super().__init__(f"cannot {step.text}", why, "correct the cause", code=code)
+
+
+@dataclasses.dataclass
+class Runner:
+    """Takes steps that were planned from `facts`. `say` shows the progress."""
+
+    site: Site
+    facts: Facts
+    wishes: Wishes
+    backup: Path
+    packages: Mapping[Platform, Path]
+    say: Callable[[str], None]
+
+    def take(self, step: DeployStep) -> None:
+        """Take one step. Raises CommandError."""
+        site = self.site
+        match step:
+            case DeployStep(Do.ISSUE, _, names):
+                certificates.issue(site.pki, site.file, names)
+            case DeployStep(Do.REVOKE, _, serials):
+                certificates.revoke(site.pki, serials)
+            case DeployStep(Do.RESCUE):
+                backups.rescue(site, self.facts)
+            case DeployStep(Do.NEW_ID):
+                self._new_id()
+            case DeployStep(Do.OUTWAIT_LOCKS):
+                self._outwait_locks()
+            case DeployStep(Do.COMMIT, _, founders):
+                site.save(committed(site.state, site.file, founders))
+            case DeployStep(Do.RECORD):
+                self._record()
+            case DeployStep(Do.AWAIT_LEADER):
+                site.ask("wait", "--leader")
+            case DeployStep(Do.AWAIT_UP):
+                self._await_up(step)
+            case DeployStep(Do.PROMOTE, [place]):
+                site.ask("member add", place.name, "--address", place.address)
+            case DeployStep(Do.REPLACE, [place], [old]):
+                site.ask("member replace", old, place.name, "--address", place.address, "--yes")
+            case DeployStep(Do.TRANSFER, [place]):
+                site.ask("member transfer", place.name)
+            case DeployStep(Do.REMOVE, [place]):
+                site.ask("member remove", place.name, "--yes")
+            case DeployStep(Do.RESTART, [place]):
+                site.ask("member can-stop", place.name)
+                self._on_machines(step)
+            case _:
+                self._on_machines(step)
+
+    def _on_machines(self, step: DeployStep) -> None:
+        def work(place: Placement) -> None:
+            self._on_machine(step, place)
+            if step.action is Do.INSTALL:
+                self.say(f"{place.name}: installed")
+
+        done, failures = self.site.machines.each(step.places, work)
+        if step.action is Do.INSTALL:
+            for platform in {self.facts.reports[host].platform for host in done}:
+                self.site.packages.keep(platform, self.packages[platform])
+        if failures:
+            raise StepFailed(step, failures)
+
+    def _on_machine(self, step: DeployStep, place: Placement) -> None:
+        site = self.site
+        match step.action:
+            case Do.INSTALL:
+                package = self.packages[self.facts.reports[place.host].platform]
+                name = "wheels" if package.is_dir() else "raftctl.deb"
+                site.run(place, "install", name, files={name: package})
+            case Do.SEND_CERTIFICATE:
+                origin = {f"tls/{DEPLOYED_FROM}": os.fsencode(site.path.absolute())}
+                site.run(place, "certificate", files={**self._tls(place.name), **origin})
+                # Pending settings are reloaded in turn. Until then, the node notices the files within seconds.
+                if not self.facts.settings.get(place.name):
+                    site.run(place, "reload")
+            case Do.SEND_GATEWAY_CERTIFICATE:
+                site.run(place, "gateway_certificate", files=self._tls(place.name + GATEWAY_SUFFIX))
+            case Do.SEND_SETTINGS | Do.RELOAD_SETTINGS:
+                settings = site.settings[place.name]
+                assert settings is not None, "only wanted settings are planned"
+                reload = "reload" if step.action is Do.RELOAD_SETTINGS else ""
+                site.run(place, "settings", reload, files={"node.toml": settings.text.encode()})
+            case Do.SEND_BACKUP:
+                site.run(place, "backup", files={"backup.snap": self.backup})
+            case Do.SET_ASIDE:
+                self.say(f"{place.name}: the old data is in {os.fsdecode(site.run(place, 'set_aside')).strip()}")
+            case Do.JOIN:
+                assert self.facts.view is not None, "a join is planned with a leader"
+                members = ",".join(member.address for member in self.facts.view.members if member.up)
+                site.run(place, "join", "--cluster", members, *(["--observer"] if "observer" in step.arguments else []))
+            case action:
+                site.run(place, PLAIN[action])
+
+    def _tls(self, name: str) -> Files:
+        return {f"tls/{file}": data for file, data in certificates.files_of(self.site.pki, name).items()}
+
+    def _await_up(self, step: DeployStep) -> None:
+        for place in step.places:
+            try:
+                self.site.ask("wait", "--up", place.name)
+            except CommandError as error:
+                raise StepFailed(step, {place.host: f"{error.what}: {error.why}"}, error.code) from error
+
+    def _new_id(self) -> None:
+        """Begin the new cluster. The state is saved first, because a new id in the file alone allows an empty one."""
+        site, source, begun = self.site, self.wishes.source, self.site.state.founding
+        self._check_stopped()
+        ttl_s = backups.longest_lock_s(site, self.facts, backups.read_backup(self.backup)) if source else 0
+        cluster_id = dated_id(time.time()) if source else os.urandom(16).hex()
+        founding = Founding(cluster_id, source, voters_digest(site.file), max(ttl_s, begun.lock_ttl_s if begun else 0))
+        site.save(site.state.with_founding(founding))
+        write_ids(site.file, cluster_id, {})
+        site.read_file()
+
+    def _check_stopped(self) -> None:
+        """Raise RefusedError if a machine has come back with the old cluster since the survey."""
+        if view := find_view(self.site, self.site.state.cluster_id):
+            names = ", ".join(member.name for member in view.members if member.status)
+            raise RefusedError(
+                "the old cluster still runs", f"{names} answered", "a repeated run stops it", code="E_STILL_RUNS"
+            )
+
+    def _outwait_locks(self) -> None:
+        founding = self.site.state.founding
+        assert founding is not None, "the new id comes first"
+        if founding.lock_ttl_s:
+            self.say(f"waiting {founding.lock_ttl_s} s")
+            time.sleep(founding.lock_ttl_s)
+        self._check_stopped()
+
+    def _record(self) -> None:
+        site = self.site
+        view = find_view(site, site.state.cluster_id)
+        facts = dataclasses.replace(self.facts, state=site.state, view=view, reports={})
+        if not facts.has_leader:
+            raise NoLeaderError(
+                "the cluster has lost its leader", "the members are unknown", advise("see why", "doctor")
+            )
+        facts = with_reports(site, facts, facts.members)
+        update_records(facts, dry_run=False)
+        site.read_file()
+        site.save(settled(facts, self.facts.reports))

@@ -1,0 +1,129 @@
+"""deployed/state.json beside the cluster file: what a deployment remembers between runs."""
+
+import fcntl
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from raftctl.local.atomic_write import cannot_read, cannot_write, whole_file
+from raftnode.cli_common.errors import ConflictError, UsageError
+from raftnode.wire.address import parse_address
+from raftnode.wire.files import decode_text
+
+DIRECTORY: Final = "deployed"
+RESCUE: Final = "rescue"
+"""The source of a cluster that is formed from the best surviving directory."""
+
+
+class Placement(msgspec.Struct, frozen=True, order=True):
+    """A node's name and address. Each machine has one node."""
+
+    name: str
+    address: str
+
+    @property
+    def host(self) -> str:
+        return parse_address(self.address)[0]
+
+    def __str__(self) -> str:
+        return f"{self.name} ({self.host})"
+
+
+class Founding(msgspec.Struct, frozen=True):
+    """A new cluster whose data directories are being made. None of its nodes has been started."""
+
+    cluster_id: str
+    source: str
+    """The SHA-256 of a backup, RESCUE, or "" for an empty cluster."""
+    voters: str
+    """A digest of the voters in the cluster file. Directories from different voters do not fit together."""
+    lock_ttl_s: int = 0
+    """The longest time for which the holder of a lock of the old cluster may still work."""
+
+
+class Removal(msgspec.Struct, frozen=True):
+    """A confirmed removal. The id and the serial numbers tell the old node from a new one with its name."""
+
+    place: Placement
+    node_id: int
+    serials: tuple[str, ...]
+
+
+class State(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The content of the file."""
+
+    cluster_id: str = ""
+    """The cluster that was formed; "": none."""
+    source: str = ""
+    """What it was formed from, as in `Founding`."""
+    old_ids: tuple[str, ...] = ()
+    """The clusters that it has replaced."""
+    has_gateways: bool | None = None
+    """None: the machines show it."""
+    members: tuple[Placement, ...] = ()
+    founding: Founding | None = None
+    absent: dict[str, int] = {}
+    """The ids of the voters whose machines were off when the cluster was formed. They will join as new members."""
+    removals: tuple[Removal, ...] = ()
+    """The removals in progress."""
+    removed: tuple[Placement, ...] = ()
+    unstopped: tuple[Placement, ...] = ()
+    """The nodes of a replaced cluster whose machines were off. Every run tries to stop them."""
+
+    def with_founding(self, founding: Founding) -> "State":
+        """Return the state with this new cluster, which replaces an unfinished one."""
+        dropped = {self.founding.cluster_id} - {founding.cluster_id} if self.founding else set()
+        return msgspec.structs.replace(self, founding=founding, old_ids=(*self.old_ids, *dropped))
+
+
+def state_path(cluster_file: Path) -> Path:
+    return cluster_file.parent / DIRECTORY / "state.json"
+
+
+def load_state(cluster_file: Path) -> State:
+    """Return the state, which is empty before the first run. Raises UsageError."""
+    path = state_path(cluster_file)
+    try:
+        return msgspec.json.decode(decode_text(path.read_bytes()), type=State)
+    except FileNotFoundError:
+        return State()
+    except OSError as error:
+        raise cannot_read(str(path), error) from error
+    except (ValueError, msgspec.DecodeError) as error:
+        advice = "restore it from a copy; if the cluster is healthy, you can delete it instead"
+        raise UsageError(f"cannot use {path}", str(error), advice, code="E_FILE") from error
+
+
+def save_state(cluster_file: Path, state: State) -> None:
+    """Write the state durably. Raises CommandError."""
+    path = state_path(cluster_file)
+    path.parent.mkdir(0o700, exist_ok=True)
+    with whole_file(str(path), replace=True, shared=True) as write:
+        write(msgspec.json.format(msgspec.json.encode(state)) + b"\n")
+
+
+@contextmanager
+def only_run(cluster_file: Path) -> Iterator[None]:
+    """Keep other deployments out of the directory during the block. Raises ConflictError if one is at work."""
+    path = cluster_file.parent / ".deploy.lock"
+    try:
+        lock = path.open("a")
+    except OSError as error:
+        raise cannot_write(str(path), error) from error
+    with lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            # The previous holder may have deleted the file after we opened it.
+            is_ours = os.fstat(lock.fileno()).st_nlink > 0
+        except BlockingIOError:
+            is_ours = False
+        if not is_ours:
+            raise ConflictError(f"another command is deploying {cluster_file}", f"it holds {path}", "wait for it")
+        try:
+            yield
+        finally:
+            path.unlink(missing_ok=True)

@@ -1,0 +1,173 @@
+"""The output of the planner, and the parts that all plans share."""
+
+import enum
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from raftctl.deploy.facts import Facts, MachineReport, Wishes
+from raftctl.deploy.state import Placement, State
+from raftctl.recovery.rescue import DEPLOYED_FROM
+from raftnode.wire.gateway import GATEWAY_SUFFIX
+
+ADMIN: Final = "admin"
+
+
+class Do(enum.Enum):
+    """The kinds of steps, with their texts. {} stands for the step's arguments."""
+
+    INSTALL = "install the package"
+    ISSUE = "issue certificates for {}"
+    REVOKE = "revoke its certificates"
+    SEND_CERTIFICATE = "send the node's TLS files"
+    SEND_GATEWAY_CERTIFICATE = "send the gateway's TLS files"
+    SEND_SETTINGS = "send node.toml ({})"
+    RELOAD_SETTINGS = "send and reload node.toml ({})"
+    SEND_BACKUP = "send and verify the backup"
+    STOP = "stop and disable the services"
+    RESCUE = "save the best surviving directory as a backup"
+    NEW_ID = "write a new cluster id into the cluster file"
+    SET_ASIDE = "move the old data aside"
+    FORMAT = "create an empty data directory"
+    RESTORE = "create the data directory from the backup"
+    OUTWAIT_LOCKS = "wait until the locks of the old cluster have expired"
+    COMMIT = "record that the cluster is formed"
+    JOIN = "join the cluster"
+    START = "start the node"
+    AWAIT_LEADER = "wait for a leader"
+    AWAIT_UP = "wait until it is up"
+    PROMOTE = "make it a voter"
+    REPLACE = "give it the vote of {0}, and remove {0}"
+    TRANSFER = "make it the leader"
+    REMOVE = "remove the member"
+    RESTART = "restart the node"
+    START_GATEWAY = "start the gateway"
+    RESTART_GATEWAY = "restart the gateway"
+    STOP_GATEWAY = "stop and disable the gateway"
+    RECORD = "update {}"
+
+
+class DeployStep(NamedTuple):
+    """One action. It runs side by side for its nodes, if it has any."""
+
+    action: Do
+    places: tuple[Placement, ...] = ()
+    arguments: tuple[str, ...] = ()
+
+    @property
+    def text(self) -> str:
+        return self.action.value.format(", ".join(self.arguments))
+
+    def __str__(self) -> str:
+        return ": ".join(filter(None, (", ".join(place.name for place in self.places), self.text)))
+
+
+@dataclass
+class Plan:
+    """The steps of a deployment, in their order."""
+
+    state: State
+    """Must be saved before the first step."""
+    steps: list[DeployStep] = field(default_factory=list)
+    left: list[str] = field(default_factory=list)
+    """What cannot be done now, and why."""
+    notes: list[str] = field(default_factory=list)
+    question: str = ""
+    """What the operator must confirm first."""
+    continues: bool = False
+    """Whether another plan follows, because the rest depends on a leader's answer."""
+
+    def add(self, action: Do, *arguments: str) -> None:
+        """Add a step that concerns no single node."""
+        self.steps.append(DeployStep(action, (), arguments))
+
+    def on(self, places: Iterable[Placement], action: Do, *arguments: str) -> None:
+        """Add a step for these nodes, unless there are none."""
+        if chosen := tuple(dict.fromkeys(places)):
+            self.steps.append(DeployStep(action, chosen, arguments))
+
+    def places(self, action: Do) -> list[Placement]:
+        """Return the nodes for which this action is planned."""
+        return [place for step in self.steps if step.action is action for place in step.places]
+
+
+class Planner:
+    """Builds one plan."""
+
+    def __init__(self, facts: Facts, wishes: Wishes) -> None:
+        self.facts, self.wishes = facts, wishes
+        self.reachable = [place for place in facts.places if place.host in facts.reports]
+        found = any(self.report(place).gateway.is_enabled for place in self.reachable) or None
+        gateways = next((on for on in (wishes.gateways, facts.state.has_gateways) if on is not None), found)
+        unstopped = tuple(place for place in facts.state.unstopped if place.name not in wishes.forget)
+        self.plan = Plan(replace(facts.state, has_gateways=gateways, unstopped=unstopped))
+        self.plan.left += [f"{p}: {facts.failures[p.host]}" for p in facts.places if p not in self.reachable]
+        self._revoked: set[str] = set()
+        self._issued: set[str] = set()
+
+    def report(self, place: Placement) -> MachineReport:
+        return self.facts.reports[place.host]
+
+    def install(self, places: Iterable[Placement], new: Collection[Placement]) -> None:
+        """Install the package where it is needed. `new` are the nodes that will get a new data directory."""
+
+        def needs_package(place: Placement) -> bool:
+            report = self.report(place)
+            if self.wishes.upgrade:
+                return report.package != self.facts.package
+            return not (report.package if place in new else report.has_programs)
+
+        self.plan.on(filter(needs_package, places), Do.INSTALL)
+
+    def stop(self, places: Iterable[Placement]) -> None:
+        """Stop the services on those of the machines that have any."""
+        self.plan.on((p for p in places if self.report(p).node.is_on or self.report(p).gateway.is_on), Do.STOP)
+
+    def serials_of(self, name: str) -> tuple[str, ...]:
+        """Return the valid certificates of a node and of its gateway."""
+        found = map(self.facts.certificates.get, (name, name + GATEWAY_SUFFIX))
+        return tuple(serial for issued in found if issued for serial in issued.valid_serials)
+
+    def revoke(self, place: Placement, serials: Collection[str]) -> None:
+        if valid := [serial for serial in self.serials_of(place.name) if serial in serials]:
+            self.plan.on([place], Do.REVOKE, *valid)
+            self._revoked.update(valid)
+
+    def is_revoked(self, name: str) -> bool:
+        """Return whether the current certificate of a name is revoked after the steps so far."""
+        found = self.facts.certificates.get(name)
+        if found is None or name in self._issued:
+            return False
+        return found.serial in self._revoked or found.serial not in found.valid_serials
+
+    def issue(self, places: Iterable[Placement], new: Collection[Placement]) -> None:
+        """Issue the certificates that are missing or due. Only `new` nodes get one in place of a revoked one."""
+        suffixes = ("", GATEWAY_SUFFIX) if self.plan.state.has_gateways else ("",)
+        names = []
+        for name, is_new in [(ADMIN, False), *((p.name + suffix, p in new) for p in places for suffix in suffixes)]:
+            found = self.facts.certificates.get(name)
+            if found is None or (is_new if self.is_revoked(name) else found.is_due):
+                names.append(name)
+        if names:
+            self.plan.add(Do.ISSUE, *names)
+            self._issued.update(names)
+
+    def send_certificates(self, places: Iterable[Placement], suffix: str = "") -> None:
+        """Send the TLS files that the nodes lack; with GATEWAY_SUFFIX, those that their gateways lack."""
+
+        def lacks_files(place: Placement) -> bool:
+            name, report = place.name + suffix, self.report(place)
+            if self._revoked or name in self._issued:
+                return True
+            found = (report.gateway if suffix else report.node).tls
+            is_marked = bool(suffix) or DEPLOYED_FROM in found
+            return not (is_marked and self.facts.certificates[name].files.items() <= found.items())
+
+        self.plan.on(filter(lacks_files, places), Do.SEND_GATEWAY_CERTIFICATE if suffix else Do.SEND_CERTIFICATE)
+
+    def send_settings(self, places: Iterable[Placement]) -> None:
+        """Send node.toml to nodes that do not run."""
+        changed = [place for place in places if self.facts.settings.get(place.name)]
+        self.plan.on(changed, Do.SEND_SETTINGS, *sorted({key for p in changed for key in self.facts.settings[p.name]}))

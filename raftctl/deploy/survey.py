@@ -1,0 +1,108 @@
+"""Gathers the facts for a plan. It changes nothing."""
+
+import tomllib
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import replace
+
+import msgspec
+
+from raftctl.deploy.certificates import admin_credentials, check_authority, issued_files
+from raftctl.deploy.facts import Facts, MachineReport, Wishes
+from raftctl.deploy.plan import existing_cluster
+from raftctl.deploy.records import is_own_context, update_records
+from raftctl.deploy.settings import changed_keys
+from raftctl.deploy.site import Site
+from raftctl.deploy.ssh import MachineError
+from raftctl.deploy.state import Placement
+from raftctl.local.contexts import config_path, load_contexts
+from raftctl.view.cluster_view import View
+from raftctl.view.fetch import POLL_S, ROUND_S, ask_details, view_when_led
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import CommandError, NotAllowedError, RefusedError, Unreachable
+from raftnode.config.cluster_file import derived_id
+
+
+def survey(site: Site, wishes: Wishes, failed: Mapping[str, str]) -> Facts:
+    """Ask the machines, except those that have `failed` in this run, and then the nodes. Raises CommandError."""
+    state = site.state
+    facts = Facts(site.file, state, {}, failed, package=site.packages.version() if wishes.upgrade else "")
+    others = [
+        *state.members,
+        *(removal.place for removal in state.removals),
+        *(place for place in state.unstopped if place.name not in wishes.forget),
+        *(place for place in state.removed if place.name in wishes.remove),
+    ]
+    facts = with_reports(site, facts, [*others, *facts.places])
+    own = [facts.reports[place.host] for place in facts.places if place.host in facts.reports]
+    cluster_id = existing_cluster(site.file, state, facts.reports, list(_traces(site, own)))
+    check_authority(site.pki, site.file, own)
+    facts = replace(facts, cluster_id=cluster_id, certificates=issued_files(site.pki))
+    facts = replace(facts, view=find_view(site, cluster_id))
+    facts = with_reports(site, facts, facts.members)
+    unrecorded = update_records(facts, dry_run=True) if facts.has_leader else ()
+    return replace(facts, settings=_pending_settings(site, facts), unrecorded=unrecorded)
+
+
+def with_reports(site: Site, facts: Facts, places: Iterable[Placement]) -> Facts:
+    """Add the reports of the machines that have not been asked. The last place of a host counts."""
+
+    def report(place: Placement) -> MachineReport:
+        wanted = site.settings.get(place.name)
+        # With this setting, a node may listen elsewhere, for example behind NAT.
+        output = site.run(place, "report", "" if wanted and wanted.values.get("node.listen") else "probe")
+        try:
+            return msgspec.json.decode(output, type=MachineReport)
+        except msgspec.DecodeError as error:
+            raise MachineError(f"its report cannot be read: {error}") from error
+
+    new = {place.host: place for place in places if place.host not in (*facts.reports, *facts.failures)}
+    reports, failures = site.machines.each(list(new.values()), report)
+    return replace(facts, reports={**facts.reports, **reports}, failures={**facts.failures, **failures})
+
+
+def _traces(site: Site, reports: Iterable[MachineReport]) -> Iterator[str]:
+    """Give the ids of the clusters that were formed from this directory or on these machines."""
+    for context in load_contexts(config_path()).saved.values():
+        if context.cluster_id and is_own_context(context, site.file):
+            yield context.cluster_id
+    for report in reports:
+        with suppress(tomllib.TOMLDecodeError):
+            cluster = tomllib.loads(report.cluster_file).get("cluster", {})
+            if cluster.get("name") == site.file.name:
+                yield cluster.get("id") or derived_id(site.file.name, site.file.nodes)
+
+
+def find_view(site: Site, cluster_id: str) -> View | None:
+    """Return the view of a cluster after any change of its members; None if none of its nodes can be asked."""
+    if not cluster_id or not admin_credentials(site.pki):
+        return None
+    try:
+        with site.cluster(cluster_id, site.endpoints) as cluster:
+            while (view := view_when_led(cluster)).joint and view.leader is not None:
+                if not cluster.deadline.pause(POLL_S):
+                    why = "the steps depend on its outcome"
+                    raise RefusedError("a membership change is in progress", why, advise("see why", "status"))
+            return view
+    except CommandError as error:
+        # Expired certificates and nodes of a replaced cluster are for the plan to repair.
+        if isinstance(error, Unreachable | NotAllowedError) or error.code == "E_WRONG_CLUSTER":
+            return None
+        raise
+
+
+def _pending_settings(site: Site, facts: Facts) -> dict[str, tuple[str, ...]]:
+    """Return the settings that each machine's file lacks, or that its node has not applied."""
+    pending = {
+        place: changed_keys(wanted, facts.reports[place.host].settings)
+        for place in facts.places
+        if (wanted := site.settings[place.name]) and place.host in facts.reports
+    }
+    if pending and facts.view:
+        answering = [member.address for member in facts.view.members if member.status]
+        with site.cluster(facts.cluster_id, site.endpoints) as cluster:
+            found, _, _ = ask_details(cluster, answering, cluster.deadline.capped(ROUND_S))
+        for place, keys in pending.items():
+            if place.address in found:
+                keys.update(found[place.address].details.waiting_settings)
+    return {place.name: tuple(sorted(keys)) for place, keys in pending.items()}

@@ -1,0 +1,373 @@
+"""Plans the changes of a cluster that exists: starts, joins, removals, certificates, settings and upgrades."""
+
+from collections.abc import Collection
+from typing import Final
+
+from msgspec.structs import replace
+
+from raftctl.deploy.facts import Facts, Wishes
+from raftctl.deploy.state import Placement, Removal, State
+from raftctl.deploy.steps import Do, Plan, Planner
+from raftctl.view.cluster_view import Member
+from raftctl.view.plan import Action, plan_steps
+from raftnode.cli_common.advice import raftctl
+from raftnode.cli_common.errors import RefusedError
+from raftnode.config.cluster_file import ClusterNode
+from raftnode.config.settings import SETTINGS
+from raftnode.wire.address import same_address
+from raftnode.wire.gateway import GATEWAY_SUFFIX
+from raftnode.wire.tolerance import MemberState
+
+LIVE: Final = frozenset(setting.key for setting in SETTINGS if setting.live)
+MEMBER_STEPS: Final = {Action.PROMOTE: Do.PROMOTE, Action.TRANSFER: Do.TRANSFER, Action.REMOVE: Do.REMOVE}
+
+
+class UpkeepPlanner(Planner):
+    """Plans what is safe with the machines that answer, and names the rest."""
+
+    def __init__(self, facts: Facts, wishes: Wishes) -> None:
+        super().__init__(facts, wishes)
+        self.kinds = {node.name: node.kind for node in facts.file.nodes}
+        self.members = {member.name: member for member in facts.view.members} if facts.view else {}
+        """The members after the steps so far."""
+        self.removals: dict[str, Removal] = {}
+        self.kept: list[Placement] = []
+        """The reachable members that keep their data."""
+        self.joining: list[Placement] = []
+        state = self.plan.state
+        if state.cluster_id not in ("", facts.cluster_id):
+            state = replace(state, old_ids=(*state.old_ids, state.cluster_id), source="", absent={}, removals=())
+        members = tuple(sorted(facts.members or facts.places))
+        self.plan.state = replace(state, cluster_id=facts.cluster_id, founding=None, members=members)
+
+    def build(self) -> Plan:
+        self._stop_old_clusters()
+        if not self.facts.has_leader:
+            return self._regain_leader()
+        self._choose_removals()
+        for place in self.reachable:
+            self._classify(place)
+        self._postpone_removals()
+        self._stop_namesakes()
+        places = [*self.kept, *self.joining]
+        self.install(places, self.joining)
+        # A node that needs the name or the machine of a member has to wait for its removal.
+        first = [removal for removal in self.removals.values() if self._successor(removal.place)]
+        for removal in first:
+            if self._is_member(removal):
+                self.plan.on([removal.place], Do.REMOVE)
+                del self.members[removal.place.name]
+            self._retire(removal)
+        self.issue(places, self.joining)
+        self.send_certificates(self.kept)
+        self._await(self._start(self.kept))
+        self._join()
+        self._change_votes()
+        revoked = self.plan.places(Do.REVOKE)
+        for removal in self.removals.values():
+            if removal not in first and not self._is_member(removal):
+                self._retire(removal)
+        if self.plan.places(Do.REVOKE) != revoked:
+            self.send_certificates(places)
+        self._update_in_turn()
+        self._gateways(places)
+        return self._finish()
+
+    def _stop_old_clusters(self) -> None:
+        """Stop the nodes that were off when their cluster was replaced."""
+        facts, state = self.facts, self.plan.state
+        found = {p.host: p for p in (*state.unstopped, *self.reachable) if p.host in facts.reports}
+        self.stop(place for place in found.values() if self.report(place).cluster_id in state.old_ids)
+        back = self.plan.places(Do.STOP)
+        self.plan.notes += [
+            f"warning: {place} is back with a replaced cluster; check whether clients have used it" for place in back
+        ]
+        silent = [place for place in state.unstopped if place.host not in facts.reports and state.old_ids]
+        self.plan.state = replace(state, unstopped=(*silent, *back))
+        self.plan.notes += [
+            f"warning: {place} was never stopped, and may come back with the old cluster; if its disk is gone for "
+            f"good, pass --forget {place.name}"
+            for place in silent
+        ]
+
+    def _regain_leader(self) -> Plan:
+        """Start the nodes that have data. All else needs a leader."""
+        facts, plan = self.facts, self.plan
+        moved = {place.name for place in facts.members} - {p.name for p in facts.members if p in facts.places}
+        # A node that is to be removed may have lost entries, and then must not vote.
+        barred = {*moved, *self.wishes.remove}
+        places = [p for p in self.reachable if self._node_id(p) is not None and p.name not in barred]
+        self.install((place for place in places if not self.report(place).node.is_running), ())
+        self.issue(places, ())
+        self.send_certificates(places)
+        self._start(places)
+        voters = {name for name, member in self.members.items() if member.kind == "voter"}
+        voters = voters or {node.name for node in facts.file.voters}
+        running = {place.name for place in places} | {name for name, m in self.members.items() if m.status}
+        if 2 * len(voters & running) > len(voters):
+            plan.add(Do.AWAIT_LEADER)
+            plan.continues = True
+        elif self.wishes.remove:
+            plan.left.append("a removal needs a quorum; first deploy without --remove")
+        else:
+            plan.left.append(
+                f"there is no quorum without {', '.join(sorted(voters - running))}; if their data is gone for good: "
+                + raftctl("deploy", facts.file.path, "--recover")
+            )
+        return plan
+
+    def _node_id(self, place: Placement) -> int | None:
+        """Return the id in the data directory on a machine, if it is this node's in this cluster."""
+        owner = self.report(place).identity if place.host in self.facts.reports else None
+        is_own = owner and (owner.cluster_id, owner.node_name) == (self.facts.cluster_id, place.name)
+        return owner.node_id if owner and is_own else None
+
+    def _is_member(self, removal: Removal) -> bool:
+        return any(member.id == removal.node_id for member in self.members.values())
+
+    def _successor(self, old: Placement) -> Placement | None:
+        """Return the node of the file that has the name or the machine of `old`."""
+        return next((place for place in self.facts.places if old.name == place.name or old.host == place.host), None)
+
+    def _choose_removals(self) -> None:
+        state = self.plan.state
+        # An interrupted removal continues without --remove only if the member is already gone.
+        self.removals = {r.place.name: r for r in state.removals if not self._is_member(r)}
+        absent = [
+            place.name
+            for place in self.reachable
+            if (m := self.members.get(place.name)) and m.id == state.absent.get(m.name) and not m.up
+            # It may have been set up by hand since.
+            if not (self._node_id(place) and self.report(place).has_run)
+        ]
+        for name in (*self.wishes.remove, *absent):
+            if name not in self.removals and (removal := self._removal(name)):
+                self.removals[name] = removal
+
+    def _removal(self, name: str) -> Removal | None:
+        """Return the removal of a node; None if nothing is left to remove."""
+        state, member = self.facts.state, self.members.get(name)
+        if member is None:
+            known = [p for p in (*self.facts.places, *state.members, *state.removed) if p.name == name]
+            for place in known:
+                if (node_id := self._node_id(place)) is not None:
+                    return Removal(place, node_id, self.serials_of(name))
+            return Removal(known[0], 0, self.serials_of(name)) if known and name not in self.kinds else None
+        place = Placement(name, member.address)
+        if not (member.up and self._successor(place)):
+            return Removal(place, member.id, self.serials_of(name))
+        if place in self.facts.places and any(removed.name == name for removed in state.removed):
+            self.plan.notes.append(f"{name} has joined again, and works; to rebuild it once more, stop it first")
+            return None
+        raise RefusedError(
+            f"{name} works, and its name or machine is still in {self.facts.file.path}",
+            "it would lose its data, and the cluster would have one member less until it has joined again",
+            "to remove it for good, delete it from the file; to rebuild it, stop it first",
+        )
+
+    def _classify(self, place: Placement) -> None:
+        """Decide whether a node of the file keeps its data, joins, or needs the operator."""
+        report, name = self.report(place), place.name
+        leaving = {removal.node_id for removal in self.removals.values()}
+        staying = [member for member in self.members.values() if member.id not in leaving]
+        member = next((m for m in staying if m.name == name), None)
+        owner = report.identity if report.cluster_id == self.facts.cluster_id else None
+        rival = next((m for m in staying if m.name != name and same_address(m.address, place.address)), None)
+        if rival:
+            problem = f"the member {rival.name} has this address; to replace it, pass --remove {rival.name}"
+        elif member and not same_address(member.address, place.address):
+            problem = (
+                f"the member is at {member.address}; see MOVE A NODE TO ANOTHER ADDRESS in raft-operations(7), or "
+                f"pass --remove {name} to let it join again without its data"
+            )
+        elif member and member.status and member.state in (MemberState.REJECTED.value, MemberState.LOST_LOG.value):
+            problem = f"it has lost data ({member.state}); pass --remove {name} to let it join again"
+        elif member and member.state == MemberState.FULL.value:
+            problem = "its disk is full"
+        elif member and owner and owner.node_id == member.id:
+            self.kept.append(place)
+            return
+        elif owner and owner.node_id not in leaving:
+            problem = (
+                f"the machine has the data of {owner.node_name} (id {owner.node_id}); to move it aside, pass "
+                f"--remove {owner.node_name}"
+            )
+        elif member and member.has_run:
+            problem = f"its data is gone; mount its volume, or pass --remove {name} to let it join again"
+        else:
+            self.joining.append(place)
+            return
+        self.plan.left.append(f"{place}: {problem}")
+
+    def _postpone_removals(self) -> None:
+        """Keep a member whose replacement is not ready."""
+        unready = [place for place in self.facts.places if place not in (*self.kept, *self.joining)]
+        awaited = [place for place in unready if self._needs_vote(place)]
+        for name, removal in list(self.removals.items()):
+            if not self._is_member(removal):
+                continue
+            if successor := self._successor(removal.place):
+                missing = [successor] if successor in unready else []
+            else:
+                missing = awaited if self.members[name].kind == "voter" else []
+            if missing:
+                self.plan.left.append(f"{name} stays a member until {missing[0]} can join")
+                del self.removals[name]
+
+    def _stop_namesakes(self) -> None:
+        """Stop the removed nodes of --remove whose names now belong to members on other machines."""
+        names = set(self.wishes.remove) - self.removals.keys()
+        used = {place.host for place in (*self.facts.members, *self.facts.places)}
+        self.stop(p for p in self.facts.state.removed if p.name in names and p.host not in used and self._node_id(p))
+
+    def _needs_vote(self, place: Placement) -> bool:
+        member = self.members.get(place.name)
+        return self.kinds[place.name] == "voter" and (member is None or member.kind == "learner")
+
+    def _retire(self, removal: Removal) -> None:
+        """Stop a removed node, and revoke its certificates."""
+        place = removal.place
+        if place.host not in self.facts.reports:
+            self.plan.notes.append(f"cannot stop {place}; if its machine comes back, pass --remove {place.name} again")
+        elif self.report(place).identity is None or self._node_id(place) == removal.node_id:
+            self.stop([place])
+        self.revoke(place, removal.serials)
+
+    def _start(self, places: list[Placement]) -> list[Placement]:
+        """Start the nodes that do not run, and return them."""
+        stopped = [place for place in places if not self.report(place).node.is_running]
+        self.send_settings(stopped)
+        self.plan.on((p for p in places if p in stopped or not self.report(p).node.is_enabled), Do.START)
+        return stopped
+
+    def _await(self, places: list[Placement]) -> None:
+        self.plan.on(places, Do.AWAIT_UP)
+        for place in places:
+            self.members[place.name] = self.members[place.name]._replace(up=True)
+
+    def _join(self) -> None:
+        stopped = {place.host for place in self.plan.places(Do.STOP)}
+        self.stop(place for place in self.joining if place.host not in stopped)
+        self.plan.on((place for place in self.joining if self.report(place).has_data), Do.SET_ASIDE)
+        self.send_certificates(self.joining)
+        self.send_settings(self.joining)
+        # They take turns, because the leader gives out ids in order.
+        for place in self.joining:
+            kind = "observer" if self.kinds[place.name] == "observer" else "learner"
+            self.plan.on([place], Do.JOIN, kind)
+            self.members[place.name] = _newcomer(place, kind)
+        self.plan.on(self.joining, Do.START)
+        self._await(self.joining)
+
+    def _change_votes(self) -> None:
+        """Exchange old voters for new ones. The planner of `cluster apply` orders the other changes."""
+        leaving = [name for name, removal in self.removals.items() if self._is_member(removal)]
+        rising = [place for place in (*self.kept, *self.joining) if self._needs_vote(place)]
+        voters = [name for name in leaving if self.members[name].kind == "voter"]
+        for old, new in zip(sorted(voters, key=lambda name: self.members[name].up), rising, strict=False):
+            self.plan.on([new], Do.REPLACE, old)
+            self.members[new.name] = self.members[new.name]._replace(kind="voter", up=True)
+            del self.members[old]
+        promoted = {place.name for place in rising}
+        wanted = [
+            ClusterNode(m.id, name, m.address, None, "voter" if name in promoted else m.kind)
+            for name, m in self.members.items()
+            if name not in leaving
+        ]
+        assert self.facts.view is not None, "there is a leader"
+        for step in plan_steps(wanted, self.facts.view._replace(members=tuple(self.members.values()))):
+            if not step.is_safe:
+                self.plan.left.append(f"cannot {step} until more voters are up: it would leave {step.after}")
+                break
+            self.plan.on([Placement(step.member, step.address)], MEMBER_STEPS[step.action])
+            if step.action is Action.REMOVE:
+                del self.members[step.member]
+            elif step.action is Action.PROMOTE:
+                self.members[step.member] = self.members[step.member]._replace(kind="voter", up=True)
+
+    def _update_in_turn(self) -> None:
+        """Reload or restart the running nodes. A node that does not work comes first, and the leader last."""
+        running = [place for place in self.kept if self.report(place).node.is_running]
+        for place in sorted(running, key=lambda p: (self.members[p.name].up, self.members[p.name].role == "leader")):
+            keys = self.facts.settings.get(place.name, ())
+            is_outdated = self._is_outdated(place, self.report(place).node.is_outdated)
+            needs_restart = is_outdated or not LIVE.issuperset(keys)
+            if keys:
+                # The old programs may not know a new setting.
+                self.plan.on([place], Do.SEND_SETTINGS if is_outdated else Do.RELOAD_SETTINGS, *keys)
+            if needs_restart and not self.wishes.may_restart:
+                self.plan.notes.append(f"{place.name} keeps its old programs or settings until it restarts")
+            elif needs_restart and (obstacle := self._obstacle(self.members[place.name])):
+                self.plan.left.append(f"{place} needs a restart, but {obstacle}")
+            elif needs_restart:
+                self.plan.on([place], Do.RESTART)
+                self._await([place])
+            if not self.members[place.name].up:
+                self._await([place])
+
+    def _is_outdated(self, place: Placement, runs_old_programs: bool) -> bool:
+        return self.wishes.upgrade and (runs_old_programs or place in self.plan.places(Do.INSTALL))
+
+    def _obstacle(self, member: Member) -> str:
+        """Return why a member must not be restarted; "" if it may."""
+        voters = [m for m in self.members.values() if m.kind == "voter"]
+        others = [m for m in voters if m is not member and m.up and not m.drained]
+        if member.kind != "voter" or 2 * len(others) > len(voters):
+            return ""
+        if len(voters) <= 2:
+            return "the cluster stops without it; at a suitable time, run there: sudo systemctl restart raftnode"
+        return "the other voters are not a quorum now"
+
+    def _gateways(self, places: list[Placement]) -> None:
+        if self.plan.state.has_gateways is False:
+            self.plan.on((place for place in places if self.report(place).gateway.is_on), Do.STOP_GATEWAY)
+        if not self.plan.state.has_gateways:
+            return
+        for place in places:
+            if self.is_revoked(place.name + GATEWAY_SUFFIX):
+                renew = raftctl("tls gateway", place.name, "-f", self.facts.file.path)
+                self.plan.left.append(f"the certificate of the gateway of {place} is revoked; for a new one: {renew}")
+        places = [place for place in places if not self.is_revoked(place.name + GATEWAY_SUFFIX)]
+        self.send_certificates(places, GATEWAY_SUFFIX)
+        running = [place for place in places if place in self.kept and self.report(place).gateway.is_running]
+        self.plan.on((place for place in places if place not in running), Do.START_GATEWAY)
+        for place in running:
+            if self.wishes.may_restart and self._is_outdated(place, self.report(place).gateway.is_outdated):
+                self.plan.on([place], Do.RESTART_GATEWAY)
+
+    def _finish(self) -> Plan:
+        facts, plan = self.facts, self.plan
+        for name, member in self.members.items():
+            if name not in self.kinds and name not in self.wishes.remove:
+                plan.notes.append(f"{name} is a member, but is not in the file; to remove it, pass --remove {name}")
+            elif self.kinds.get(name, member.kind) != member.kind and member.kind != "learner":
+                apply = raftctl("cluster apply -f", facts.file.path)
+                plan.notes.append(f"the kind of {name} is {member.kind}, not {self.kinds[name]}; to change it: {apply}")
+        if plan.steps:
+            plan.state = replace(plan.state, removals=tuple(self.removals.values()))
+            asked = [r for name, r in self.removals.items() if name in self.wishes.remove]
+            if names := ", ".join(str(removal.place) for removal in asked):
+                plan.question = f"remove {names} from cluster {facts.file.name}"
+        if plan.steps or facts.unrecorded or plan.state != facts.state or plan.state.removals:
+            plan.add(Do.RECORD, *(facts.unrecorded if facts.unrecorded and not plan.steps else ["the local records"]))
+        return plan
+
+
+def _newcomer(place: Placement, kind: str) -> Member:
+    """Return a member that has yet to join. Its id is unknown."""
+    return Member(-1, place.name, place.address, kind, kind, "", False, None, None, None, None, None, None, None, None)
+
+
+def settled(facts: Facts, reached: Collection[str]) -> State:
+    """Return the state after all steps of a plan. `facts` has the new view, and `reached` the hosts of the plan."""
+    assert facts.view is not None, "there is a leader"
+    state, members = facts.state, {member.id: member for member in facts.view.members}
+    gone = [removal for removal in state.removals if removal.node_id not in members]
+    return replace(
+        state,
+        members=tuple(sorted(facts.members)),
+        absent={name: node for name, node in state.absent.items() if node in members and not members[node].up},
+        removals=(),
+        removed=tuple(dict.fromkeys((*(removal.place for removal in gone), *state.removed))),
+        unstopped=tuple(place for place in state.unstopped if place.host not in reached),
+    )

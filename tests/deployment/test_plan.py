@@ -1,0 +1,342 @@
+"""The planner of `raftctl deploy`, on the model in world.py."""
+
+import copy
+import itertools
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from raftctl.deploy.facts import DataOwner, place_of
+from raftctl.deploy.state import RESCUE, State
+from raftctl.deploy.steps import Do
+from raftnode.cli_common.errors import CommandError
+from tests.deployment.world import EMPTY, Killed, World, node
+
+Options = dict[str, Any]
+
+
+@pytest.fixture
+def world() -> World:
+    """Three nodes with gateways. n1 leads."""
+    formed = World()
+    formed.deploy(gateways=True)
+    formed.log.clear()
+    return formed
+
+
+def refusal(world: World, **options: Any) -> str:
+    before = len(world.log)
+    with pytest.raises(CommandError) as caught:
+        world.deploy(**options)
+    assert len(world.log) == before
+    return caught.value.code
+
+
+def kill_after(world: World, action: Do, **options: Any) -> None:
+    whole = copy.deepcopy(world)
+    whole.deploy(**options)
+    with pytest.raises(Killed):
+        world.deploy([done for done, _ in whole.log].index(action) + 1, **options)
+
+
+def wipe(world: World) -> None:
+    world.machines = dict.fromkeys(world.machines, EMPTY)
+
+
+def form(world: World) -> Options:
+    vars(world).update(vars(World()))
+    world.nodes.append(node(4, "observer"))
+    return {"gateways": True}
+
+
+def form_with_a_new_id(world: World) -> Options:
+    wipe(world)
+    world.given_id = "second"
+    return {}
+
+
+def add(world: World) -> Options:
+    world.nodes += [node(4), node(5), node(6, "learner")]
+    world.settings = {"n4": ("raft.priority",)}
+    return {}
+
+
+def replace_dead(world: World) -> Options:
+    world.nodes[2] = node(4)
+    world.off.add("m3")
+    return {"remove": ("n3",)}
+
+
+def replace_all(world: World) -> Options:
+    world.nodes = [node(4), node(5), node(6)]
+    return {"remove": ("n1", "n2", "n3")}
+
+
+def replace_under_the_same_name(world: World) -> Options:
+    world.nodes[2] = node(3, on=4)
+    world.change("m3", "node", is_running=False)
+    return {"remove": ("n3",)}
+
+
+def replace_on_the_same_machine(world: World) -> Options:
+    world.nodes[2] = node(4, on=3)
+    world.change("m3", "node", is_running=False)
+    return {"remove": ("n3",)}
+
+
+def remove_leader(world: World) -> Options:
+    del world.nodes[0]
+    return {"remove": ("n1",)}
+
+
+def dead_disk(world: World) -> Options:
+    world.machines["m3"] = EMPTY
+    return {"remove": ("n3",)}
+
+
+def damaged_disk_without_a_leader(world: World) -> Options:
+    for machine in ("m2", "m3"):
+        world.change(machine, "node", is_running=False)
+    return {"remove": ("n3",)}
+
+
+def restore(world: World) -> Options:
+    world.nodes[2] = node(3, "observer")
+    return {"source": "backup"}
+
+
+def restore_elsewhere(world: World) -> Options:
+    world.nodes = [node(1, on=4), node(5), node(6)]
+    return {"source": "backup"}
+
+
+def restore_on_empty_machines(world: World) -> Options:
+    wipe(world)
+    return {"source": "backup"}
+
+
+def return_after_a_restore(world: World) -> Options:
+    world.off.add("m3")
+    world.deploy(source="backup")
+    world.off.clear()
+    return {}
+
+
+def upgrade(world: World) -> Options:
+    world.version, world.state = "2", State()
+    return {"upgrade": True}
+
+
+def renew(world: World) -> Options:
+    world.due = {"n1/0", "n2-gateway/0", "admin/0"}
+    return {}
+
+
+def change_settings(world: World) -> Options:
+    world.settings = {"n1": ("log.level",), "n2": ("log.level", "raft.priority")}
+    return {}
+
+
+TASKS = [
+    *(form, form_with_a_new_id, add, upgrade, renew, change_settings),
+    *(replace_dead, replace_all, replace_under_the_same_name, replace_on_the_same_machine, remove_leader),
+    *(dead_disk, damaged_disk_without_a_leader),
+    *(restore, restore_elsewhere, restore_on_empty_machines, return_after_a_restore),
+]
+
+
+def assert_matches(world: World) -> None:
+    members = {(m.name, m.address, m.kind, m.up) for m in world.facts().view.members}
+    assert members == {(n.name, n.address, n.kind, True) for n in world.nodes}
+    assert not any(world.settings.values())
+    names = {place_of(one).host: one.name for one in world.nodes}
+    for at, machine in world.machines.items():
+        for service, suffix in ((machine.node, ""), (machine.gateway, "-gateway")):
+            if at in names:
+                assert (service.is_running, service.is_outdated, machine.package) == (True, False, world.version)
+                assert service.tls.items() >= world.files(names[at] + suffix).items()
+                assert service.tls["crt"] not in world.revoked | world.due
+            elif service.tls:
+                assert service.tls["crt"] in world.revoked
+                assert at in world.off or not service.is_on
+
+
+@pytest.mark.parametrize("task", TASKS)
+def test_a_task_continues_after_an_interruption_at_any_step(world: World, task: Callable[[World], Options]) -> None:
+    """No node joins or restarts twice, the cluster gets one new id at most, and a further run has no step."""
+    options = task(world)
+    world.log.clear()
+    for steps in itertools.count():
+        trial = copy.deepcopy(world)
+        try:
+            trial.deploy(steps, **options)
+        except Killed:
+            assert trial.deploy(**options).left == []
+        else:
+            break
+        assert_matches(trial)
+        for action in (Do.JOIN, Do.RESTART, Do.NEW_ID, Do.RESTORE):
+            assert len(trial.did(action)) == len(set(trial.did(action))), (steps, action)
+        assert trial.deploy(**options).steps == []
+    assert steps > 1
+
+
+@pytest.mark.parametrize("task", TASKS)
+def test_no_step_is_unsafe_while_any_machine_is_off(world: World, task: Callable[[World], Options]) -> None:
+    """The model asserts that. When the machine is back, the same command finishes the task."""
+    options = task(world)
+    for machine in sorted({f"m{number}" for number in range(1, 7)} - world.off):
+        trial = copy.deepcopy(world)
+        trial.off.add(machine)
+        if task is form_with_a_new_id and machine <= "m3":
+            assert refusal(trial, **options) == "E_LOST_DATA"
+        elif task is restore and machine <= "m2":
+            assert refusal(trial, **options) == "E_QUORUM"
+        else:
+            trial.deploy(**options)
+        trial.off.remove(machine)
+        trial.deploy(**options)
+        assert_matches(trial)
+
+
+@pytest.mark.parametrize("has_state", [True, False])
+@pytest.mark.parametrize("edit", ["none", "nodes", "id"])
+def test_no_empty_twin_is_formed(world: World, has_state: bool, edit: str) -> None:
+    world.given_id = world.state.cluster_id if edit == "id" else ""
+    world.nodes += [node(4)] if edit == "nodes" else []
+    if not has_state:
+        world.traces, world.state = [world.state.cluster_id], State()
+    wipe(world)
+    assert refusal(world) == "E_LOST_DATA"
+
+
+def test_certificates_as_the_only_trace_lead_to_a_new_id(world: World) -> None:
+    wipe(world)
+    world.state = State()
+    world.deploy()
+    assert len(world.clusters) == 2
+
+
+def test_an_id_that_was_replaced_is_not_a_new_one(world: World) -> None:
+    first = world.state.cluster_id
+    world.deploy(source="backup")
+    world.given_id = first
+    assert refusal(world) == "E_WRONG_CLUSTER"
+    wipe(world)
+    assert refusal(world) == "E_LOST_DATA"
+
+
+@pytest.mark.parametrize("options", [{}, {"source": "backup"}, {"remove": ("n3",)}])
+@pytest.mark.parametrize("name", ["prod", "staging"])
+def test_the_data_of_another_cluster_is_never_touched(world: World, name: str, options: Options) -> None:
+    world.change("m3", identity=DataOwner("other", name, 3, "n3"))
+    assert refusal(world, **options) == "E_WRONG_CLUSTER"
+
+
+def test_a_stopped_node_is_started_while_another_machine_is_off(world: World) -> None:
+    world.off.add("m3")
+    world.change("m2", "node", is_running=False)
+    (left,) = world.deploy().left
+    assert (world.did(Do.START), left.split()[0]) == (["n2"], "n3")
+
+
+@pytest.mark.parametrize("task", [dead_disk, remove_leader, replace_on_the_same_machine, replace_under_the_same_name])
+def test_nothing_is_removed_unasked(world: World, task: Callable[[World], Options]) -> None:
+    options = task(world)
+    plan = world.deploy()
+    assert world.log == []
+    assert "--remove" in "".join(plan.left + plan.notes)
+    assert world.deploy(**options).question
+
+
+def test_a_removal_that_has_not_begun_can_be_taken_back(world: World) -> None:
+    kill_after(world, Do.TRANSFER, **remove_leader(world))
+    world.nodes.insert(0, node(1))
+    world.deploy()
+    assert (world.did(Do.REMOVE), world.revoked) == ([], set())
+
+
+def test_a_working_or_unknown_node_is_not_rebuilt(world: World) -> None:
+    assert refusal(world, remove=("n3",)) == "E_REFUSED"
+    assert refusal(world, remove=("n7",)) == "E_NOT_FOUND"
+
+
+def test_a_vote_moves_in_one_change_when_the_new_machine_is_ready(world: World) -> None:
+    options = replace_dead(world)
+    world.off.add("m4")
+    assert world.deploy(**options).steps == []
+    world.off.remove("m4")
+    world.deploy(**options)
+    assert (world.did(Do.REPLACE), world.did(Do.REMOVE), world.did(Do.PROMOTE)) == (["n4"], [], [])
+
+
+def test_an_upgrade_restarts_the_leader_last_and_then_the_gateways(world: World) -> None:
+    options = upgrade(world)
+    world.deploy(**options, may_restart=False)
+    world.deploy()
+    assert world.did(Do.RESTART) == []
+    world.deploy(**options)
+    assert world.did(Do.RESTART) == ["n2", "n3", "n1"]
+    assert world.log.index((Do.RESTART, "n1")) < world.log.index((Do.RESTART_GATEWAY, "n1"))
+
+
+def test_only_a_setting_that_needs_it_causes_a_restart(world: World) -> None:
+    world.deploy(**change_settings(world))
+    assert (world.did(Do.RELOAD_SETTINGS), world.did(Do.RESTART)) == (["n2", "n1"], ["n2"])
+
+
+def test_gateways_stay_off_once_they_are_turned_off(world: World) -> None:
+    world.deploy(gateways=False)
+    assert (len(world.did(Do.STOP_GATEWAY)), world.deploy().steps) == (3, [])
+
+
+def test_a_revocation_is_not_undone(world: World) -> None:
+    world.revoked = world.due = {"n1-gateway/0", "admin/0"}
+    assert (len(world.deploy().left), world.did(Do.ISSUE)) == (1, [])
+
+
+def test_a_restore_can_be_taken_back_only_before_its_new_id(world: World) -> None:
+    early = copy.deepcopy(world)
+    kill_after(early, Do.STOP, source="backup")
+    early.deploy()
+    assert_matches(early)
+    kill_after(world, Do.NEW_ID, source="backup")
+    assert refusal(world) == "E_RESTORING"
+
+
+@pytest.mark.parametrize("change", ["backup", "voters"])
+def test_directories_of_different_restores_are_not_mixed(world: World, change: str) -> None:
+    kill_after(world, Do.RESTORE, source="one")
+    world.nodes[2] = node(4 if change == "voters" else 3)
+    world.deploy(source="two" if change == "backup" else "one")
+    assert world.did(Do.RESTORE).count("n1") == 2
+    assert_matches(world)
+
+
+def test_the_same_backup_is_restored_again_on_request_or_if_all_is_gone(world: World) -> None:
+    world.deploy(source="backup")
+    world.deploy(source="backup", again=True)
+    wipe(world)
+    world.deploy(source="backup")
+    assert len(world.clusters) == 4
+
+
+def test_a_restore_is_refused_while_an_old_node_cannot_be_stopped(world: World) -> None:
+    world.without_ssh.add("m3")
+    assert refusal(world, source="backup") == "E_STILL_RUNS"
+
+
+def test_a_lost_majority_is_looked_for_until_it_is_stopped_or_forgotten(world: World) -> None:
+    """The rescue is not repeated either, because the best directory has been set aside."""
+    world.off = {"m2", "m3"}
+    world.nodes[1:] = [node(4), node(5)]
+    kill_after(world, Do.SET_ASIDE, source=RESCUE)
+    assert len(world.deploy(source=RESCUE).notes) == 2
+    assert len(world.did(Do.RESCUE)) == 1
+    world.off.remove("m2")
+    world.deploy()
+    assert_matches(world)
+    assert len(world.deploy().notes) == 1
+    world.deploy(forget=("n3",))
+    assert world.deploy().notes == []
