@@ -182,6 +182,9 @@ class Runner:
                 "the cluster has lost its leader", "the members are unknown", advise("see why", "doctor")
             )
         facts = with_reports(site, facts, facts.members)
+        for place in facts.members if self.wishes.gateways is False else ():
+            if place.host in facts.reports and not facts.reports[place.host].gateway.is_on:
+                site.ask("member forget-gateway", place.name)
         update_records(facts, dry_run=False)
         site.read_file()
         site.save(settled(facts, self.facts.reports))

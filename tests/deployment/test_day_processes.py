@@ -217,6 +217,10 @@ def test_the_days_on_which_the_cluster_stays_up(boot: Boot, ops: Machine) -> Non
     assert_gateways_serve(ops, nodes, "hello")
     assert ops.type(f"python3 -c {shlex.quote(SCRAPE)}") == "".join(f"{m.address}:9701 True\n" for m in nodes.values())
 
+    assert "HEALTHY" in ops.type("raftctl status")
+    row("stop gateways", ops, "--no-gateway", "stop and disable")
+    assert "gateway" not in ops.type("raftctl status")
+
     nodes["n5"].destroy()
     nodes["n2"].type("sudo systemctl stop raftnode")
     assert "n5 (10.0.0.15)" in ops.type(DEPLOY, code=7).partition("error: ")[2]
@@ -270,7 +274,7 @@ def test_a_cluster_of_deploy_sh_is_upgraded_restored_and_recovered(boot: Boot, o
     """Version 0.3.0 deploys it. The data directory of n1 is a mount point."""
     nodes = {f"n{number}": boot(10 + number) for number in (1, 2, 3)}
     nodes["n1"].type("sudo mkdir /srv/disk /var/lib/raftnode; sudo mount --bind /srv/disk /var/lib/raftnode")
-    host("git", "-C", ROOT, "archive", "--output", tmp_path / "old.tar", "b9d9d362")
+    host("git", "-C", ROOT, "archive", "--output", tmp_path / "old.tar", RELEASES["0.3.0"]["commit"])
     ops.unpack(tmp_path / "old.tar", "old")
     ops.type(f"cd old; sudo apt install $(packaging/build.sh); {SCRIPT} --gateway; raftctl kv put greeting hello")
     install(ops)
