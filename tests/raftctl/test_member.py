@@ -92,6 +92,18 @@ def test_a_learner_that_has_just_died_is_waited_for_as_any_other(cluster: FakeCl
     assert cli("member add n4 --timeout 0.4s --address", ADDRESS).code == 7
 
 
+def test_the_last_moments_of_a_wait_do_not_flood_the_leader(cluster: FakeCluster, cli: Cli) -> None:
+    """Too little time is left for the leader to wait, so the command itself must pause between its attempts."""
+    cli("member add n4 --learner --address", ADDRESS)
+    refusal = wire.Failed(0, wire.ErrorCode.REFUSED, "n4 is behind", reason_code=Refusal.NOT_CAUGHT_UP.value)
+    cluster.interfere = lambda _node, request: (
+        refusal if isinstance(request, wire.ChangeMembers) and not request.dry_run else None
+    )
+    before = cluster.count(wire.ChangeMembers)
+    assert cli("member add n4 --timeout 0.2s --address", ADDRESS).code == 7
+    assert cluster.count(wire.ChangeMembers) - before < 10
+
+
 @pytest.mark.parametrize("name", ["quorum5", "full", "leader", "not-found", "timeout"])
 @pytest.mark.parametrize("code", [Refusal.NOT_CAUGHT_UP.value, ""])
 def test_the_name_of_a_learner_does_not_decide_whether_it_is_waited_for(

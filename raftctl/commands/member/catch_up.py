@@ -164,7 +164,7 @@ def change_when_caught_up(
                 pass
             except RefusedError as error:
                 raise RefusedError(error.what, error.why, _go_on(name, again), code=error.code) from error
-            if not cluster.deadline.pause(min(POLL_S, slice_.remaining())):
+            if not cluster.deadline.pause(min(POLL_S, slice_.remaining()) if slice_.seconds else POLL_S):
                 break
             found = _look_again(cluster, member)
             if found is None:
