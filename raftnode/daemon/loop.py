@@ -100,7 +100,8 @@ class Runtime:
         self._hello = hello
         self._listener = Listener(listen)
         self._further: list[Listener] = []
-        self._inbound = InboundConnections(clock, settings)
+        # Connections note their last request on the clock of the event loop, which stops in suspend.
+        self._inbound = InboundConnections(time.monotonic, settings)
         self.duplicate_nodes = DuplicateNodes(clock)
         self.buffer_budget = BufferBudget(clock)
         self.handshakes = Handshakes(self._send_due_heartbeats)

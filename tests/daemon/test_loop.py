@@ -237,11 +237,14 @@ def test_a_connection_that_says_no_hello_is_closed(run: Run, monkeypatch: pytest
     run(main())
 
 
-def test_a_client_over_the_limit_is_served_as_an_operator_only(run: Run) -> None:
+@pytest.mark.parametrize("suspended_s", [0, 3600])
+def test_a_client_over_the_limit_is_served_as_an_operator_only(run: Run, suspended_s: float) -> None:
     """The number of clients is bounded; the one too many is told so when it asks for data, and the others stay."""
 
     async def main() -> None:
-        async with running(settings=NodeSettings(connections_max=1)) as node:
+        async with running(
+            settings=NodeSettings(connections_max=1), clock=lambda: time.monotonic() + suspended_s
+        ) as node:
             first = await client(node)
             second = await client(node)
             echo(node)
