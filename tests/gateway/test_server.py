@@ -52,7 +52,8 @@ class Rig:
 
     async def send(self, data: bytes) -> asyncio.StreamReader:
         reader, writer = await asyncio.open_connection("127.0.0.1", self.listener.port)
-        self._stack.callback(writer.transport.abort)
+        # The callback keeps the writer alive, because a collected writer closes its socket.
+        self._stack.callback(lambda: writer.transport.abort())
         writer.write(data)
         return reader
 
