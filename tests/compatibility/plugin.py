@@ -2,13 +2,10 @@
 
 It looks at every test that runs commands through the fixture `cli`. Such a test fails if a field has another type than
 in a release, or is missing where it never was. Some fields are printed only sometimes: whether one of them is gone is
-known when all tests of raftctl have run. For that, tests/run passes the files that `--fields` wrote to
-
-    python -m tests.compatibility.plugin FILE...
+known when all tests of raftctl have run. tests/run checks that with `--require-fields`.
 """
 
 import json
-import sys
 from collections import Counter
 from collections.abc import Generator
 from importlib import import_module
@@ -65,6 +62,7 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, Any, Any]:
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--fields", metavar="FILE", help="write the fields that raftctl printed to FILE")
+    parser.addoption("--require-fields", action="store_true", help="fail if no test printed a field of a release")
 
 
 @pytest.hookimpl(optionalhook=True)
@@ -74,25 +72,11 @@ def pytest_testnodedown(node: Any) -> None:
 
 
 def pytest_sessionfinish(session: pytest.Session) -> None:
-    """Write the fields."""
+    """Write or check the fields. A test that failed has not printed all of its fields."""
     config = session.config
     if hasattr(config, "workeroutput"):
         config.workeroutput["fields"] = dict(ALL)
     elif config.getoption("--fields"):
         Path(config.getoption("--fields")).write_text(json.dumps(summary(ALL)), encoding="utf-8")
-
-
-def lost(files: list[str]) -> list[str]:
-    """Return the fields of a release that none of the files has."""
-    seen: Seen = Counter(
-        (schema, path, kind)
-        for file in files
-        for schema, paths in json.loads(Path(file).read_text(encoding="utf-8")).items()
-        for path, kinds in paths.items()
-        for kind in kinds
-    )
-    return unannounced(gone, seen)
-
-
-if __name__ == "__main__":
-    sys.exit("\n".join(lost(sys.argv[1:])) or None)
+    elif config.getoption("--require-fields") and not session.exitstatus and (lost := unannounced(gone, ALL)):
+        pytest.exit("\n".join(lost), pytest.ExitCode.TESTS_FAILED)

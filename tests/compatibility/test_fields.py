@@ -1,11 +1,13 @@
 """The comparison of fields that plugin.py makes, with a release and a version of few words."""
 
-import json
 from collections import Counter
+from types import SimpleNamespace
 from typing import Any
 
+import pytest
+
+from tests.compatibility import plugin
 from tests.compatibility.fields import changed, fields, gone, summary
-from tests.compatibility.plugin import lost
 from tests.compatibility.releases import RELEASES
 
 
@@ -60,11 +62,18 @@ def test_a_difference_of_each_kind_is_found() -> None:
     ]
 
 
-def test_a_field_is_gone_only_if_no_part_of_the_run_printed_it(tmp_path) -> None:
-    files = [tmp_path / f"{release}.json" for release in RELEASES]
-    for file, recorded in zip(files, RELEASES.values(), strict=True):
-        file.write_text(json.dumps(recorded["json"]))
-    assert lost(files) == []
-    for file in files:
-        file.write_text(file.read_text().replace('"would_change"', '"renamed"'))
-    assert {line.partition(" in ")[0].split(" ", 1)[1] for line in lost(files)} == {"would_change is gone"}
+def test_a_run_fails_if_no_test_printed_a_field(monkeypatch) -> None:
+    session = SimpleNamespace(exitstatus=0, config=SimpleNamespace(getoption=lambda name: name == "--require-fields"))
+    printed = [
+        (schema, path, kind)
+        for recorded in RELEASES.values()
+        for schema, paths in recorded["json"].items()
+        for path, kinds in paths.items()
+        for kind in kinds
+    ]
+    monkeypatch.setattr(plugin, "ALL", Counter(printed))
+    plugin.pytest_sessionfinish(session)
+    monkeypatch.setattr(plugin, "ALL", Counter(field for field in printed if field[1] != "would_change"))
+    with pytest.raises(pytest.exit.Exception, match="would_change is gone") as ended:
+        plugin.pytest_sessionfinish(session)
+    assert ended.value.returncode == 1
