@@ -1,4 +1,4 @@
-"""What holds for every test: its run, its signals, the ports that are closed, and where garbage is looked for."""
+"""What holds for every test: its part, its clock, its signals, the closed ports, and garbage collection."""
 
 import gc
 import signal
@@ -12,6 +12,8 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from raftnode.testing.nodes import reserved_ports
+from tests.support.clock import Clock
+from tests.support.idle_time import idle_seconds
 from tests.support.scale import scaled
 
 pytest_plugins = ["tests.compatibility.plugin"]
@@ -50,6 +52,10 @@ FIRST = frozenset(
 """Long files whose names come late: one worker would still run them when the others are done."""
 
 
+def is_slow(file: Path) -> bool:
+    return any(map(file.match, SLOW))
+
+
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--part", choices=("quick", "slow"), help="only files that are not in SLOW, or only these")
 
@@ -59,7 +65,7 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     part = config.getoption("part")
     if part is None or not collection_path.match("test_*.py"):
         return None
-    return any(map(collection_path.match, SLOW)) != (part == "slow") or None
+    return is_slow(collection_path) != (part == "slow") or None
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -80,6 +86,23 @@ def freeze_survivors() -> None:
     """Leave the collected tests and their reports out of later searches for garbage; forked children copy less, too."""
     gc.collect()
     gc.freeze()
+
+
+@pytest.fixture(scope="session")
+def idle_time() -> Iterator[Callable[[], float]]:
+    with idle_seconds() as seconds:
+        yield seconds
+
+
+@pytest.fixture(autouse=True, scope="module")
+def clock(request: pytest.FixtureRequest) -> Iterator[Clock | None]:
+    """The clock of the default tests. The files in SLOW keep real time, which they share with their processes."""
+    if is_slow(request.path):
+        yield None
+        return
+    clock = Clock(request.getfixturevalue("idle_time"))
+    with clock.installed():
+        yield clock
 
 
 @pytest.fixture(autouse=True, scope="session")

@@ -19,7 +19,6 @@ EXTRAS = ("speed", "tls", "etcd")
 pytestmark = [
     pytest.mark.skipif(not DEEP, reason="the deep run does this: it installs packages"),
     pytest.mark.skipif(sys.version_info >= (3, 14), reason="the lowest versions have no wheels for this Python"),
-    pytest.mark.timeout(900),
 ]
 
 

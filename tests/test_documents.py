@@ -247,7 +247,7 @@ def test_the_snippet_that_embeds_the_core_prints_what_it_says() -> None:
     """It runs as it stands, and a comment in it says what it prints."""
     (snippet,) = blocks((ROOT / "docs" / "how-to" / "core.md").read_text(), "python")
     promised = "\n".join(re.findall(r"\d [A-Z]+ b'\w*'", snippet)) + "\n"
-    done = subprocess.run([sys.executable, "-c", snippet], capture_output=True, text=True, timeout=60, check=True)
+    done = subprocess.run([sys.executable, "-c", snippet], capture_output=True, text=True, check=True)
     assert done.stdout == promised
 
 

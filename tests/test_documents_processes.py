@@ -13,7 +13,6 @@ import tomllib
 from collections.abc import Sequence
 from pathlib import Path
 
-import pytest
 import tomli_w
 
 from raftctl import main as raftctl_main
@@ -52,7 +51,6 @@ END
 """
 
 
-@pytest.mark.timeout(400)
 def test_the_readme_and_the_steps_that_form_a_cluster_can_be_typed(tmp_path: Path) -> None:
     """Their snippets work in one shell. Three directories play the machines, and loopback ports their addresses.
 
@@ -114,7 +112,6 @@ def readme_session() -> str:
     )
 
 
-@pytest.mark.timeout(400)
 def test_the_tutorial_can_be_typed_and_prints_what_it_shows(tmp_path: Path) -> None:
     """Its commands run in one shell, and print the lines below them. The installation is that of the README."""
     tutorial = (ROOT / "docs" / "tutorial.md").read_text()

@@ -26,7 +26,6 @@ CLUSTERS = ROOT / "examples" / "clusters"
 WHOLE_SCRIPT_SECONDS = 200.0
 """How long a script may take on a busy machine. It has timeouts for its steps."""
 
-pytestmark = pytest.mark.timeout(400)
 
 TOURS = ("quickstart.sh", "move-to-tls.sh")
 

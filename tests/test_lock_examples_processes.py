@@ -23,8 +23,6 @@ from tests.support.programs import started
 CLUSTERS = ROOT / "examples" / "clusters"
 PROGRAMS = Path(sys.executable).parent
 
-pytestmark = pytest.mark.timeout(400)
-
 
 def raftctl(*words: object) -> None:
     assert raftctl_main.run(list(map(str, words))) == 0

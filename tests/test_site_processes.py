@@ -45,7 +45,6 @@ def attributes(page: Path, pattern: str) -> set[str]:
     return set(map(html.unescape, re.findall(rf'{pattern}="([^"]+)"', page.read_text(encoding="utf-8"))))
 
 
-@pytest.mark.timeout(600)
 def test_the_site_builds_without_a_warning_and_works_offline(tmp_path: Path) -> None:
     """Every page is there and can be searched, every link leads somewhere, and nothing is loaded from the network."""
     command = [sys.executable, "-m", "sphinx", "--quiet", "--fail-on-warning", "--conf-dir", "docs", ".", tmp_path]

@@ -431,7 +431,6 @@ def test_the_example_runs(nodes: FakeCluster) -> None:
         env={**os.environ, "PYTHONPATH": str(root)},
         capture_output=True,
         text=True,
-        timeout=60,
     )
     assert (done.stdout, done.stderr) == ("b'hello'\n1\n", "")
 

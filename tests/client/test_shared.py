@@ -270,14 +270,15 @@ def test_calls_end_in_time_while_no_node_answers(nodes: FakeCluster) -> None:
     asyncio.run(story())
 
 
-def test_a_burst_that_does_not_fit_does_not_block_the_client(nodes: FakeCluster) -> None:
+def test_a_burst_that_does_not_fit_does_not_block_the_client(nodes: FakeCluster, clock) -> None:
     """Some calls succeed, and the others were never sent."""
+    nodes.interfere = lambda _node, _request: clock.advance(0.001)
 
     async def story() -> None:
         async with AsyncClient(nodes.endpoints, timeout=1.0) as client:
             await client.get("k")
             ended = await asyncio.gather(*(client.get(str(n)) for n in range(10_000)), return_exceptions=True)
-            assert ended.count(None) > 0
+            assert 0 < ended.count(None) < len(ended)
             assert {type(error) for error in ended if error is not None} <= {NotDone, NoLeader}
             assert await client.get("k", timeout=10.0) is None
 

@@ -30,7 +30,6 @@ AWAY_OPERATIONS = 80
 
 pytestmark = [
     pytest.mark.skipif(not DEEP, reason="the deep run does this: it installs packages"),
-    pytest.mark.timeout(900),
 ]
 
 COMMANDS = """

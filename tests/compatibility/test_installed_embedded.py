@@ -26,7 +26,6 @@ from tests.support.scale import DEEP
 
 pytestmark = [
     pytest.mark.skipif(not DEEP, reason="the deep run does this: it installs packages"),
-    pytest.mark.timeout(900),
     # Earlier releases have no raftnode.embedded, and later ones have feature level 3.
     pytest.mark.parametrize("release", ["0.2.0"], indirect=True),
 ]

@@ -42,7 +42,7 @@ def remove_new_file(path: Path) -> None:
 
 def test_another_thread_frees_the_space(tmp_path: Path, closed: Closed) -> None:
     remove_new_file(tmp_path / "segment")
-    thread, names = closed.get(timeout=10)
+    thread, names = closed.get()
     assert (thread is threading.current_thread(), names) == (False, 0)
 
 

@@ -68,7 +68,7 @@ def test_every_line_of_a_failed_start_has_the_priority(tmp_path: Path, program: 
     with (tmp_path / "journal").open("wb") as journal:
         environment = os.environ | {"JOURNAL_STREAM": stream_of(os.fstat(journal.fileno()))}
         words = [sys.executable, *program, "run", "--data-dir", str(tmp_path / "missing")]
-        assert subprocess.run(words, env=environment, stderr=journal, timeout=50).returncode
+        assert subprocess.run(words, env=environment, stderr=journal).returncode
     lines = (tmp_path / "journal").read_text().splitlines()
     assert lines[0].startswith(first)
     assert len(lines) >= 3

@@ -35,7 +35,7 @@ def test_a_node_at_all_addresses_of_a_machine_is_reached_by_both_families() -> N
     if shutil.which("unshare") is None or shutil.which("ip") is None:
         pytest.skip("unshare and ip are not installed")
     inside = ["unshare", "--net", "--map-root-user", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
-    if subprocess.run([*inside, "true"], capture_output=True, timeout=60).returncode != 0:
+    if subprocess.run([*inside, "true"], capture_output=True).returncode != 0:
         pytest.skip("no network namespace can be made here")
-    done = subprocess.run([*inside, sys.executable, "-c", REACH_BOTH], capture_output=True, text=True, timeout=60)
+    done = subprocess.run([*inside, sys.executable, "-c", REACH_BOTH], capture_output=True, text=True)
     assert (done.stdout, done.stderr) == ("7001 0.0.0.0:7001 [::]:7001\n" * 2, "")

@@ -9,6 +9,7 @@ import socket
 import subprocess
 import sys
 import threading
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -424,9 +425,10 @@ def test_a_single_node_runs_leads_and_stops_on_sigterm(raftnode: Command, cluste
             [sys.executable, "-m", "raftnode", "run", "--data-dir", str(data_dir)], cwd=ROOT, stderr=log
         )
     try:
-        wait_until(lambda: "event=leader.changed" in log_file.read_text() or process.poll() is not None)
+        while "event=leader.changed" not in log_file.read_text() and process.poll() is None:
+            time.sleep(0.01)
         process.send_signal(signal.SIGTERM)
-        assert process.wait(10) == 0
+        assert process.wait() == 0
     finally:
         process.kill()
         process.wait()
@@ -437,16 +439,6 @@ def test_a_single_node_runs_leads_and_stops_on_sigterm(raftnode: Command, cluste
     ] == []
     (events,) = (data_dir / "events").iterdir()
     assert '"type":"node.stopped"' in events.read_text().splitlines()[-1]
-
-
-def wait_until(condition: Callable[[], bool]) -> None:
-    """Wait until `condition()` holds; fails after 15 s."""
-    pause = threading.Event()
-    for _ in range(1500):
-        if condition():
-            return
-        pause.wait(0.01)
-    raise AssertionError("waited 15 s in vain")
 
 
 class FakeCluster:

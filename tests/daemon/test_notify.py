@@ -4,13 +4,10 @@ import io
 import socket
 from pathlib import Path
 
-import pytest
-
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.notify import Supervisor
 
 
-@pytest.mark.timeout(10)
 def test_a_node_does_not_wait_for_a_systemd_that_has_frozen(tmp_path: Path) -> None:
     """Its socket takes only so many messages; the rest are logged as lost, and the heartbeats go on."""
     log = io.StringIO()

@@ -117,7 +117,6 @@ def test_files_that_cannot_be_used_are_named(files: TlsFiles, tmp_path: Path) ->
     assert "did you mean 'token'?" in problem("access.toml", source=tmp_path / "access")
 
 
-@pytest.mark.timeout(10)
 @pytest.mark.parametrize("kind", irregular.KINDS)
 @pytest.mark.parametrize("name", ["ca.crt", "node.crt", "node.key", "access.toml"])
 def test_what_is_no_regular_file_is_refused_by_name(files: TlsFiles, name: str, kind: str) -> None:

@@ -1,7 +1,7 @@
 """Snapshots of the key-value machine: of one moment, whole or refused, and independent of history."""
 
 import random
-import time
+import tracemalloc
 from collections.abc import Iterable
 
 import msgspec
@@ -19,12 +19,10 @@ from raftnode.wire.kv import (
     ChangesResult,
     Clock,
     Delete,
-    Get,
     Increment,
     KeyValue,
     Put,
     PutExpiring,
-    encode,
 )
 from raftnode.wire.snapshot import KV_FORMAT_LATER, KV_FORMAT_VERSION, KvBatch, KvHeader, KvTimes
 from tests.machine.kv_calls import apply, query, restored, watch
@@ -323,14 +321,12 @@ def test_a_restored_machine_tells_no_changes_of_the_state_that_it_had() -> None:
 
 
 def test_taking_a_snapshot_does_not_depend_on_how_much_there_is() -> None:
-    """The call copies nothing: a hundred thousand keys take no millisecond, where a copy would take several."""
+    """The call allocates less than a byte per key. A copy would take eight."""
     machine = filled(100_000, value_bytes=10)
-    fastest = min(_snapshot_seconds(machine) for _ in range(20))
-    assert fastest < 0.001
-    assert machine.query(encode(Get(b"key/000001")))
-
-
-def _snapshot_seconds(machine: KvMachine) -> float:
-    start = time.perf_counter()
-    machine.snapshot()
-    return time.perf_counter() - start
+    tracemalloc.start()
+    try:
+        machine.snapshot()
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak < 100_000

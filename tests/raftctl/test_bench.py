@@ -21,6 +21,18 @@ from tests.support.terminal import Terminal
 BENCH = "cluster bench --connections 2 --depth 3 --value-bytes 8 --seconds 0.2"
 
 
+@pytest.fixture(autouse=True)
+def _each_operation_takes_a_millisecond(clock, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The load never waits, so the clock would hardly advance."""
+    take = Figures.take
+
+    def advance_and_take(*arguments):
+        clock.advance(0.001)
+        take(*arguments)
+
+    monkeypatch.setattr(Figures, "take", advance_and_take)
+
+
 def keys(cluster: FakeCluster) -> int:
     found = decode_result(cluster.machine.query(encode_query(ListQuery(b""))))
     assert isinstance(found, ListResult)

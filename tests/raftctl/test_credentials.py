@@ -240,7 +240,6 @@ def test_a_token_is_read_from_a_file_that_only_its_owner_can_read(
     assert {hello.token for node in secured.nodes.values() for hello in node.hellos} == {"s3cret"}
 
 
-@pytest.mark.timeout(10)
 @pytest.mark.parametrize("kind", irregular.KINDS)
 @pytest.mark.parametrize("name", ["ca.crt", "client.crt", "client.key", "token"])
 def test_a_command_does_not_wait_for_credentials(cli: Cli, alice: Path, name: str, kind: str) -> None:

@@ -222,7 +222,6 @@ def prepare(shell: Shell, path: str) -> None:
             shell.join("n4", "second-n4")
 
 
-@pytest.mark.timeout(300)  # It runs every command, and each of them has its own limit.
 def test_every_example_works_as_printed(shell: Shell) -> None:
     """A user who types what the help says gets what it says; only addresses and durations are others here."""
     # The example of deploy needs machines: see tests/deployment.

@@ -19,7 +19,7 @@ from raftnode.wire.client import Answer, EventRecord, TransferLeadership, Writte
 from tests.raftctl.histories import History
 from tests.raftctl.scenarios import outages_in, quiet_cluster, scripted_events, timeline
 from tests.support.replicas import change, put, remove
-from tests.support.scale import HISTORIES
+from tests.support.scale import HISTORIES, SECONDS_MAX
 
 TOLERANCE_S = 0.3
 EDGE_S = 0.5
@@ -402,7 +402,7 @@ def test_a_stall_of_a_second_is_reported_soon_after_a_shorter_one() -> None:
     assert list(verdicts(History(98))) == ["timed", "timed"]
 
 
-@pytest.mark.timeout(60 * HISTORIES)
+@pytest.mark.timeout(max(SECONDS_MAX, 60 * HISTORIES))
 def test_the_outages_of_random_histories_are_those_of_their_writers() -> None:
     """No outage is false or missed. 95% are timed to a second or a fifth, and the rest say "unknown" or "at least"."""
     counts: Counter[str] = Counter()

@@ -288,7 +288,7 @@ def test_a_stream_ends_when_nobody_reads_it_any_more(cluster: FakeCluster, words
         assert stream.stderr is not None
         stream.stdout.close()
         try:
-            assert stream.wait(8) == 0
+            assert stream.wait(50) == 0
         finally:
             stream.kill()
         assert stream.stderr.read() == b""

@@ -149,14 +149,13 @@ def test_an_event_of_another_day_stands_below_its_date(cluster: FakeCluster, sho
 
 
 def test_a_stream_counts_routine_events_after_a_while(
-    terminal: None, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+    terminal: None, capsys: pytest.CaptureFixture[str], clock
 ) -> None:
     """Even if no other event follows."""
     table = EventTable(Output(), folds=True)
     table.follow([StreamedEvent(event, "") for event in happened(*ELECTION[:2])])
     assert "routine" not in capsys.readouterr().out
-    later = time.monotonic() + BURST_S
-    monkeypatch.setattr("time.monotonic", lambda: later)
+    clock.advance(BURST_S)
     table.follow([])
     assert "2 routine events: peer.disconnected" in capsys.readouterr().out
 

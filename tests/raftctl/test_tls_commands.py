@@ -185,7 +185,6 @@ def test_a_damaged_record_keeps_nobody_from_being_revoked(cli: Cli, pki: Path) -
     assert {first, Credentials(pki / "n1").certificate.serial} == AccessList.load(pki / "access.toml").revoked_serials
 
 
-@pytest.mark.timeout(10)
 @pytest.mark.parametrize("name", ["ca.crt", "ca.key", "access.toml"])
 def test_a_pipe_among_the_authoritys_files_is_named(cli: Cli, pki: Path, name: str) -> None:
     """And not waited for."""
@@ -194,7 +193,6 @@ def test_a_pipe_among_the_authoritys_files_is_named(cli: Cli, pki: Path, name: s
     assert (got.code, f"{pki / name}" in got.err, irregular.REASON in got.err) == (2, True, True)
 
 
-@pytest.mark.timeout(10)
 def test_a_pipe_among_somebodys_files_keeps_no_other_from_the_next_authority(cli: Cli, pki: Path) -> None:
     cli("tls node n1 n2 --pki", str(pki))
     irregular.put("pipe", pki / "n1" / "ca.crt")
@@ -461,7 +459,7 @@ def test_openssl_agrees(cli: Cli, pki: Path) -> None:
     cli("tls node n1 --pki", str(pki))
     for purpose in ("sslserver", "sslclient"):
         words = ["openssl", "verify", "-x509_strict", "-purpose", purpose, "-CAfile", "ca.crt", "node.crt"]
-        done = subprocess.run(words, cwd=pki / "n1", capture_output=True, text=True, timeout=60)
+        done = subprocess.run(words, cwd=pki / "n1", capture_output=True, text=True)
         assert done.stdout == "node.crt: OK\n", done.stderr
 
 

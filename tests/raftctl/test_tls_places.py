@@ -57,7 +57,7 @@ def test_on_this_machine_the_shell_does_all_of_it(cli: Cli, directory: Path) -> 
     for _ in range(2):
         said = cli("tls renew n1 -f", file).err + cli("tls token ci --role reader --file - -f", file).err
         lines = [line for line in said.splitlines() if line.startswith("  install")]
-        subprocess.run(["bash", "-ec", "\n".join(lines)], check=True, timeout=60)
+        subprocess.run(["bash", "-ec", "\n".join(lines)], check=True)
         assert Credentials(tls).certificate.serial == Credentials(directory / "pki" / "n1").certificate.serial
         assert AccessList.load(tls / "access.toml").tokens != ()
         shutil.rmtree(directory / "data")
@@ -308,5 +308,5 @@ def test_without_an_answer_the_data_directory_says_where_the_files_are(cli: Cli,
     lost = directory / "line\nend"
     TlsFiles(data_dir, "demo", "n1", directory=lost).record_directory(in_use=True)
     _, command = cli("tls renew n1 -f", file).err.splitlines()
-    subprocess.run(["bash", "-ec", command], check=True, timeout=60)
+    subprocess.run(["bash", "-ec", command], check=True)
     assert Credentials(lost).certificate.serial == Credentials(directory / "pki" / "n1").certificate.serial

@@ -3,12 +3,12 @@
 import asyncio
 import io
 import random
-import time
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Hashable
 from contextlib import asynccontextmanager
 
 from raftnode.config.settings import NodeSettings
+from raftnode.core.clock import BOOT_CLOCK
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.loop import Runtime
 from raftnode.daemon.tls.security import Security
@@ -110,7 +110,7 @@ class Node:
         self,
         node_id: int,
         settings: NodeSettings,
-        clock: Callable[[], float] = time.monotonic,
+        clock: Callable[[], float] = BOOT_CLOCK,
         security: Security | None = None,
     ) -> None:
         self.replica = FakeReplica(node_id)
@@ -134,7 +134,7 @@ class Node:
 async def running(
     node_id: int = 1,
     settings: NodeSettings | None = None,
-    clock: Callable[[], float] = time.monotonic,
+    clock: Callable[[], float] = BOOT_CLOCK,
     security: Security | None = None,
 ) -> AsyncIterator[Node]:
     """Run a node for the length of a `with`; at its end it stops in order, unless it has failed already."""

@@ -55,6 +55,17 @@ Reply = wire.Answer | Later | str
 Handler = Callable[[Any], Reply]
 
 
+def long_poll(request: wire.AnyRequest, read: Callable[[], Any], is_empty: Callable[[Any], bool]) -> Reply:
+    """Answer with `read()` once it is not empty, or after the request's `wait_ms`."""
+    deadline = Deadline(request.wait_s())
+
+    def look() -> wire.Answer | None:
+        found = read()
+        return found if isinstance(found, wire.Failed) or deadline.passed or not is_empty(found) else None
+
+    return look() or Later(look)
+
+
 class FakeNode:
     """A loopback server in threads. `requests` holds what it was asked, in order; `connections` counts who came."""
 
@@ -384,13 +395,13 @@ class FakeCluster:
             case wire.GetDetails():
                 return wire.DetailsResult(0, encode_details(self.details.get(node_id, NodeDetails())))
             case wire.GetLog():
-                return self._read_log(request)
+                return long_poll(request, lambda: self._read_log(request), lambda found: not found.entries)
             case wire.GetLogDigest():
                 return self._digest_log(node_id, request)
             case wire.GetKeysDigest():
                 return self._digest_keys(node_id, request.index)
             case wire.GetEvents():
-                return self._read_events(node_id, request)
+                return long_poll(request, lambda: self._read_events(node_id, request), lambda found: not found.events)
             case wire.ListSnapshots():
                 return wire.SnapshotsResult(0, self.snapshots.get(node_id, []))
             case wire.TriggerSnapshot():
@@ -528,8 +539,6 @@ class FakeCluster:
 
     def _read_events(self, node_id: int, request: wire.GetEvents) -> Reply:
         own = [e for e in self.events if e.node == f"n{node_id}" and e.cursor > request.cursor]
-        if not own and request.wait_ms:
-            return SILENCE
         return wire.EventsResult(0, own, own[-1].cursor if own else request.cursor or f"{node_id}:0")
 
     def _snapshot(self, node_id: int) -> wire.SnapshotTaken:

@@ -43,7 +43,6 @@ def run_program(nodes: FakeCluster, program: str) -> list[str]:
         env=os.environ | {"PYTHONPATH": str(Path(raftnode.__file__).parents[1]), "ENDPOINTS": nodes.endpoints},
         capture_output=True,
         text=True,
-        timeout=60,
     )
     assert done.stderr == "", done.stderr
     return done.stdout.splitlines()

@@ -15,7 +15,6 @@ def test_a_run_in_the_background_of_a_shell_uses_the_default_signals() -> None:
         cwd=ROOT,
         capture_output=True,
         text=True,
-        timeout=60,
         check=False,
     )
     assert done.stdout.split() == ["default_int_handler", "SIG_DFL"], done.stderr

@@ -13,7 +13,6 @@ import raftnode.testing.pytest as plugin
 from raftnode.client.deadline import Deadline
 from raftnode.testing.nodes import READY_SECONDS
 
-pytestmark = pytest.mark.timeout(300)
 """Each test runs pytest with several clusters, which has a time limit for each test itself."""
 
 pytest_plugins = ["pytester"]

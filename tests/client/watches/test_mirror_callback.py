@@ -27,7 +27,7 @@ def test_the_callback_gets_each_later_change_once_in_the_thread_of_the_mirror(cl
         client.put("b", "other")
         assert copy.wait(client.put("a/new", "1").revision)
         client.delete("a/old")
-        changes, applied, threads = zip(*(seen.get(timeout=5) for _ in range(2)), strict=True)
+        changes, applied, threads = zip(*(seen.get() for _ in range(2)), strict=True)
     assert changes == (Change(3, b"a/new", b"1"), Change(4, b"a/old", None))
     assert all(applied)
     assert threading.get_ident() not in threads
@@ -38,7 +38,7 @@ def test_a_mirror_with_a_callback_runs_without_being_read_or_kept(client: Client
     client.mirror(on_change=seen.put)
     gc.collect(0)
     client.put("k", "1")
-    assert seen.get(timeout=5) == Change(1, b"k", b"1")
+    assert seen.get() == Change(1, b"k", b"1")
 
 
 def test_after_a_gap_the_callback_gets_the_differences(nodes: FakeCluster, client: Client) -> None:
@@ -57,9 +57,9 @@ def test_after_a_gap_the_callback_gets_the_differences(nodes: FakeCluster, clien
         for key, value in ((b"same", b"old"), (b"deleted", None), (b"changed", b"new"), (b"added", b"new")):
             put(nodes, key, value)
         is_written.set()
-        found = [seen.get(timeout=5) for _ in range(3)]
+        found = [seen.get() for _ in range(3)]
         put(nodes, b"last", b"")
-        assert seen.get(timeout=5).key == b"last"
+        assert seen.get().key == b"last"
     assert found == [Change(7, b"added", b"new"), Change(7, b"changed", b"new"), Change(7, b"deleted", None)]
 
 
