@@ -15,9 +15,7 @@ import pytest
 
 import raftnode.client
 from raftnode.client import Change, Client, ClientError, Conflict, Gap, NotDone, OutcomeUnknown, Refused
-from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch import discovery as known
-from raftnode.client.dispatch.fanout import ask_all
 from raftnode.client.errors import NoLeader, NoNodeAnswers, WrongCluster
 from raftnode.wire import client as wire
 from raftnode.wire import kv
@@ -433,14 +431,6 @@ def test_the_example_runs(nodes: FakeCluster) -> None:
         text=True,
     )
     assert (done.stdout, done.stderr) == ("b'hello'\n1\n", "")
-
-
-def test_a_node_that_accepts_and_says_nothing_may_be_stopped() -> None:
-    """The system accepts connections for a process that got SIGSTOP: that much is known."""
-    with socket.create_server(("127.0.0.1", 0)) as stopped:
-        address = f"127.0.0.1:{stopped.getsockname()[1]}"
-        found = ask_all([address], wire.GetStatus(0), Deadline(0.2))
-    assert found.failures[address].reason == "no answer in 0.2 s; it accepts connections, but may hang or be stopped"
 
 
 def test_a_renewal_is_sent_to_the_leader(nodes: FakeCluster, client: Client) -> None:

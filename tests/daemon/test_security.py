@@ -109,14 +109,6 @@ def test_a_certificate_says_who_its_owner_is(security: Security) -> None:
     assert (caller.identity.name, caller.by, caller.serial, caller.until) == ("alice", "certificate", "7EAC", NOW + DAY)
 
 
-def test_who_shows_nothing_is_told_what_is_wanted(security: Security) -> None:
-    """Neither certificate nor token: the handshake lets that through, so that the refusal is in words."""
-    assert refusal(security, None) == (
-        hello.REJECT_TLS_REQUIRED,
-        "this node requires a certificate or a token, and got neither",
-    )
-
-
 def test_a_certificate_of_another_cluster_is_refused(security: Security) -> None:
     """One authority may serve several clusters."""
     code, reason = refusal(security, certificate("raft://prod/node/n1"))

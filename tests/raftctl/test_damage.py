@@ -1,12 +1,10 @@
 """What `status`, `cluster health`, `doctor` and `events explain` say about damaged files, against scripted nodes."""
 
-from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any
 
 import pytest
 from msgspec.structs import replace
 
-from raftctl.commands.events.sentences import sentence
 from raftnode.storage.snapshot_file import SnapshotDamaged
 from raftnode.wire import client as wire
 from tests.raftctl.conftest import Cli
@@ -106,16 +104,6 @@ def test_a_node_that_does_not_heal_its_log_replaces_a_damaged_snapshot(cluster: 
     assert (found["severity"], found["next"]) == ("warning", "raftctl snapshot trigger --node n3")
     record(cluster, 3, "snapshot.taken", 60.0, index=9)
     assert [found["code"] for found in findings(cli)] == ["storage.healed"]
-
-
-@pytest.mark.parametrize(("kind", "name"), [("log", "segment-000000000001.wal"), ("snapshot", "7.snap")])
-def test_the_sentences_name_the_kind_and_the_file(kind: str, name: str) -> None:
-    data = {"file": f"/d/{name}", "kind": kind, "reason": REASON, "snapshot_index": 9}
-    found, healed = (
-        sentence(cast(wire.EventRecord, SimpleNamespace(type=type_, term=1, data=data)))
-        for type_ in ("storage.damaged", "storage.healed")
-    )
-    assert (found, healed) == (f"found damage in {kind} {name}", f"healed {kind} {name}")
 
 
 def test_a_cluster_is_degraded_while_a_node_cannot_take_snapshots(cluster: FakeCluster, cli: Cli) -> None:

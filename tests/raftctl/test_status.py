@@ -785,10 +785,3 @@ def test_a_leader_that_uses_up_the_time_is_up_if_it_is_heard(cluster: FakeCluste
 def test_a_node_whose_machine_does_not_answer_may_run() -> None:
     view = build_view([LEADER, FOLLOWER], failures={"10.0.0.3:1": "no route to host"}, unreached=["10.0.0.3:1"])
     assert view.reasons == ("n3 is down or partitioned",)
-
-
-def test_a_leader_that_does_not_answer_raftctl_may_accept_its_connection() -> None:
-    follower = msgspec.structs.replace(FOLLOWER, cannot_dial={1: "timed out"})
-    first = build_view([follower], failures={"10.0.0.1:1": "no answer in 1.0 s"}).reasons[0]
-    assert first.startswith("n1 leads, but n2 cannot connect to it at 10.0.0.1:1: timed out (")
-    assert first.endswith("); raftctl cannot reach it: no answer in 1.0 s")

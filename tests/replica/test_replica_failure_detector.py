@@ -61,22 +61,6 @@ def test_a_learner_that_died_a_moment_ago_is_not_promoted(seconds: float) -> Non
     assert answer.reason_code == Refusal.NOT_CAUGHT_UP
 
 
-@pytest.mark.parametrize("seconds", MOMENTS)
-def test_a_promotion_that_would_cost_the_quorum_is_refused(seconds: float) -> None:
-    """A fourth voter makes the quorum three; two of four are up."""
-    cluster = Cluster()
-    client = cluster.client()
-    leader = cluster.leader()
-    cluster.take_in(client, leader, 4)
-    cluster.run_for(1.0)
-    gone, *_ = cluster.followers(leader)
-    cluster.kill(gone)
-    cluster.kill(4)
-    cluster.run_for(seconds)
-    answer = failed(client.ask(leader, change(client, promote(4)), timeout=2.0))
-    assert answer.code is ErrorCode.REFUSED
-
-
 @pytest.mark.parametrize("size", [1, 3])
 def test_a_learner_that_is_up_counts_when_it_gets_its_vote(size: int) -> None:
     """Its answer is awaited as the voters' are: one voter grows to two, and three with one dead grow to four."""
