@@ -85,6 +85,12 @@ def test_a_path_of_this_machine_is_not_used_on_another(
     assert "replace HOST" not in said
 
 
+def test_a_revocation_lists_the_gateways_that_need_the_file(cli: Cli, directory: Path) -> None:
+    file = str(directory / "cluster.toml")
+    assert cli("tls gateway n1 -f", file).code == 0
+    assert cli("tls revoke 0123456789 -o json -f", file).json["gateways"] == [{"name": "n1-gateway", "has_file": None}]
+
+
 def test_an_ipv6_address_has_no_brackets(cli: Cli, directory: Path) -> None:
     file = write_file(directory / "cluster.toml", ClusterNode(2, "n2", "[2001:db8::2]:7001", Path("/srv/n2")))
     assert "ssh" not in cli("tls node n2 -f", file).err, "a first certificate"
