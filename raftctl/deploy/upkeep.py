@@ -76,7 +76,7 @@ class UpkeepPlanner(Planner):
     def _stop_old_clusters(self) -> None:
         """Stop the nodes that were off when their cluster was replaced."""
         facts, state = self.facts, self.plan.state
-        found = {p.host: p for p in (*state.unstopped, *self.reachable) if p.host in facts.reports}
+        found = {p.host: p for p in (*state.removed, *state.unstopped, *self.reachable) if p.host in facts.reports}
         self.stop(place for place in found.values() if self.report(place).cluster_id in state.old_ids)
         back = self.plan.places(Do.STOP)
         self.plan.notes += [

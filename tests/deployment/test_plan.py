@@ -257,6 +257,17 @@ def test_a_removal_that_has_not_begun_can_be_taken_back(world: World) -> None:
     assert (world.did(Do.REMOVE), world.revoked) == ([], set())
 
 
+def test_a_replaced_machine_that_returns_after_a_restore_is_stopped(world: World) -> None:
+    options = replace_dead(world)
+    world.deploy(**options)
+    world.deploy(source="backup")
+    world.off.clear()
+    world.log.clear()
+    world.deploy(**options)
+    assert world.did(Do.STOP) == ["n3"]
+    assert world.deploy(**options).steps == []
+
+
 def test_a_working_or_unknown_node_is_not_rebuilt(world: World) -> None:
     assert refusal(world, remove=("n3",)) == "E_REFUSED"
     assert refusal(world, remove=("n7",)) == "E_NOT_FOUND"
