@@ -289,7 +289,7 @@ def test_permission_denied_is_neither_damage_nor_usage(
 
 def test_the_printed_unit_restarts_a_node_only_where_that_can_help() -> None:
     """What needs a person ends it for good: a failed disk, wrong settings, no data directory, no permission."""
-    for file in ("docs/how-to/install.md", "examples/clusters/systemd/raftnode.service"):
+    for file in ("docs/how-to/by-hand.md", "examples/clusters/systemd/raftnode.service"):
         (codes,) = re.findall(r"^RestartPreventExitStatus=(.*)$", (ROOT / file).read_text(), re.MULTILINE)
         assert [int(code) for code in codes.split()] == [EXIT_INTERNAL, EXIT_USAGE, EXIT_FALSE, EXIT_NOT_ALLOWED]
 
