@@ -143,7 +143,8 @@ def writing(machines: Machines) -> Iterator[list[int]]:
     acknowledged, stop = [0], threading.Event()
 
     def write() -> None:
-        with Client(machines.environment["RAFTCTL_ENDPOINTS"], credentials=machines.path / "pki" / "admin") as client:
+        admin = machines.path / "pki" / "admin"
+        with Client(machines.environment["RAFTCTL_ENDPOINTS"], credentials=admin, timeout=60.0) as client:
             while not stop.wait(0.02):
                 client.put("number", str(acknowledged[-1] + 1))
                 acknowledged.append(acknowledged[-1] + 1)
@@ -154,7 +155,7 @@ def writing(machines: Machines) -> Iterator[list[int]]:
             yield acknowledged
         finally:
             stop.set()
-        writer.result()
+            writer.result()
 
 
 @pytest.mark.parametrize("arguments", [("backup-cron.sh", "."), ("rolling-restart.sh",)])

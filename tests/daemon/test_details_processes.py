@@ -20,12 +20,21 @@ def details(cluster: ProcessCluster) -> dict[str, NodeDetails]:
     return {names[address]: decode_details(answer.details) for address, answer in found.answers.items()}
 
 
+def have_all_met(found: dict[str, NodeDetails], leader: str) -> bool:
+    met = [name for name, one in found.items() if len(one.peer_data_dirs) == 2 and one.sync and one.sync.count]
+    return len(met) == 3 and len(found[leader].round_trip_us) == 2
+
+
 def test_a_node_describes_its_process_its_machine_and_its_settings(tmp_path: Path) -> None:
     """Also a change of the file that waits for a restart, and one that would be refused."""
     cluster = ProcessCluster(tmp_path, 3, {"snapshot": {"keep": 3}})
     try:
         cluster.start()
         leader = cluster.wait_leader()
+        # A leader needs only two nodes. The third may still be connecting.
+        deadline = Deadline(60.0)
+        while not have_all_met(details(cluster), leader):
+            assert deadline.pause()
         settings = cluster.data_dir("n2") / "node.toml"
         settings.write_text('[snapshot]\nkeep = 4\n[raft]\nheartbeat_interval = "50ms"\n')
         (cluster.data_dir("n3") / "node.toml").write_text("[snapshot]\nkeep = 0\n")
