@@ -34,7 +34,9 @@ def forget_gateway(
         view = view_with_leader(cluster)
         found = find_one_member(view, member)
         key, name = member_key(found.id), escape_text(found.name)
-        item = read(cluster, kv.Get(key), kv.GetResult, "linearizable")[0].item
+        # Ask as for all keys. A denial would otherwise recommend a prefix with a zero byte, which no shell can pass.
+        page, _ = read(cluster, kv.List(b"", key, limit=1, keys_only=True), kv.ListResult, "linearizable")
+        item = next((item for item in page.items if item.key == key), None)
         if any(each.member_id == found.id and each.answers for each in ask_gateways(view, cluster.authorities)):
             raise RefusedError(
                 f"the gateway of {name} still runs",
