@@ -47,6 +47,7 @@ def test_raftctl_says_that_its_timeout_is_too_short_for_a_transfer(
     assert "this link needs a longer timeout" in capsys.readouterr().err
 
 
+@pytest.mark.alone
 def test_more_watches_than_a_connection_holds_delay_no_call_and_get_their_change(node: ProcessCluster) -> None:
     """A watch waits for 10 s at the node, which is longer than the timeout of the calls."""
 
