@@ -24,6 +24,13 @@ class Call(NamedTuple):
     request: type[m.Message]
     handler: Callable[[Store, Caller, Any], Any]
     is_stream: bool = False
+    waits: bool = False
+    """Whether a unary call waits for other clients, without a time limit. It must end when its own client leaves."""
+
+    @property
+    def grpc_path(self) -> str:
+        """Its path in gRPC. A name without a package is in etcd's main one."""
+        return f"/{self.name}" if "." in self.name else f"/etcdserverpb.{self.name}"
 
 
 async def _authenticate(store: Store, caller: Caller, request: m.AuthenticateRequest) -> m.AuthenticateResponse:
@@ -62,9 +69,11 @@ class Calls:
         self._unary = 0
         self._drained: asyncio.Event | None = None
 
-    async def answer(self, call: Call, connection: Connection, token: str, request: m.Message) -> m.Message:
-        """Return the response of a unary call. Raises EtcdError."""
-        with self.service.serving() as store:
+    async def answer(
+        self, call: Call, connection: Connection, token: str, request: m.Message, needs_leader: bool
+    ) -> m.Message:
+        """Return the response of a unary call. `needs_leader` is etcd's metadata `hasleader`. Raises EtcdError."""
+        with self.service.serving(needs_leader) as store:
             if isinstance(request, m.AuthenticateRequest):
                 caller = connection.log_in(request.name, request.password)
             else:
@@ -73,10 +82,10 @@ class Calls:
             return response
 
     async def stream(
-        self, call: Call, connection: Connection, token: str, requests: AsyncIterator[m.Message]
+        self, call: Call, connection: Connection, token: str, requests: AsyncIterator[m.Message], needs_leader: bool
     ) -> AsyncGenerator[m.Message, None]:
         """Yield the responses of a streaming call. Raises EtcdError."""
-        with self.service.serving() as store:
+        with self.service.serving(needs_leader) as store:
             async with aclosing(call.handler(store, connection.caller(token), requests)) as responses:
                 async for response in responses:
                     yield response

@@ -10,6 +10,7 @@ from raftnode.client import ClientError, ErrorCode, NotAllowed, OutcomeUnknown, 
 class Code(enum.IntEnum):
     """gRPC's status codes."""
 
+    UNKNOWN = 2
     INVALID_ARGUMENT = 3
     NOT_FOUND = 5
     PERMISSION_DENIED = 7

@@ -1,7 +1,7 @@
 """JSON over HTTP/1.1, as etcd's own JSON gateway serves it, and the probes such as /health."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import aclosing, suppress
 from functools import lru_cache
 from http import HTTPStatus
@@ -28,6 +28,7 @@ _END: Final = h11.EndOfMessage()
 _VERSIONS: Final = ("v3", "v3beta", "v3alpha")
 _CALLS: Final = {f"/{v}/{path}": call for call in CALLS for path in call.paths.split() for v in _VERSIONS}
 _STATUS: Final = {
+    Code.UNKNOWN: HTTPStatus.INTERNAL_SERVER_ERROR,
     Code.NOT_FOUND: HTTPStatus.NOT_FOUND,
     Code.PERMISSION_DENIED: HTTPStatus.FORBIDDEN,
     Code.RESOURCE_EXHAUSTED: HTTPStatus.TOO_MANY_REQUESTS,
@@ -44,7 +45,7 @@ class Http1:
     def __init__(self, connection: Connection, calls: Calls, metrics: Callable[[], bytes]) -> None:
         self._connection, self._calls, self._metrics = connection, calls, metrics
         self._http = h11.Connection(h11.SERVER, max_incomplete_event_size=HEADER_BYTES_MAX)
-        self._is_head = False
+        self._is_head = self._needs_leader = False
 
     async def serve(self, received: bytes) -> None:
         """Answer requests until the connection ends. `received` has its first bytes."""
@@ -76,6 +77,7 @@ class Http1:
         headers = dict(lines)
         token = str(headers.get(b"authorization", b""), "latin-1").removeprefix("Bearer ")
         self._is_head = request.method == b"HEAD"
+        self._needs_leader = headers.get(b"grpc-metadata-hasleader") == b"true"
         try:
             # h11 limits only a head that arrives in several reads.
             head_bytes = len(request.target) + sum(len(name) + len(value) for name, value in lines)
@@ -101,14 +103,20 @@ class Http1:
             self._probe(path)
         elif call.is_stream:
             with self._calls.counted(call):
-                await self._stream_until_closed(call, token, list(from_json(call.request, body)))
+                await self._until_closed(self._stream(call, token, list(from_json(call.request, body))))
+        elif call.waits:
+            await self._until_closed(self._answer(call, token, body))
         else:
-            with self._calls.counted(call):
-                response = await self._calls.answer(call, self._connection, token, next(from_json(call.request, body)))
-            data = msgspec.json.encode(to_json(response))
-            with self._connection.sending(len(data)):
-                self._reply(HTTPStatus.OK, data)
-                await self._connection.drain()
+            await self._answer(call, token, body)
+
+    async def _answer(self, call: Call, token: str, body: bytes) -> None:
+        with self._calls.counted(call):
+            request = next(from_json(call.request, body))
+            response = await self._calls.answer(call, self._connection, token, request, self._needs_leader)
+        data = msgspec.json.encode(to_json(response))
+        with self._connection.sending(len(data)):
+            self._reply(HTTPStatus.OK, data)
+            await self._connection.drain()
 
     def _probe(self, path: str) -> None:
         reason = self._calls.service.store.problem()
@@ -129,16 +137,16 @@ class Http1:
         else:
             self._reply(HTTPStatus.NOT_FOUND, b"Not Found\n", _TEXT)
 
-    async def _stream_until_closed(self, call: Call, token: str, requests: list[Message]) -> None:
-        """Stream the responses, and meanwhile read: otherwise an idle watch would outlive its client."""
-        streaming = asyncio.create_task(self._stream(call, token, requests))
+    async def _until_closed(self, respond: Coroutine[None, None, None]) -> None:
+        """Respond, and meanwhile read: otherwise an idle watch, or the wait for a lock, would outlive its client."""
+        responding = asyncio.create_task(respond)
         reading = asyncio.create_task(self._read_ahead())
         try:
-            await asyncio.wait((streaming, reading), return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait((responding, reading), return_when=asyncio.FIRST_COMPLETED)
         finally:
-            streaming.cancel()
+            responding.cancel()
             reading.cancel()
-            results = await asyncio.gather(streaming, reading, return_exceptions=True)
+            results = await asyncio.gather(responding, reading, return_exceptions=True)
         for result in results:
             if isinstance(result, Exception):
                 raise result
@@ -152,7 +160,7 @@ class Http1:
             for request in requests:
                 yield request
 
-        async with aclosing(self._calls.stream(call, self._connection, token, each())) as responses:
+        async with aclosing(self._calls.stream(call, self._connection, token, each(), self._needs_leader)) as responses:
             async for response in responses:
                 if self._http.our_state is h11.SEND_RESPONSE:
                     self._send(h11.Response(status_code=200, reason=b"OK", headers=[(b"Content-Type", _JSON)]))

@@ -22,7 +22,7 @@ from raftnode.gateway.limits import HEADER_BYTES_MAX, REQUEST_BYTES_MAX, SMALL_B
 from raftnode.gateway.messages import Message
 from raftnode.gateway.refusals import refusal
 
-_CALLS: Final = {f"/etcdserverpb.{call.name}": call for call in CALLS}
+_CALLS: Final = {call.grpc_path: call for call in CALLS}
 _HEADERS: Final = [(b":status", b"200"), (b"content-type", b"application/grpc")]
 _PREFIX_BYTES: Final = 5
 """Each message follows a flag for compression and its length."""
@@ -37,8 +37,8 @@ class _H2Connection(H2Connection):
 class _Stream:
     """The requests of one call. Their bytes count for the connection until the next one is taken, or `close()`."""
 
-    def __init__(self, stream_id: int, connection: Connection) -> None:
-        self.id = stream_id
+    def __init__(self, stream_id: int, connection: Connection, needs_leader: bool) -> None:
+        self.id, self.needs_leader = stream_id, needs_leader
         self.has_headers = False
         """Whether the response has begun."""
         self.has_ended = False
@@ -172,7 +172,7 @@ class Http2:
     def _open(self, stream_id: int, headers: dict[bytes, bytes], tasks: asyncio.TaskGroup) -> None:
         token = str(headers.get(b"token") or headers.get(b"authorization", b""), "latin-1").removeprefix("Bearer ")
         self._connection.admit(token)
-        stream = _Stream(stream_id, self._connection)
+        stream = _Stream(stream_id, self._connection, headers.get(b"hasleader") == b"true")
         task = tasks.create_task(self._serve_call(stream, str(headers.get(b":path", b""), "latin-1"), token))
         self._streams[stream_id] = stream, task
         task.add_done_callback(lambda _: self._streams.pop(stream_id)[0].close())
@@ -193,13 +193,16 @@ class Http2:
 
     async def _respond(self, call: Call, stream: _Stream, token: str) -> None:
         if call.is_stream:
-            async with aclosing(self._calls.stream(call, self._connection, token, stream.requests(call))) as responses:
+            responses = self._calls.stream(call, self._connection, token, stream.requests(call), stream.needs_leader)
+            async with aclosing(responses):
                 async for response in responses:
                     await self._send(stream, response)
         elif (request := await stream.next_request(call)) is None:
             raise invalid("the request is missing")
         else:
-            await self._send(stream, await self._calls.answer(call, self._connection, token, request))
+            await self._send(
+                stream, await self._calls.answer(call, self._connection, token, request, stream.needs_leader)
+            )
 
     async def _send(self, stream: _Stream, response: Message) -> None:
         if not stream.has_headers:

@@ -57,10 +57,10 @@ class Service:
             await self.store.close()
 
     @contextmanager
-    def serving(self) -> Iterator[Store]:
+    def serving(self, needs_leader: bool = False) -> Iterator[Store]:
         """Give the store for one whole call, and translate the errors of its client."""
         try:
-            if self.store.is_replaced:
+            if self.store.is_replaced or (needs_leader and self._is_cut_off):
                 raise no_leader()
             yield self.store
         except ClientError as error:
