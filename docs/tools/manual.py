@@ -39,18 +39,20 @@ class Manual(NamedTuple):
         return f"{self.name}({self.section})"
 
 
-_TASKS: Final = (
+TASKS: Final = (
     "install",
     "deploy",
     "tls",
     "membership",
     "maintenance",
+    "upgrade",
     "backup",
     "disaster-recovery",
     "troubleshooting",
     "monitoring",
     "by-hand",
 )
+"""The pages in docs/how-to that make up the operator's manual."""
 MANUALS: Final = (
     Manual(
         "raftctl",
@@ -70,7 +72,7 @@ MANUALS: Final = (
         "raft-operations",
         7,
         "install, change, back up and repair a Raft cluster",
-        (*(f"how-to/{task}" for task in _TASKS), "guarantees"),
+        (*(f"how-to/{task}" for task in TASKS), "guarantees"),
     ),
     Manual(
         "raftnode-embedded", 7, "replicate an object of a Python program", ("how-to/embedded", "reference/embedded")
@@ -79,7 +81,7 @@ MANUALS: Final = (
         "raftnode-gateway",
         7,
         "run programs that were written for etcd on a Raft cluster",
-        ("reference/gateway", "how-to/patroni", "how-to/move-from-etcd"),
+        ("reference/gateway", "how-to/etcd"),
     ),
     Manual("raftnode-protocol", 7, "the wire protocol between Raft nodes and their clients", ("reference/protocol",)),
     Manual(

@@ -3,25 +3,12 @@
 import re
 from pathlib import Path
 
+from docs.tools.manual import TASKS
 from docs.tools.pages import parse, plain
 from tests.support.paths import ROOT
 
 PARAGRAPH_WORDS_MAX = 100
 README = (ROOT / "README.md").read_text()
-
-
-TASKS = (
-    "install",
-    "deploy",
-    "tls",
-    "membership",
-    "maintenance",
-    "backup",
-    "disaster-recovery",
-    "troubleshooting",
-    "monitoring",
-    "by-hand",
-)
 OPERATIONS = {task: (ROOT / "docs" / "how-to" / f"{task}.md").read_text() for task in TASKS}
 """The pages of the operator's manual."""
 
