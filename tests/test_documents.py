@@ -12,7 +12,8 @@ from typing import Any
 import pytest
 import typer
 
-from docs.tools import pages
+import raftnode
+from docs.tools import api, pages
 from docs.tools.manual import MANUALS
 from raftctl.cli import registry
 from raftctl.cli.command import Opt
@@ -230,9 +231,9 @@ def test_every_page_with_python_code_has_a_test_that_runs_it() -> None:
         assert Path(document).name in (ROOT / "tests" / test).read_text()
 
 
-def test_the_reference_of_the_core_begins_with_a_loop_that_runs() -> None:
-    """The loop checks its own result. As the page warns, it needs the pre-vote messages unless pre_vote is off."""
-    loop = blocks((pages.DOCS / "reference" / "python-core.md").read_text(), "python")[0]
+def test_the_help_of_the_core_begins_with_a_loop_that_runs() -> None:
+    """The loop checks its own result. As the text warns, it needs the pre-vote messages unless pre_vote is off."""
+    loop = blocks("\n".join(api.markdown(raftnode.__doc__)), "python")[0]
     exec(loop, {})
     deaf = loop.replace(
         "at_once + after_save", "[it for it in at_once + after_save if it not in ready.pre_vote_requests]"
@@ -284,17 +285,63 @@ def test_the_index_links_to_every_page() -> None:
     assert [page for page in DOCUMENTS if page.parts[0] == "docs" and ROOT / page not in {index, *linked}] == []
 
 
-def test_every_section_that_the_programs_cite_is_in_that_manual_page() -> None:
-    """A citation such as "see REPLACE A NODE in raft-operations(7)" has the words of a heading."""
-    paths = [*ROOT.glob("raft*/**/*.py"), *SCRIPTS]
-    source = "".join(path.read_text() for path in paths).replace("{MANUAL_PAGE}", "raft-operations(7)")
-    source = re.sub(r"recovery_section\('(.+?)'\)", r"\1 in raft-operations(7)", source).replace('"', "")
-    text = " ".join(source.lower().split())
-    cited, missing = 0, []
-    for manual in MANUALS:
-        titles = tuple(pages.plain(node).lower() for page in manual.pages for node in pages.headings(page).values())
-        before = [part[-60:] for part in text.split(f" in {manual}")[:-1] if not part.endswith((" as", "{heading}"))]
-        cited += len(before)
-        missing += [f"{part} in {manual}" for part in before if not part.endswith(titles)]
-    assert cited > 25
-    assert missing == []
+def shipped_text() -> str:
+    """Return the programs, scripts, units and alerts, with the citations that the doctor assembles."""
+    paths = [
+        path for folder in ("raftctl", "raftnode", "examples", "packaging") for path in ROOT.glob(f"{folder}/**/*")
+    ]
+    files = [path for path in paths if path.is_file() and "__pycache__" not in path.parts]
+    text = "\n".join(path.read_text(errors="replace") for path in files).replace("{heading} in {MANUAL_PAGE}", "")
+    text = re.sub(r"\{facts.recovery_section\('(.+?)'\)\}", r"\1 in {MANUAL_PAGE}", text)
+    return text.replace("{MANUAL_PAGE}", "raft-operations(7)")
+
+
+def dead_citations(source: str) -> list[str]:
+    """Return the manual pages, sections, files and anchors that a text names in vain."""
+    text = re.sub(r'(?:\bf"|"|\s#|\s)+', " ", source)
+    titles = {
+        str(manual): {pages.plain(node).upper() for page in manual.pages for node in pages.headings(page).values()}
+        for manual in MANUALS
+    }
+    ours = r"(?:raft[a-z-]*|\w+\.toml)"
+    dead = [name for name in re.findall(rf"\b{ours}\(\d\)", text) if name not in titles]
+    dead += [name for name in re.findall(rf"\bman ({ours})", text) if name not in {it.name for it in MANUALS}]
+    for section, name in re.findall(rf" ((?:[A-Z][A-Z-]* )*\S+) in ({ours}\(\d\))", text):
+        if section != "as" and section not in titles.get(name, ()):
+            dead.append(f"{section} in {name}")
+    for path, anchor in re.findall(r"\b(docs/[\w./-]+\.md)(?:#([\w-]+))?", text):
+        if not (ROOT / path).exists() or (anchor and anchor not in pages.headings(ROOT / path)):
+            dead.append(f"{path}#{anchor}")
+    return dead
+
+
+def test_every_page_and_section_that_the_programs_cite_exists() -> None:
+    """A citation has a heading in capitals: "see REPLACE A NODE in raft-operations(7)"."""
+    text = shipped_text()
+    assert text.count(" in raft-operations(7)") > 25
+    assert dead_citations(text) == []
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "see REPLACE A DISK in raft-operations(7)",
+        "see REPLACE A NODE in raftnode(8)",
+        "see File systems in raft-operations(7)",
+        "Documentation=man:raftnode(7)",
+        "man raft-recipes",
+        "docs/how-to/gone.md",
+        "docs/how-to/tls.md#gone",
+    ],
+)
+def test_a_dead_citation_is_noticed(text: str) -> None:
+    assert len(dead_citations(text)) == 1
+
+
+def test_only_some_pages_name_releases() -> None:
+    """The other pages describe the present version. What an upgrader needs belongs in upgrade.md."""
+    releases = re.findall(r"^## ([\d.]+)", (ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)
+    release = re.compile(rf"(?<![\d.])(?:{'|'.join(map(re.escape, releases))})(?!\.?\d)")
+    naming = {page.name for page in pages.all_pages() if release.search(page.read_text())}
+    # The gateway's reference still says which release its feature levels need.
+    assert naming - {"gateway.md"} == {"CHANGELOG.md", "upgrade.md", "protocol.md", "files.md"}

@@ -1,11 +1,13 @@
 """How docstrings become Markdown, and how Markdown becomes a manual page."""
 
 import re
+from importlib import import_module
 from pathlib import Path
 
 import pytest
 
 from docs.tools import api, manual
+from docs.tools.api_contents import PACKAGES, Package
 from docs.tools.pages import DOCS, anchors, paragraph, parse
 
 
@@ -41,16 +43,24 @@ def test_a_docstring_keeps_its_examples_lists_and_sections() -> None:
 
 
 def test_the_python_reference_has_no_internal_methods_and_no_repeated_text() -> None:
-    """`AsyncClient` links to `Client`, and a constructor's docstring has its own heading."""
-    pages = {path.name: text for path, text in api.pages()}
-    client = pages["python-client.md"]
+    """`AsyncClient` has only what differs from `Client`, and the main methods come first."""
+    pages = {path.name: " ".join(text.split()) for path, text in api.pages()}
+    client, core = pages["python-client.md"], pages["python-core.md"]
     assert client.count("read is never stale") == client.count("The lock is not reentrant") == 1
-    assert "with `await`: [`put`](#clientput)" in client
     assert "`on_lost` runs in the event loop" in client
-    assert not re.findall(r"### `\w+\.(?:encoded|a?send|a?throw)`", client)
-    assert "### `Network.send`" in pages["python-testing.md"]
-    assert "### `Wal.truncate`" not in pages["python-core.md"]
-    assert "### `Node.__init__`" in pages["python-embedded.md"]
+    assert not re.findall(r"`(?:async )?(?:encoded|a?send|a?throw)\(|is_later|## Written", client)
+    assert re.findall(r"### `(.*?)`", client)[:2] == ["Client.get", "Client.put"]
+    assert len(re.findall(r"### `RaftNode\.", core)) == 10
+    assert "retire_damaged" not in core
+
+
+@pytest.mark.parametrize("package", PACKAGES, ids=lambda package: package.module)
+def test_the_python_reference_has_every_exported_name_that_is_not_internal(package: Package) -> None:
+    """The names that it leaves out stay importable."""
+    text = dict(api.pages())[DOCS / "reference" / package.file]
+    exported = {name for name in import_module(package.module).__all__ if not name.startswith("_")}
+    assert exported >= {*package.internal.split(), *package.elsewhere[1].split()}
+    assert exported - set(re.findall(r"(?:## |`)(\w+)[`\n]", text)) <= set(package.internal.split())
 
 
 def test_a_citation_in_a_docstring_becomes_a_link() -> None:

@@ -145,7 +145,7 @@ def ask(method: str, url: str) -> tuple[int, bytes]:
 
 
 def test_the_web_service_counts_visits_and_exits_when_its_node_fails(embedded: Path) -> None:
-    """The applications for aiohttp and Flask are only compiled, because the tests do not depend on these."""
+    """The application for Flask is only compiled, because the tests do not depend on Flask."""
     machine = embedded / "counters.py"
     machine.write_text(machine.read_text().replace("by < 0", "name == 'fatal'").replace("ValueError", "MemoryError"))
     with started(embedded, "service.py", "a", "0", f"a=127.0.0.1:{free_ports(1)[0]}") as server:

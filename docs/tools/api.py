@@ -1,91 +1,31 @@
-"""The Python reference: the public names of each package, with their signatures and docstrings.
+"""The Python reference: the names that api_contents.py selects, with their signatures and docstrings.
 
 Signatures come from the source, because what `inspect` prints differs between versions of Python.
 """
 
 import ast
-import copy
 import inspect
+import math
 import re
 import textwrap
-from collections.abc import Iterator
-from functools import cache
+from collections.abc import Iterable, Iterator
+from functools import cache, partial
 from importlib import import_module
 from itertools import groupby
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from docs.tools.api_contents import GROUPS, MAIN_METHODS, PACKAGES, SUMMARIZED, TWINS, UNLISTED_METHODS, Package
 from docs.tools.manual import link_citations
-from docs.tools.pages import DOCS, ROOT, WIDTH, fenced, paragraph
+from docs.tools.pages import DOCS, ROOT, fenced, paragraph
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 SIGNATURE_WIDTH: Final = 88
 SPECIAL_METHODS: Final = ("__enter__", "__aenter__", "__iter__", "__aiter__", "__next__", "__anext__")
 """Listed if they have a docstring."""
-UNLISTED_METHODS: Final = ("encoded", "send", "throw", "asend", "athrow")
-"""Methods of raftnode.client that only the library or the generator protocol calls."""
-TWINS: Final = {"AsyncClient": "Client", "AsyncMirror": "Mirror", "BlockingNode": "Node"}
-"""The entry of each key links to that of its value, and has only the text that differs."""
 SECTION: Final = re.compile(r"(Args|Attributes|Raises|Returns|Yields):\n")
+ATTRIBUTES: Final = re.compile(r"^Attributes:\n((?:    .*\n?)+)", re.MULTILINE)
 LIST_MARKER: Final = re.compile(r"^(- |\d+\. )", re.MULTILINE)
-
-
-class Package(NamedTuple):
-    """One page of the reference.
-
-    Attributes:
-        guide: The page in docs/how-to that introduces the package.
-        first: The main names. The others follow in alphabetical order.
-        has_introduction: The package's docstring is for users, and is not a map of its files.
-    """
-
-    module: str
-    file: str
-    purpose: str
-    guide: str
-    first: tuple[str, ...]
-    has_introduction: bool = False
-
-
-PACKAGES: Final = (
-    Package(
-        "raftnode.client",
-        "python-client.md",
-        "Keys, transactions, watches and locks",
-        "python-client.md",
-        ("Client", "AsyncClient"),
-    ),
-    Package(
-        "raftnode.embedded",
-        "python-embedded.md",
-        "A replicated object in your program",
-        "embedded.md",
-        ("Machine", "command", "Node"),
-    ),
-    Package(
-        "raftnode",
-        "python-core.md",
-        "The Raft core, without I/O",
-        "core.md",
-        ("RaftNode", "RaftConfig", "Ready"),
-        has_introduction=True,
-    ),
-    Package(
-        "raftnode.testing",
-        "python-testing.md",
-        "Simulated clusters, checks and pytest fixtures",
-        "core.md",
-        ("Stage",),
-        has_introduction=True,
-    ),
-)
-SUBMODULES: Final = {
-    "raftnode.testing": {
-        "raftnode.testing.pytest": (),
-        "raftnode.testing.cluster": ("running_cluster", "RaftCluster", "Fault"),
-    }
-}
-"""Public modules that a package does not import, with their public names."""
 
 
 class Definition(NamedTuple):
@@ -111,7 +51,7 @@ def pages() -> Iterator[tuple[Path, str]]:
     rows = [f"| [`{package.module}`]({package.file}) | {package.purpose} |" for package in PACKAGES]
     overview = [
         "# Python API",
-        "`docs/build` generates these pages from the docstrings, which `help()` shows too.",
+        "These pages show what programs usually call. `help()` also describes the other names and methods.",
         "\n".join(["| Package | Purpose |", "| --- | --- |", *rows]),
     ]
     for file, blocks in (("python.md", overview), *((package.file, _package(package)) for package in PACKAGES)):
@@ -134,8 +74,6 @@ def _prose(block: str) -> Iterator[str]:
         items = re.split(r"\n(?=\S)", textwrap.dedent(block[section.end() :]))
         yield f"{section[1]}:"
         yield "\n".join(paragraph(re.sub(r"^([\w*]+):", r"`\1`:", item), "- ") for item in items)
-    elif re.search(r"\n-{3,}$", block):
-        yield f"### {block.splitlines()[0]}"
     else:
         first, *rest = LIST_MARKER.split(block)
         if first:
@@ -155,17 +93,55 @@ def _is_python(code: str) -> bool:
 def _package(package: Package) -> Iterator[str]:
     module = import_module(package.module)
     yield f"# Python API: {package.module}"
-    yield from markdown(inspect.getdoc(module) or "") if package.has_introduction else [f"{package.purpose}."]
-    yield f"`docs/build` generates this page from the docstrings. See also [the guide](../how-to/{package.guide})."
-    names = sorted(name for name in module.__all__ if not name.startswith("_"))
-    yield textwrap.fill(", ".join(f"[`{name}`](#{name.lower()})" for name in names), WIDTH)
-    for name in dict.fromkeys([*package.first, *names]):
-        yield from _entry(package.module, name)
-    for submodule, public in SUBMODULES.get(package.module, {}).items():
-        yield f"## {submodule}"
-        yield from markdown(ast.get_docstring(_source(submodule)) or "")
-        for name in public:
+    yield paragraph(
+        f"{package.purpose}. Start with [the guide](../how-to/{package.guide}). `docs/build` generates this page from "
+        "the docstrings, and `help()` shows the rest."
+    )
+    if package.aliases:
+        yield paragraph(package.aliases)
+    if package.has_introduction:
+        yield from _introduction(package.module)
+    link, described = package.elsewhere
+    if described:
+        yield paragraph(f"{link} describes {', '.join(f'`{name}`' for name in described.split())}.")
+    names = [name for name in _names(package) if name not in described.split()]
+    errors = [it for name in names if inspect.isclass(it := getattr(module, name)) and issubclass(it, Exception)]
+    for name in names:
+        if getattr(module, name) not in errors:
+            yield from _entry(package.module, name)
+    if errors:
+        yield from ("## Errors", "A subclass is listed under its base class.", _errors(package.module, errors))
+    for submodule, public in package.submodules:
+        yield from (f"## {submodule}", *_introduction(submodule))
+        for name in public.split():
             yield from _entry(submodule, name)
+
+
+def _names(package: Package) -> list[str]:
+    names = dict.fromkeys([*package.first.split(), *sorted(import_module(package.module).__all__)])
+    return [name for name in names if not name.startswith("_") and name not in package.internal.split()]
+
+
+def _introduction(module: str) -> Iterator[str]:
+    """Return a module's docstring up to its first heading, where a tutorial for `help()` begins."""
+    return markdown(re.split(r".+\n-{3,}\n", ast.get_docstring(_source(module)) or "")[0])
+
+
+def _errors(module: str, errors: list[type[Exception]], base: type[Exception] | None = None) -> str:
+    """Return the subclasses of `base` as a nested list."""
+    items = []
+    for error in errors:
+        if next((it for it in error.__mro__[1:] if it in errors), None) is base:
+            items.append(_item(error.__name__, markdown(_doc(error.__name__, _get(module, error.__name__)))))
+            if subclasses := _errors(module, errors, error):
+                items.append(textwrap.indent(subclasses, "  "))
+    return "\n\n".join(items)
+
+
+def _item(code: str, blocks: Iterable[str]) -> str:
+    """Return a list item that begins with `code`."""
+    first, *rest = blocks
+    return textwrap.indent("\n\n".join([f"- `{code}`:\n{first}", *rest]), "  ").lstrip()
 
 
 @cache
@@ -201,23 +177,34 @@ def _attribute_doc(following: ast.stmt | None) -> str:
     return ""
 
 
+def _get(module: str, name: str) -> Definition:
+    found = _find(module, name)
+    assert found is not None, f"{module} does not define {name}"
+    return found
+
+
 @cache
-def _public() -> set[Definition | None]:
-    exported = {package.module: import_module(package.module).__all__ for package in PACKAGES}
-    for submodules in SUBMODULES.values():
-        exported |= submodules
-    return {_find(module, name) for module, names in exported.items() for name in names}
+def _public() -> set[Definition]:
+    found = {_get(package.module, name) for package in PACKAGES for name in _names(package)}
+    submodules = (submodule for package in PACKAGES for submodule in package.submodules)
+    return found | {_get(module, name) for module, names in submodules for name in names.split()}
+
+
+def _doc(name: str, found: Definition) -> str:
+    return found.doc.partition("\n\n")[0] if name in SUMMARIZED else found.doc
 
 
 def _entry(module: str, name: str) -> Iterator[str]:
-    found = _find(module, name)
-    assert found is not None, f"{module} does not define {name}"
+    found = _get(module, name)
+    twin = TWINS.get(name, name.removeprefix("Async"))
     yield f"## {name}"
-    if isinstance(found.node, ast.ClassDef):
-        yield from _class(module, name, found)
+    if twin != name:
+        yield from _differences(found, _get(module, twin))
+    elif isinstance(found.node, ast.ClassDef):
+        yield from (*_class(name, found), *_methods(name, found))
     else:
-        code = _signature(found) if isinstance(found.node, Function) else _assignment(found)
-        yield from (fenced("python", code), *markdown(found.doc))
+        code = _signature(name, found, SIGNATURE_WIDTH) if isinstance(found.node, Function) else ast.unparse(found.node)
+        yield from (fenced("python", code), *markdown(_doc(name, found)))
 
 
 def _private_bases(found: Definition) -> list[Definition]:
@@ -241,91 +228,92 @@ def _members(found: Definition) -> dict[str, Definition]:
     return members
 
 
-def _class(module: str, name: str, found: Definition) -> Iterator[str]:
-    members = _members(found)
-    fields = {key: it for key, it in members.items() if not key.startswith("_") and not isinstance(it.node, Function)}
-    methods = {key: it for key, it in members.items() if isinstance(it.node, Function) and _is_listed(key, it)}
-    body = [_assignment(field) for field in fields.values()]
+def _class(name: str, found: Definition) -> Iterator[str]:
+    """Yield the docstring, the constructor and the fields of a class."""
+    members, doc = _members(found), _doc(name, found)
+    yield from markdown(ATTRIBUTES.sub("", doc))
     if (constructor := members.get("__init__")) and not _takes_private_class(constructor):
-        if constructor.doc:
-            methods = {"__init__": constructor, **methods}
-        else:
-            body.append(_signature(constructor))
-    bases = [
-        text
-        for owner in _private_bases(found)
-        for text in map(ast.unparse, owner.as_class.bases)
-        if _find(owner.module, text.partition("[")[0]) in (None, *_public())
-    ]
-    head = _decorators(found.as_class) + (f"class {name}({', '.join(bases)}):" if bases else f"class {name}:")
-    yield fenced("python", "\n".join([head, textwrap.indent("\n".join(body), "    ")]) if body else f"{head} ...")
-    yield from markdown(found.doc)
-    if documented := [paragraph(f"`{key}`: {field.doc}", "- ") for key, field in fields.items() if field.doc]:
-        yield "\n".join(documented)
-    if name in TWINS:
-        twin = _find(module, TWINS[name])
-        assert twin is not None, f"{module} does not define {TWINS[name]}"
-        yield from _differences(name, methods, _members(twin))
-    else:
-        for key, method in methods.items():
-            yield from (*_heading(name, key, method), *markdown(method.doc))
+        yield from (fenced("python", _signature(name, constructor, SIGNATURE_WIDTH)), *markdown(constructor.doc))
+    fields = {key: it for key, it in members.items() if not key.startswith("_") and not isinstance(it.node, Function)}
+    texts = {key: it.doc for key, it in fields.items() if it.doc}
+    texts |= re.findall(r"^    (\w+): (.*(?:\n     .*)*)", "".join(ATTRIBUTES.findall(doc)), re.MULTILINE)
+    if plain := [f"`{_field(key, it)}`" for key, it in fields.items() if key not in texts]:
+        yield paragraph(f"Fields: {', '.join(plain)}.")
+    if texts:
+        yield "\n".join(paragraph(f"`{_field(key, fields.get(key))}`: {text}", "- ") for key, text in texts.items())
 
 
-def _is_listed(name: str, method: Definition) -> bool:
-    """Whether a method has an entry. One without a docstring is an override, which its base class describes."""
-    is_internal = name in UNLISTED_METHODS and method.module.startswith("raftnode.client")
-    return bool(method.doc) and not is_internal and (not name.startswith("_") or name in SPECIAL_METHODS)
+def _methods(name: str, found: Definition) -> Iterator[str]:
+    methods = _listed(found)
+    main = MAIN_METHODS.get(name, "").split()
+    for key in main:
+        method = methods.pop(key)
+        yield from (f"### `{name}.{key}`", fenced("python", _signature(key, method, SIGNATURE_WIDTH)))
+        yield from markdown(method.doc)
+    for title, keys in GROUPS.get(name, {"Other methods" if main else "": " ".join(methods)}).items():
+        if title:
+            yield f"### {title}"
+        for key in keys.split():
+            yield _item(_signature(key, methods[key]), markdown(_doc(f"{name}.{key}", methods[key])))
 
 
-def _heading(owner: str, name: str, method: Definition) -> tuple[str, str]:
-    return f"### `{owner}.{name}`", fenced("python", _signature(method))
+def _listed(found: Definition) -> dict[str, Definition]:
+    """Return the public methods of a class. One without a docstring is an override, which its base class describes."""
+    return {
+        name: it
+        for name, it in _members(found).items()
+        if isinstance(it.node, Function) and it.doc and name not in UNLISTED_METHODS
+        if not name.startswith("_") or name in SPECIAL_METHODS
+    }
 
 
-def _differences(name: str, methods: dict[str, Definition], originals: dict[str, Definition]) -> Iterator[str]:
-    """Yield links to the methods that a class shares with its twin, then the other methods without the shared text."""
-    twin = TWINS[name]
-    same: dict[str, list[str]] = {}
-    entries: list[str] = []
-    for key, method in methods.items():
-        blocks = list(markdown(method.doc))
-        if original := originals.get(key):
-            shared, target = set(markdown(original.doc)), f"#{twin.lower()}{key}"
-            if shared.issuperset(blocks) and _interface(method) == _interface(original):
-                how = ", with `await`" if isinstance(method.node, ast.AsyncFunctionDef) else ""
-                same.setdefault(how, []).append(f"[`{key}`]({target})")
-                continue
-            summary, *details = blocks
-            if shared.intersection(details):
-                own = [block for block in details if block not in shared]
-                blocks = [summary, *own, f"See [`{twin}.{key}`]({target}) for the rest."]
-        entries += [*_heading(name, key, method), *blocks]
-    for how, links in same.items():
-        yield textwrap.fill(f"As in `{twin}`{how}: {', '.join(links)}.", WIDTH)
-    yield from entries
+def _differences(found: Definition, twin: Definition) -> Iterator[str]:
+    """Yield the text of a class and of its methods, without the paragraphs that its twin has too."""
+    originals, name = _listed(twin), twin.as_class.name
+    summary = next(markdown(found.doc))
+    yield from dict.fromkeys([summary, *_own_text(found, twin)])
+    for key, method in _listed(found).items():
+        original = originals.get(key.replace("__a", "__"))
+        if own := _own_text(method, original):
+            yield _item(key if original else _signature(key, method), own)
+    yield f"The rest is as in [`{name}`](#{name.lower()})."
 
 
-def _interface(method: Definition) -> str:
-    """Return a method's parameters and return type."""
-    return " ".join(map(ast.unparse, filter(None, (method.as_function.args, method.as_function.returns))))
+def _own_text(found: Definition, original: Definition | None) -> list[str]:
+    def words(block: str) -> list[str]:
+        return re.sub(r"\b(?:async|await|an?)\s", "", block).split()
+
+    shared = [words(block) for block in markdown(original.doc)] if original else []
+    return [block for block in markdown(found.doc) if words(block) not in shared]
 
 
 def _takes_private_class(constructor: Definition) -> bool:
-    """Whether only the library can call a constructor."""
-    names = (node.id for node in ast.walk(constructor.as_function.args) if isinstance(node, ast.Name))
+    """Whether only the library can call a constructor, because a required argument has a private type."""
+    args = constructor.as_function.args
+    required = args.args[: len(args.args) - len(args.defaults)]
+    names = (node.id for arg in required for node in ast.walk(arg) if isinstance(node, ast.Name))
     found = (_find(constructor.module, name) for name in names)
     return any(it is not None and isinstance(it.node, ast.ClassDef) and it not in _public() for it in found)
 
 
-def _decorators(node: Function | ast.ClassDef) -> str:
-    """Return the lines of the public decorators."""
-    return "".join(f"@{name}\n" for name in map(ast.unparse, node.decorator_list) if not name.startswith("_"))
+def _decorators(node: Function) -> list[str]:
+    return [f"@{ast.unparse(decorator)}" for decorator in node.decorator_list]
 
 
-def _assignment(found: Definition) -> str:
-    node = copy.copy(found.node)
-    assert isinstance(node, ast.Assign | ast.AnnAssign), f"{ast.unparse(node)} is not an assignment"
-    node.value = node.value and _value(found.module, node.value)
-    return ast.unparse(node)
+def _field(name: str, found: Definition | None) -> str:
+    if found is None or not isinstance(found.node, ast.AnnAssign):
+        return name
+    return _parameter(found.module, ast.arg(name, found.node.annotation), found.node.value)
+
+
+def _parameter(module: str, arg: ast.arg, default: ast.expr | None = None) -> str:
+    """Return a parameter or a field. The type is left out if the default shows it."""
+    if default is None:
+        return ast.unparse(arg)
+    value = _value(module, default)
+    if isinstance(value, ast.Constant) and ast.unparse(arg) == f"{arg.arg}: {type(value.value).__name__}":
+        return f"{arg.arg}={ast.unparse(value)}"
+    return f"{ast.unparse(arg)} = {ast.unparse(value)}"
 
 
 def _value(module: str, node: ast.expr) -> ast.expr:
@@ -337,12 +325,16 @@ def _value(module: str, node: ast.expr) -> ast.expr:
     return node
 
 
-def _signature(found: Definition) -> str:
+def _signature(name: str, found: Definition, width: float = math.inf) -> str:
+    """Return a function as its caller sees it, with a line for each parameter if it is wider than `width`."""
     node, args = found.as_function, found.as_function.args
-
-    def shown(arg: ast.arg, default: ast.expr | None = None) -> str:
-        return ast.unparse(arg) + (f" = {ast.unparse(_value(found.module, default))}" if default else "")
-
+    assert node.returns is not None, f"{node.name} has no return type"
+    returns = ast.unparse(node.returns).strip("'").replace("builtins.", "")
+    if "@property" in _decorators(node):
+        return f"{name}: {returns}"
+    if "@contextlib.contextmanager" in _decorators(node):
+        returns = returns.replace("Iterator", "ContextManager", 1)
+    shown = partial(_parameter, found.module)
     positional = [*args.posonlyargs, *args.args]
     parameters = list(map(shown, positional, [None] * (len(positional) - len(args.defaults)) + args.defaults))
     if args.posonlyargs:
@@ -352,10 +344,9 @@ def _signature(found: Definition) -> str:
     parameters += map(shown, args.kwonlyargs, args.kw_defaults)
     if args.kwarg:
         parameters.append(f"**{shown(args.kwarg)}")
-    start = f"{'async ' if isinstance(node, ast.AsyncFunctionDef) else ''}def {node.name}("
-    assert node.returns is not None, f"{node.name} has no return type"
-    end = f") -> {ast.unparse(node.returns)}: ..."
+    parameters = [parameter for parameter in parameters if parameter not in ("self", "cls")]
+    kind = "classmethod " if "@classmethod" in _decorators(node) else ""
+    start = f"{kind}{'async ' if isinstance(node, ast.AsyncFunctionDef) else ''}{name}("
+    end = ")" if returns == "None" else f") -> {returns}"
     text = start + ", ".join(parameters) + end
-    if len(text) > SIGNATURE_WIDTH:
-        text = "\n".join([start, *(f"    {parameter}," for parameter in parameters), end])
-    return _decorators(node) + text
+    return text if len(text) <= width else "\n".join([start, *(f"    {it}," for it in parameters), end])

@@ -38,6 +38,13 @@ COMMON: Final = f"""\
 These options may also come before the command. Every command that connects to a cluster accepts `--timeout` and the
 options that select a cluster. The timeout is {format_duration(TIMEOUT)}, unless the command lists another default."""
 
+SHARED: Final = {
+    "--dry-run": "Show what would happen, and [change nothing](conventions.md#changes).",
+    "-y, --yes": "Do not ask for confirmation.",
+    "--hex": "Keys, prefixes and values are in hexadecimal.",
+}
+"""Options that mean the same in many commands. The page describes them once, and names them in each synopsis."""
+
 REPEATED_WORDS_MAX: Final = 16
 """Descriptions of up to so many words together are repeated, because a link would be hardly shorter."""
 
@@ -49,6 +56,8 @@ def page() -> str:
     """Return the page."""
     blocks = [INTRODUCTION, "## Commands", _overview(), "## Common options", COMMON]
     blocks.append("\n".join(map(option, COMMON_PARAMS)))
+    blocks.append("A command accepts these options if its synopsis has them:")
+    blocks.append("\n".join(f"- `{names}`: {text}" for names, text in SHARED.items()))
     for group in ("", *registry.GROUPS):
         blocks += [f"## raftctl {group}", f"{registry.GROUPS[group]}."] if group else ["## Top-level commands"]
         commands = [registry.load(path) for path in _paths(group)]
@@ -75,7 +84,7 @@ def option(param: Param) -> str:
 
 def options(command: Command, earlier: Sequence[Command]) -> list[str]:
     """Return the list items of a command's arguments and options. Those of `earlier` commands become links."""
-    own = list(command.own_params)
+    own = [param for param in command.own_params if spellings(param) not in SHARED]
     links = []
     for other in earlier:
         described = set(map(option, other.own_params))
@@ -118,8 +127,10 @@ def _overview() -> str:
 
 def _command(command: Command, earlier: Sequence[Command]) -> Iterator[str]:
     yield f"### raftctl {command.path}"
-    if usage(command) != f"raftctl {command.path} [OPTIONS]":
-        yield fenced("text", usage(command))
+    shared = "".join(f" [{names.split()[-1]}]" for names in map(spellings, command.own_params) if names in SHARED)
+    synopsis = usage(command).removesuffix(" [OPTIONS]") + shared
+    if synopsis != f"raftctl {command.path}":
+        yield f"`{synopsis} [OPTIONS]`"
     for text in paragraphs(command):
         items = list_items(text)
         yield "\n".join(_prose(f"`{term}`: {meaning}", "- ") for term, meaning in items) if items else _prose(text)
@@ -128,7 +139,8 @@ def _command(command: Command, earlier: Sequence[Command]) -> Iterator[str]:
         if list_items(paragraphs(command)[-1]):
             yield "Arguments and options:"
         yield "\n".join(listed)
-    yield from ("Example:", fenced("sh", "\n".join(examples(command))))
+    if (example := "\n".join(examples(command))) != f"raftctl {command.path}":
+        yield fenced("sh", example)
 
 
 def _prose(text: str, marker: str = "") -> str:

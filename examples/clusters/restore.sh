@@ -15,7 +15,7 @@
 # it again, it continues where it stopped.
 #
 # Writes that came after the backup are missing. The time in the id says where the new log begins, so that no revision or lock
-# token is used again: see "raftctl snapshot restore" in raftctl(1). With an id that has no time, the log begins 2^40 indexes
+# token is used again: see THE NEW ID in raft-operations(7). With an id that has no time, the log begins 2^40 indexes
 # after the backup. That repeats the revisions and tokens of an earlier restore or recovery, so the script warns.
 #
 # usage: restore.sh FILE NAME [OPTION...]

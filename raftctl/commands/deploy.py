@@ -47,12 +47,7 @@ def deploy(
 ) -> None:
     """Make the machines match the directory of a cluster file, over ssh.
 
-    It forms the cluster, adds the new nodes of the file, starts stopped nodes, renews the certificates that expire
-    within 30 days, and applies a node.toml beside the file. It prints its steps first. --remove, --restore and
-    --recover need confirmation on a terminal, or --yes. See OPERATE A CLUSTER in raft-operations(7).
-
-    After an interruption, repeat the command. A machine that is off does not block the others. --timeout applies to
-    each step. The exit codes are:
+    See OPERATE A CLUSTER in raft-operations(7) for the tasks. --timeout applies to each step. The exit codes are:
 
     - 0: The machines match. `changed` in the output says whether that took any step.
     - 7: Something was changed, and something is left. The error names it.

@@ -45,7 +45,8 @@ def read_backup(path: Path) -> Backup:
         level_of(stored)
         if machine := machine_of(stored):
             why = f"it belongs to the embedded machine {machine}"
-            raise RefusedError(f"cannot deploy {path}", why, "see raftnode-embedded(7)", code="E_MACHINE")
+            advice = "see RESTORE A BACKUP in raftnode-embedded(7)"
+            raise RefusedError(f"cannot deploy {path}", why, advice, code="E_MACHINE")
         longest = max((ttl for _, ttl in read_ttls(chunks_of(stored)) if ttl <= SHORT_TTL_MS_MAX), default=0)
     check_clock(stored.index)
     return Backup(path, sha256_of(str(path)), stored.cluster_id, stored.index, longest)

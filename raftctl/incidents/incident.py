@@ -20,7 +20,7 @@ class Incident:
     """Something that an operator should know, with the events that show it.
 
     Attributes:
-        code: The kind of incident. raft-operations(7) lists the codes.
+        code: The kind of incident: see INCIDENTS in raftnode(8).
         node: The node that it is about; empty for the whole cluster.
         summary: What happened, without the effects.
         begun: When it began, in seconds since the epoch. That may be before its first event.

@@ -144,7 +144,7 @@ class Client:
         """Return the seconds until a key expires; math.inf if it has no TTL, None if it does not exist.
 
         The key may live longer: a write or a renewal restarts its TTL, and a new leader may extend it.
-        0 means that it is about to expire. Raises VersionMismatch if the leader is older than 0.3.0.
+        0 means that it is about to expire. Raises VersionMismatch if the leader is too old.
         """
         return run(self._operations.ttl(key, timeout=timeout))
 

@@ -227,7 +227,7 @@ UNREADABLE_ANSWER: Final = "unreadable-answer"
 class VersionMismatch(Refused):
     """The node runs another version: it does not know the request, or this client cannot read its response.
 
-    `version` is the node's, such as "0.1.0". `reason_code` is UNREADABLE_ANSWER if its response cannot be read.
+    `version` is the node's version. `reason_code` is UNREADABLE_ANSWER if its response cannot be read.
     """
 
     def __init__(self, reason: str, version: str, reason_code: str = "") -> None:

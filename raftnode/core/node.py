@@ -371,7 +371,7 @@ class RaftNode:
         delivered from the first `take_ready()` on.
 
         The members come from the log, else from the snapshot or the storage's snapshot point, else from the
-        configuration. `restore(applied_index, configuration, applied_term)` is the deprecated form of release 0.1.0.
+        configuration. `restore(applied_index, configuration, applied_term)` is a deprecated form.
         Without the term it does not notice a log that conflicts with the snapshot.
 
         Raises StorageError, also if entries are missing between the snapshot and the log; InvariantError; ValueError

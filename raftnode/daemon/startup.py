@@ -107,7 +107,7 @@ def log_start(log: LogWriter, data_dir: DataDir, settings: NodeSettings, boot: i
     if data_dir.uncounted:
         log.line("warn", "boot.not_counted", reason=data_dir.uncounted)
     if options := unsafe_options(data_dir.path):
-        advice = "a power failure may lose data, or keep the node from starting: see File systems in raft-operations(7)"
+        advice = "a power failure may lose data, or keep the node from starting: see FILE SYSTEMS in raft-operations(7)"
         log.line("warn", "disk.mount_options", options=options, advice=advice)
 
 

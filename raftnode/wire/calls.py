@@ -75,10 +75,11 @@ def conflict(own: MachineId | None, other: MachineId | None, whose: str, owner: 
     if not other.version:
         # It comes from a snapshot that was taken before the first call.
         return None
+    see = "see CHANGE THE CLASS in raftnode-embedded(7)"
     own_shapes = {own.version - age: shape for age, shape in enumerate(own.shapes)}
     other_shapes = {other.version - age: shape for age, shape in enumerate(other.shapes)}
     if not (common := sorted(own_shapes.keys() & other_shapes.keys())):
-        return f"{both}: use a class that has both versions (machine_previous in man raftnode-embedded)"
+        return f"{both}: use a class that has both versions (machine_previous); {see}"
     own_declared = {own.version - age: each for age, each in enumerate(own.declarations)}
     other_declared = {other.version - age: each for age, each in enumerate(other.declarations)}
     for version in common:
@@ -88,7 +89,7 @@ def conflict(own: MachineId | None, other: MachineId | None, whose: str, owner: 
         if change or own_shapes[version] != other_shapes[version]:
             return (
                 f"{both}, but their fields or commands differ in version {version}{change and f' ({change})'}: "
-                "restore that class, and make the change in a new version (man raftnode-embedded)"
+                f"restore that class, and make the change in a new version; {see}"
             )
     return None
 

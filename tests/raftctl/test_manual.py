@@ -46,6 +46,9 @@ def test_each_section_names_every_option_of_its_command() -> None:
     for path in registry.COMMANDS:
         links = re.findall(r"- (`-[^:]*`): As in \[`(.*?)`\]", section(path))
         for param in registry.load(path).own_params:
+            if spellings(param) in commands.SHARED:
+                assert f"[{spellings(param).split()[-1]}]" in section(path)
+                continue
             place = next((other for names, other in links if f"`{spellings(param)}`" in names), path)
             assert " ".join(commands.option(param).split()) in section(place), f"{path}: {param.name}"
     assert "`--ttl DURATION`, `--grace DURATION`" in section("elect")

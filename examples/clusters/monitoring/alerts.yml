@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. `raftctl doctor` then says more, and what to do.
+# Alert rules for Prometheus. If one fires, run `raftctl doctor`, and see ALERTS in raft-operations(7).
 groups:
   - name: raft
     # With the default of 1m, an alert would fire up to two minutes after its `for`.

@@ -25,7 +25,7 @@ def check_type(types: str) -> None:
         note(
             f"warning: no event type matches {types!r}",
             f"  event types begin with: {', '.join(subjects)}",
-            f"  {did_you_mean(nearest(types, EVENT_PATTERNS))}see all types: LOG LINES in raftnode(8)",
+            f"  {did_you_mean(nearest(types, EVENT_PATTERNS))}see all types: EVENTS in raftnode(8)",
         )
 
 

@@ -34,7 +34,7 @@ def get(
     - ttl_ms: The full TTL in milliseconds; 0 if the key has none.
     - ttl_remaining_ms: The time until the key expires; null if it has no TTL.
 
-    Both are null with --consistency local, for a value that was replaced, and if the leader is older than 0.3.0.
+    Both are null with --consistency local, for a value that was replaced, and if the leader is too old.
 
     With --revision, the exit code is also 3 if that value is no longer available: see `raftctl kv history`.
 

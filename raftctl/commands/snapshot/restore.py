@@ -45,9 +45,9 @@ def restore(
 ) -> None:
     """Create the data directory of one node of a new cluster from a snapshot file.
 
-    Follow RESTORE A BACKUP in raft-operations(7). The nodes of the cluster file become the voters, and sessions are
-    kept, so a write in the snapshot is not applied again. If the command fails, it leaves nothing in the directory. It
-    refuses a node that lost its data after the new cluster's start.
+    Follow RESTORE A BACKUP BY HAND in raft-operations(7). The nodes of the cluster file become the voters, and sessions
+    are kept, so a write in the snapshot is not applied again. If the command fails, it leaves nothing in the directory.
+    It refuses a node that lost its data after the new cluster's start.
 
     If the new cluster's id ends with @ and a time, the new log begins at that time in microseconds since 1970, so no
     revision, session or fencing token is used again. Take the time from a correct clock, after the old cluster has

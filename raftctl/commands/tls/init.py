@@ -42,12 +42,7 @@ def init(
 
     Anyone who has its key, ca.key, controls the cluster. Keep the key on this machine.
 
-    To rotate the CA while the cluster runs, take these steps, and copy the files to all nodes and clients after each of
-    them. With --install, a step updates the nodes, and stops if a node has missed the previous step.
-
-    - trust: Create a second CA; nodes and clients trust both.
-    - sign: Sign with the new CA. Then renew all certificates.
-    - forget: Trust only the new CA.
+    For the steps of --rotate, see ROTATE THE CA in raft-operations(7).
 
     Example: raftctl tls init -f demo/cluster.toml
     """
