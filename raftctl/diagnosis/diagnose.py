@@ -57,7 +57,6 @@ CHECKS: Final[tuple[Check, ...]] = (
     event_checks.find_refused_nodes,
     event_checks.find_flapping,
     gateways.find_stopped_gateways,
-    gateways.find_waiting_keys,
     votes.find_missing_votes,
     votes.find_shared_machines,
     votes.find_forgotten_learners,

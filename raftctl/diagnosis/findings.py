@@ -114,8 +114,6 @@ class Facts:
     cluster_file: ClusterFile | None = None
     access: str = ""
     """The SHA-256 of the authority's access.toml; empty: not known."""
-    waiting_key: bytes | None = None
-    """A key whose etcd lease has ended, and that no gateway deletes."""
     gateways: Sequence["Gateway"] = ()
 
     def member(self, name: str) -> Member | None:

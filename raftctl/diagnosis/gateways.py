@@ -3,7 +3,6 @@
 from collections.abc import Iterator
 
 from raftctl.diagnosis.findings import Facts, Finding, Severity, Step
-from raftctl.output.text import escape_key
 from raftctl.view.cluster_view import DOWN, HEALTHY
 from raftctl.view.gateway_health import REMOVED, UNKNOWN, UNREACHABLE, gateway_problems
 
@@ -26,17 +25,3 @@ def find_stopped_gateways(facts: Facts) -> Iterator[Finding]:
         # A firewall may keep only this machine from the gateways.
         severity = Severity.WARNING if may_serve or code == f"gateway.{UNREACHABLE}" else Severity.CRITICAL
         yield Finding(severity, code, name, fact, step, facts.machine_of(name), tuple(evidence))
-
-
-def find_waiting_keys(facts: Facts) -> Iterator[Finding]:
-    """Keys that outlive their etcd leases, because only a gateway deletes them."""
-    if facts.waiting_key is not None and facts.view.leader is not None:
-        yield Finding(
-            Severity.WARNING,
-            "gateway.keys_waiting",
-            "",
-            f"keys of ended etcd leases still exist, such as {escape_key(facts.waiting_key)}: no gateway deletes them",
-            "systemctl restart raftnode-gateway",
-            facts.machine_of(facts.view.leader.node_name),
-            ("any gateway deletes them when it starts; in a test cluster, use cluster up with --gateway",),
-        )

@@ -16,7 +16,6 @@ from raftctl.offline.node_directory import NodeProcess, find_process
 from raftctl.view.cluster_view import Member, View, view_of
 from raftctl.view.fetch import ROUND_S, NodeReport, ahead_by_id, ask_details
 from raftctl.view.gateway_health import ask_gateways
-from raftctl.view.gateways import waiting_key
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.client.errors import ConnectionDenied
 from raftnode.config.cluster_file import ClusterFile
@@ -86,16 +85,8 @@ def gather(cluster: Cluster, cluster_file: ClusterFile | None = None, access: st
         gone=frozenset(refused) - {str(status.node_id) for status in removed.values()},
         cluster_file=cluster_file,
         access=access,
-        waiting_key=_find_waiting_key(cluster, view, places),
         gateways=() if cluster.is_recorded else ask_gateways(view, cluster.authorities),
     )
-
-
-def _find_waiting_key(cluster: Cluster, view: View, places: Mapping[str, str]) -> bytes | None:
-    """Ask the leader, unless it has no keys to read: a bundle has none, and a program has its own state machine."""
-    if cluster.is_recorded or view.is_embedded or view.leader is None or view.leader.node_name not in places:
-        return None
-    return waiting_key(cluster, places[view.leader.node_name])
 
 
 def _time_of_answer(view: View, begun: float, ended: float) -> float:

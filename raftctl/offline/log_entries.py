@@ -32,6 +32,8 @@ from raftnode.wire.kv import (
     Transact,
     decode_command,
 )
+from raftnode.wire.leases import Grant, Revoke
+from raftnode.wire.txn import DeleteRange, Txn
 
 KindName = Literal["command", "noop", "configuration", "level"]
 KINDS: Final[tuple[KindName, ...]] = ("command", "noop", "configuration", "level")
@@ -48,6 +50,10 @@ OPERATIONS: dict[type[KvCommand], str] = {
     Transact: "transaction",
     Renew: "renew",
     Clock: "clock",
+    Txn: "transaction",
+    DeleteRange: "delete",
+    Grant: "grant",
+    Revoke: "revoke",
 }
 OPEN_SESSION = "open session"
 OTHER = "other"

@@ -5,16 +5,16 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from raftnode.cli_common.errors import RefusedError
+from raftnode.wire import replay
 from raftnode.wire.calls import MachineHeader, PieceReader, begins_machine
 from raftnode.wire.frame import FrameDecoder, FrameError
-from raftnode.wire.kv import KeyValue
 from raftnode.wire.snapshot import (
-    KV_FORMAT_LATER,
-    KV_FORMAT_VERSION,
+    KV_FORMATS,
     SESSIONS_FORMAT_VERSION,
     InnerChunk,
     KvBatch,
     KvHeader,
+    KvLeases,
     KvPart,
     KvTimes,
     Part,
@@ -56,7 +56,8 @@ class Contents:
     revision: int = 0
     level: int = 1
     expiring: int = 0
-    """How many keys have a time to live."""
+    """How many keys and leases have a time to live."""
+    leases: int = 0
     total: Weight = field(default_factory=Weight)
     prefixes: dict[bytes, Weight] = field(default_factory=dict)
     machine: MachineHeader | None = None
@@ -219,18 +220,20 @@ class _StoreReader:
         for body in self._decoder.feed(data):
             match decode_kv_part(body):
                 case KvHeader() as header if self._count < 0:
-                    _check_format("keys", header.format_version, KV_FORMAT_VERSION, KV_FORMAT_LATER)
+                    _check_format("keys", header.format_version, *KV_FORMATS)
                     self._count, self._expiring = header.count, header.expiring
                     self._contents.revision, self._contents.level = header.revision, header.level
                 case KvBatch(records=records) if self._count >= 0:
                     for record in records:
                         self._add(record)
+                case KvLeases(records=leases) if self._count >= 0:
+                    self._contents.leases += len(leases)
                 case KvTimes(times=times) if self._count >= 0:
                     self._contents.expiring += len(times)
                 case part:
                     raise FrameError(f"a {type(part).__name__} appears in the wrong place")
 
-    def _add(self, record: KeyValue) -> None:
+    def _add(self, record: replay.Record) -> None:
         weight = Weight(1, len(record.key), len(record.value))
         self._contents.total.add(weight)
         prefix = prefix_of(record.key, self._depth, self._separator)

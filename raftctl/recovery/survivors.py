@@ -19,6 +19,7 @@ from raftnode.storage.replay import Extent, find_extent, replay
 from raftnode.wire import kv
 from raftnode.wire.entries import WriteEntry, decode_entry
 from raftnode.wire.frame import FrameError
+from raftnode.wire.leases import Grant
 
 WHOLE: Final = "whole"
 DAMAGED: Final = "damaged"
@@ -129,7 +130,7 @@ def _ttls(reader: DataDirReader, extent: Extent) -> set[int]:
         with suppress(FrameError):
             if entry.is_command and isinstance(data := decode_entry(entry.data), WriteEntry):
                 operations = kv.operations_of(kv.decode_command(data.command))
-                found.update(each.ttl_ms for each in operations if isinstance(each, kv.PutExpiring))
+                found.update(each.ttl_ms for each in operations if isinstance(each, kv.PutExpiring | Grant))
     return found
 
 

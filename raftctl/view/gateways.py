@@ -1,59 +1,38 @@
 """What the store and the gateways themselves say about the gateways."""
 
-from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 from raftctl.cluster import Cluster
 from raftnode.cli_common.errors import CommandError
-from raftnode.client.keys.paging import Paginator
 from raftnode.client.keys.reading import expect
 from raftnode.wire import kv
-from raftnode.wire.client import Consistency, GetCaller, Read, TlsStatus
-from raftnode.wire.gateway import LEASE, MARK, MEMBER, TLS_METRIC
+from raftnode.wire.client import Consistency, GetCaller, NodeStatus, Read, TlsStatus
+from raftnode.wire.gateway import GATEWAYS_MAX, MEMBER, TLS_METRIC, registered_gateways
 from raftnode.wire.identity import Identity, Right, parse_identity
+from raftnode.wire.leases import LEASE_LEVEL
 
 if TYPE_CHECKING:
     from prometheus_client.samples import Sample
 
 ASK_S: Final = 2.0
 METRICS_BYTES_MAX: Final = 1 << 20
-REAP_S: Final = 1.0
-"""A running gateway deletes the keys of an ended lease within this time."""
-CHECKED_MAX: Final = 100
-
-R = TypeVar("R")
 
 
-def gateway_urls(cluster: Cluster, address: str) -> dict[bytes, str] | None:
-    """Return the URL of each gateway that has ever run, by its key; None if the node at `address` does not say."""
+def gateway_urls(cluster: Cluster, address: str, status: NodeStatus) -> dict[int, str] | None:
+    """Return each gateway's URL by the id of its node; None if the node at `address` does not say."""
+    if status.gateways or status.level >= LEASE_LEVEL:
+        return status.gateways
+    # The status of a node before 0.4.0 has no gateways.
     try:
         if not _may_read(cluster, address):
             return None
-        return {item.key: item.value.decode(errors="replace") for item in _listed(cluster, address, MEMBER)}
+        answer = cluster.call_any(Read(0, kv.encode(kv.List(MEMBER, limit=GATEWAYS_MAX)), Consistency.LOCAL), address)
     except CommandError:
         return None
-
-
-def waiting_key(cluster: Cluster, leader: str) -> bytes | None:
-    """Return a key whose lease has ended and that no gateway deletes; None if there is none, or it is not known."""
-    try:
-        marks = list(_listed(cluster, leader, MARK)) if _may_read(cluster, leader) else []
-        leases = {item.key.removeprefix(LEASE) for item in _listed(cluster, leader, LEASE)} if marks else set()
-        parts = ((*mark.key.removeprefix(MARK).partition(b"/"), mark.mod_revision) for mark in marks)
-        ended = [(key, revision) for lease, _, key, revision in parts if lease not in leases]
-        if ended:
-            cluster.pause(REAP_S)
-        for key, revision in ended[:CHECKED_MAX]:
-            found = _read(cluster, leader, kv.Get(key))
-            if isinstance(found, kv.GetResult) and found.item is not None and found.item.mod_revision == revision:
-                return key
-    except CommandError:
-        # The other checks report a leader that does not answer.
-        return None
-    return None
+    return registered_gateways((item.key, item.value) for item in expect(answer.result, kv.ListResult).items)
 
 
 def _may_read(cluster: Cluster, address: str) -> bool:
@@ -62,19 +41,6 @@ def _may_read(cluster: Cluster, address: str) -> bool:
         return True
     identity = parse_identity(uri)
     return Right.READ in identity.rights and not identity.prefixes
-
-
-def _read(cluster: Cluster, address: str, query: kv.KvQuery) -> kv.KvResult:
-    return kv.decode_result(cluster.call_any(Read(0, kv.encode(query), Consistency.LOCAL), address).result)
-
-
-def _listed(cluster: Cluster, address: str, prefix: bytes) -> Iterator[kv.KeyValue]:
-    async def read(query: kv.KvQuery, expected: type[R]) -> R:
-        return expect(cluster.call_any(Read(0, kv.encode(query), Consistency.LOCAL), address).result, expected)
-
-    pages = Paginator(read, kv.List(prefix))
-    while items := cluster.run(pages.next()):
-        yield from items
 
 
 def ask_tls(url: str, identity: Identity, authorities: Path) -> TlsStatus | None:

@@ -10,6 +10,7 @@ ClientError
   Refused             nothing happened, and repeating it does not help
     Conflict          a condition of the write does not hold
       LockTaken       another client has the lock
+    CommandAborted    the store aborted a command that uses a lease, for example because the lease has ended
     LockLost          this client no longer has the lock
     VersionMismatch   the node runs another version, which does not know the request
     NotAllowed        this client does not have the right to do that
@@ -29,6 +30,7 @@ from raftnode.wire.client import UNKNOWN, ErrorCode, Failed, NodeStatus
 from raftnode.wire.codes import refusal_of
 from raftnode.wire.hello import REJECT_DENIED, REJECT_TLS_CA, REJECT_TLS_PLAIN, REJECT_TLS_REQUIRED
 from raftnode.wire.kv import KeyValue
+from raftnode.wire.txn import Cause
 
 E = TypeVar("E", bound="ClientError")
 
@@ -198,6 +200,14 @@ class Refused(ClientError):
         self.detail = detail
         self.reason_code = reason_code
         super().__init__(reason)
+
+
+class CommandAborted(Refused):
+    """The store aborted a command of feature level 4, for this `cause`."""
+
+    def __init__(self, cause: Cause) -> None:
+        self.cause = cause
+        super().__init__(f"nothing was written: {cause.name.lower().replace('_', ' ')}", ErrorCode.BAD_REQUEST)
 
 
 class Conflict(Refused):

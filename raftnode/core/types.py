@@ -13,7 +13,7 @@ Number: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=INDEX_MAX)]
 NodeId = int
 """A node's identity in its group: a positive integer that is never used again once its node is removed."""
 
-FEATURE_LEVEL: Final = 3
+FEATURE_LEVEL: Final = 4
 """The newest feature level that this program knows. A cluster begins at level 1, that of 0.1.0.
 
 A log entry of the kind LEVEL raises it, once all members know the new level. See `raftnode.replica.levels`.

@@ -372,6 +372,12 @@ class Runtime:
         if (connection := self._inbound.peers.get(peer)) is not None:
             connection.close()
 
+    def close_clients(self) -> None:
+        """Close the connections of all clients."""
+        for connection in list(self._inbound):
+            if connection.peer == 0:
+                connection.close()
+
     # The ConnectionHandler of its connections.
 
     def accepted_opened(self, connection: InboundConnection) -> None:

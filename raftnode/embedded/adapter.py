@@ -214,7 +214,7 @@ class Adapter(Generic[M]):
         if call.version > self.version and (reason := self.obstacle(call.version)):
             raise CommandRefused(reason)
 
-    def raise_level(self, level: int) -> None:
+    def raise_level(self, level: int, index: int = 0) -> None:
         """Keep values exactly from here on. All nodes do this at the same place in the log."""
         if level > self.level:
             self.level, self.losses = level, Losses()

@@ -6,8 +6,8 @@ A request passes these modules in turn:
     http1.py       reads JSON over HTTP/1.1; frames.py and http2.py read gRPC; limits.py bounds both
     messages.py    has etcd's messages, which as_json.py and as_protobuf.py encode
     calls.py       finds the call's handler in keyspace.py, leases.py or cluster.py
-    evaluation.py  answers it from mirror.py, the copy of all keys, and plans its writes
-    store.py       sends these writes to the cluster, and keeps the mirror current; watches.py follows the mirror
+    store.py       sends its command to the cluster, which decides; translation.py makes that of a transaction
+    responses.py   answers it from mirror.py, the cache of all keys, which watches.py follows too
 
-run.py is the process, and service.py its background work. keys.py describes the gateway's own keys.
+run.py is the process, and service.py its background work.
 """

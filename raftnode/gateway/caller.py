@@ -6,7 +6,7 @@ from typing import Final, NamedTuple, NoReturn
 from raftnode.gateway.errors import denied
 from raftnode.gateway.keys import Span
 from raftnode.wire.gateway import OWN
-from raftnode.wire.identity import Right, format_prefix
+from raftnode.wire.identity import ROLES, Right, format_prefix
 
 
 class Caller(NamedTuple):
@@ -26,6 +26,15 @@ class Caller(NamedTuple):
             self.deny(f"a key or range is outside its prefixes {', '.join(map(format_prefix, self.prefixes))}")
         if span is not None and right is Right.WRITE and span.start.startswith(OWN):
             self.deny("the key belongs to the gateways")
+
+    @property
+    def lease_owner(self) -> str | None:
+        """The owner of the leases that it may use; None: all."""
+        return None if self.rights == ROLES["admin"] else self.name
+
+    def deny_lease(self) -> NoReturn:
+        """Refuse the use of a lease that has another owner."""
+        self.deny("the lease belongs to another client")
 
     def deny(self, reason: str) -> NoReturn:
         """Refuse the caller's request."""

@@ -7,11 +7,13 @@ from raftnode.gateway.caller import Caller
 from raftnode.gateway.errors import duplicate_key, invalid, too_many_operations
 from raftnode.gateway.keys import Span
 from raftnode.gateway.messages import PutRequest, RequestOp, TxnRequest
+from raftnode.gateway.mirror import Mirror
 from raftnode.wire.identity import Right
 from raftnode.wire.kv import OPERATIONS_MAX
+from raftnode.wire.txn import PARTS_MAX
 
-PARTS_MAX: Final = 512
-"""The most comparisons and operations of a transaction, with those of nested transactions."""
+SCANNED_MAX: Final = 100_000
+"""A transaction may read all keys twice, the history once, and this many more. Meanwhile, other requests wait."""
 
 
 def check_put(caller: Caller, request: PutRequest) -> None:
@@ -31,6 +33,25 @@ def check_txn(caller: Caller, request: TxnRequest) -> None:
         raise too_many_operations()
     _writes(request.success)
     _writes(request.failure)
+
+
+def check_reads(request: TxnRequest, mirror: Mirror) -> None:
+    """Raise EtcdError if the reads of a transaction would take too long."""
+    if _scanned(request, mirror) > SCANNED_MAX + 2 * len(mirror.keys) + mirror.count_changes_after(0):
+        raise invalid("too many operations in txn request: it reads too many keys")
+
+
+def _scanned(request: TxnRequest, mirror: Mirror) -> int:
+    """Return how many keys and changes the larger branch may look at."""
+    counts = [0, 0]
+    for side, operations in enumerate((request.success, request.failure)):
+        for operation in operations:
+            if operation.request_txn is not None:
+                counts[side] += _scanned(operation.request_txn, mirror)
+            elif (read := operation.request_range) is not None:
+                counts[side] += len(mirror.positions(Span.of(read.key, read.range_end))) if read.range_end else 1
+                counts[side] += mirror.count_changes_after(read.revision) if read.revision > 0 else 0
+    return max(counts)
 
 
 def _check_parts(caller: Caller, request: TxnRequest, room: int) -> int:
@@ -63,7 +84,8 @@ def _writes(operations: list[RequestOp]) -> tuple[set[bytes], list[Span]]:
 
     def add(keys: Iterable[bytes]) -> None:
         for key in keys:
-            if key in puts or any(span.has(key) for span in deletes):
+            # etcd overlooks a range without an end.
+            if key in puts or any(span.end and span.has(key) for span in deletes):
                 raise duplicate_key()
             puts.add(key)
 

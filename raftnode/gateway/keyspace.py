@@ -3,99 +3,87 @@
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing, closing, nullcontext
+from itertools import islice
 
-from raftnode.client.keys.reading import expect
 from raftnode.gateway import messages as etcd
 from raftnode.gateway.caller import Caller
-from raftnode.gateway.checks import check_put, check_txn
+from raftnode.gateway.checks import check_put, check_reads, check_txn
 from raftnode.gateway.errors import no_leader
-from raftnode.gateway.evaluation import Evaluation, check_revision
-from raftnode.gateway.keys import COMPACTED, Span
-from raftnode.gateway.store import TIMEOUT_S, Store, after_write
+from raftnode.gateway.keys import Span
+from raftnode.gateway.responses import Outcome, Reading, check_revision, shows_keys
+from raftnode.gateway.store import Store, after_write
+from raftnode.gateway.translation import command_for, deletion_for
 from raftnode.gateway.watches import Stream
 from raftnode.wire import kv
-from raftnode.wire.client import Write
-from raftnode.wire.gateway import OWN
+from raftnode.wire.gateway import COMPACTED
 from raftnode.wire.identity import Right
+from raftnode.wire.txn import Assign, Decided, RequireRevision, Txn
 
 
 async def read(store: Store, caller: Caller, request: etcd.RangeRequest) -> etcd.RangeResponse:
     """Read keys. A serializable read is linearizable too, because only the leader can prove the mirror right."""
     caller.require(Right.READ, Span.of(request.key, request.range_end))
     await store.sync()
-    return Evaluation(store.mirror, store.header).range(request)
+    if request.revision > 0:
+        check_revision(request.revision, store.mirror.compacted, store.mirror.revision)
+    return Reading(store.mirror, store.header()).range(request)
 
 
 async def put(store: Store, caller: Caller, request: etcd.PutRequest) -> etcd.PutResponse:
     """Write a key."""
     check_put(caller, request)
     if request.lease or request.prev_kv or request.ignore_value or request.ignore_lease:
-        return await store.transact(lambda evaluation: evaluation.put(request))
-    done = await store.client.put(request.key, request.value, timeout=TIMEOUT_S)
+        response = await _transact(store, caller, etcd.TxnRequest(success=[etcd.RequestOp(request_put=request)]))
+        assert response.responses[0].response_put is not None
+        return response.responses[0].response_put
+    done = await store.write(kv.Put(request.key, request.value), kv.PutResult)
     return etcd.PutResponse(store.header(done.revision))
 
 
 async def txn(store: Store, caller: Caller, request: etcd.TxnRequest) -> etcd.TxnResponse:
     """Run a transaction."""
     check_txn(caller, request)
-    return await store.transact(lambda evaluation: evaluation.txn(request))
+    check_reads(request, store.mirror)
+    return await _transact(store, caller, request)
+
+
+async def _transact(store: Store, caller: Caller, request: etcd.TxnRequest) -> etcd.TxnResponse:
+    command = command_for(request, store.mirror.readable_from, caller.lease_owner)
+    done = await (store.write(command, Decided, caller) if kv.operations_of(command) else store.evaluate(command))
+    if not shows_keys(request, iter(done.path)):
+        return Outcome(store.mirror, store.header, done).txn(request)
+    with after_write() if any(done.counts) else nullcontext():
+        await store.reach(done.revision)
+        return Outcome(store.mirror, store.header, done).txn(request)
 
 
 async def compact(store: Store, caller: Caller, request: etcd.CompactionRequest) -> etcd.Response:
     """Refuse reads and new watches before a revision from now on. It frees nothing."""
     caller.require(Right.OPERATE)
-    while True:
-        await store.sync()
-        check_revision(request.revision, store.mirror.compacted + 1, store.mirror.revision)
-        unchanged = kv.ModRevisionIs(COMPACTED, store.mirror.compacted_at)
-        if done := await store.write(kv.Transact([unchanged], [kv.Put(COMPACTED, b"%d" % request.revision)])):
-            return etcd.Response(store.header(done.revision))
+    revision = max(request.revision, 0)
+    command = Txn([], [RequireRevision(revision), RequireRevision(revision - 1), Assign(COMPACTED, b"%d" % revision)])
+    return etcd.Response(store.header((await store.write(command, Decided)).revision))
 
 
 async def delete_range(store: Store, caller: Caller, request: etcd.DeleteRangeRequest) -> etcd.DeleteRangeResponse:
-    """Delete keys. It takes one revision, except for a prefix with more keys than one command can delete."""
-    span = Span.of(request.key, request.range_end)
-    caller.require(Right.WRITE, span)
-    if span == (b"\0", b""):
-        step = _delete_first
-    elif span.end == kv.prefix_end(span.start) and not OWN.startswith(span.start):
-        step = _delete_prefix
-    else:
-        return await store.transact(lambda evaluation: evaluation.delete_range(request))
-    if request.prev_kv:
+    """Delete keys. It takes one revision, unless there are more keys than one log entry can delete."""
+    caller.require(Right.WRITE, Span.of(request.key, request.range_end))
+    if request.prev_kv and request.range_end:
         # This raises an error if the response would be too large.
         await read(store, caller, etcd.RangeRequest(request.key, request.range_end))
-    total, more = etcd.DeleteRangeResponse(), True
+    response, more = etcd.DeleteRangeResponse(), True
     while more:
-        with after_write() if total.deleted else nullcontext():
-            part, more = await step(store, request)
-        total = etcd.DeleteRangeResponse(part.header, total.deleted + part.deleted, total.prev_kvs + part.prev_kvs)
-    return total
-
-
-async def _delete_prefix(store: Store, request: etcd.DeleteRangeRequest) -> tuple[etcd.DeleteRangeResponse, bool]:
-    """Delete the first keys of a prefix. Return the response, and whether more are left."""
-    # `delete_prefix()` does not return the revision. The client never repeats a write without a session.
-    written = await store.client.call(Write(0, 0, 1, 0, kv.encode(kv.DeletePrefix(request.key))), timeout=TIMEOUT_S)
-    done = expect(written.result, kv.Deleted)
-    response = etcd.DeleteRangeResponse(store.header(done.revision), done.count)
-    if request.prev_kv and done.count:
-        with after_write():
-            await store.reach(done.revision)
-            check_revision(done.revision - 1, store.mirror.readable_from, store.mirror.revision)
-        response.prev_kvs = store.mirror.scan(Span.of(request.key, request.range_end), done.revision - 1)[: done.count]
-    return response, done.more
-
-
-async def _delete_first(store: Store, request: etcd.DeleteRangeRequest) -> tuple[etcd.DeleteRangeResponse, bool]:
-    """Delete the first keys of all. DeletePrefix would also delete the gateway's own keys."""
-
-    def delete(evaluation: Evaluation) -> tuple[etcd.DeleteRangeResponse, bool]:
-        rest = evaluation.stored(Span.of(request.key, request.range_end))[kv.OPERATIONS_MAX :]
-        first = etcd.DeleteRangeRequest(request.key, rest[0].key if rest else request.range_end, request.prev_kv)
-        return evaluation.delete_range(first), bool(rest)
-
-    return await store.transact(delete)
+        with after_write() if response.deleted else nullcontext():
+            done = await store.write(deletion_for(request), kv.Deleted)
+        response.header, more = store.header(done.revision), done.more
+        response.deleted += done.count
+        if request.prev_kv and done.count:
+            with after_write():
+                await store.reach(done.revision)
+                check_revision(done.revision - 1, store.mirror.readable_from, store.mirror.revision)
+            changes = islice(store.mirror.changes_after(done.revision - 1), done.count)
+            response.prev_kvs += filter(None, (change.old for change in changes))
+    return response
 
 
 async def watch(

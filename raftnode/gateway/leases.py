@@ -1,24 +1,26 @@
-"""The calls for leases. A lease is a key with a TTL, which the leader ends. The gateways then delete its keys."""
+"""The calls for leases, which are objects of the store."""
 
+import asyncio
 import math
 import secrets
 from collections.abc import AsyncGenerator, AsyncIterator
 from typing import Final
 
-from raftnode.client import Conflict, ErrorCode, Refused
+from raftnode.client import ErrorCode, Refused
 from raftnode.gateway import messages as etcd
 from raftnode.gateway.caller import Caller
 from raftnode.gateway.errors import Code, EtcdError
-from raftnode.gateway.evaluation import LeaseNotFound
-from raftnode.gateway.keys import Span, lease_key
-from raftnode.gateway.mirror import Lease
-from raftnode.gateway.store import TIMEOUT_S, Store, after_write
+from raftnode.gateway.keys import Span
+from raftnode.gateway.store import Store, after_write
 from raftnode.wire import kv
-from raftnode.wire.client import GetTtl, KeepAlive
-from raftnode.wire.identity import ROLES, Right
+from raftnode.wire.client import GetTtl, KeptAlive
+from raftnode.wire.identity import Right
+from raftnode.wire.leases import FOREIGN, Grant, LeaseList, ListLeases, Revoke, lease_key
 
 TTL_MIN_S: Final = 2
 """The shortest TTL of etcd. The leader may demand a longer one."""
+RENEWALS_MAX: Final = 4096
+"""A stream reads no further requests while this many wait for their responses."""
 
 
 async def grant(store: Store, caller: Caller, request: etcd.LeaseGrantRequest) -> etcd.LeaseGrantResponse:
@@ -27,15 +29,9 @@ async def grant(store: Store, caller: Caller, request: etcd.LeaseGrantRequest) -
     lease, ttl = request.ID or secrets.randbits(62) + 1, max(request.TTL, TTL_MIN_S)
     if ttl * 1000 > kv.TTL_MS_MAX:
         raise EtcdError(Code.OUT_OF_RANGE, "too large lease TTL")
-    exists = EtcdError(Code.FAILED_PRECONDITION, "lease already exists")
-    if request.ID and await _current(store, lease):
-        raise exists
     while True:
-        value = f"{ttl} {caller.name}"
         try:
-            done = await store.client.put(lease_key(lease), value, ttl=ttl, expected_revision=0, timeout=TIMEOUT_S)
-        except Conflict:
-            raise exists from None
+            done = await store.write(Grant(lease, ttl * 1000, caller.name), kv.PutResult)
         except Refused as error:
             if error.code is not ErrorCode.BAD_REQUEST or error.detail <= ttl * 1000:
                 raise
@@ -45,80 +41,71 @@ async def grant(store: Store, caller: Caller, request: etcd.LeaseGrantRequest) -
 
 
 async def revoke(store: Store, caller: Caller, request: etcd.LeaseRevokeRequest) -> etcd.Response:
-    """End a lease, and delete its keys."""
+    """End a lease, and return when its keys are deleted."""
     caller.require(Right.WRITE)
-    key = lease_key(request.ID)
-    while (known := await _current(store, request.ID)) is not None:
-        _require_owner(caller, known)
-        if await store.write(kv.Transact([kv.ModRevisionIs(key, known.created)], [kv.Delete(key)])):
-            with after_write():
-                await _current(store, request.ID)
-            return etcd.Response(store.header())
-    raise LeaseNotFound(request.ID)
+    done = await store.write(Revoke(request.ID, caller.lease_owner), kv.Deleted, caller)
+    if not done.more:
+        return etcd.Response(store.header(done.revision))
+    with after_write():
+        await store.sync()
+        # The leader deletes the rest. Later keys belong to a new lease with the same id.
+        while any(item.mod_revision < done.revision for item in store.mirror.attached(request.ID)):
+            await store.follow()
+    return etcd.Response(store.header())
 
 
 async def keep_alive(
     store: Store, caller: Caller, requests: AsyncIterator[etcd.LeaseKeepAliveRequest]
 ) -> AsyncGenerator[etcd.LeaseKeepAliveResponse, None]:
-    """Renew a lease for each request."""
+    """Renew a lease for each request, without waiting for the earlier ones. The responses keep their order."""
     caller.require(Right.WRITE)
-    async for request in requests:
-        ttl = await _renew(store, caller, request.ID)
-        yield etcd.LeaseKeepAliveResponse(store.header(), request.ID, ttl)
+    pending: asyncio.Queue[tuple[int, asyncio.Task[KeptAlive], int] | Exception | None] = asyncio.Queue(RENEWALS_MAX)
 
+    async def read_requests() -> None:
+        owner = caller.lease_owner
+        try:
+            async for request in requests:
+                await pending.put((request.ID, *store.renewals.add(request.ID, owner)))
+        except Exception as error:
+            await pending.put(error)
+        await pending.put(None)
 
-async def _renew(store: Store, caller: Caller, lease: int) -> int:
-    """Start a lease's TTL again, and return it; 0 if the lease has ended."""
-    known = store.mirror.leases.get(lease)
-    if known is None or not _is_owner(caller, known):
-        known = await _current(store, lease)
-    while known is not None:
-        _require_owner(caller, known)
-        (ttl_ms,) = (await store.call(KeepAlive(0, [(lease_key(lease), known.created)]))).ttls_ms
-        if ttl_ms:
-            return ttl_ms // 1000
-        # The id may have been granted again.
-        former, known = known, await _current(store, lease)
-        if known == former:
-            break
-    return 0
+    reader = asyncio.create_task(read_requests())
+    try:
+        while (renewal := await pending.get()) is not None:
+            if isinstance(renewal, Exception):
+                raise renewal
+            lease, batch, position = renewal
+            if (ttl_ms := (await asyncio.shield(batch)).ttls_ms[position]) == FOREIGN:
+                caller.deny_lease()
+            yield etcd.LeaseKeepAliveResponse(store.header(), lease, math.ceil(ttl_ms / 1000))
+    finally:
+        reader.cancel()
 
 
 async def time_left(store: Store, caller: Caller, request: etcd.LeaseTimeToLiveRequest) -> etcd.LeaseTimeToLiveResponse:
     """Return a lease's remaining time, as the leader counts it; -1 if it has ended."""
     caller.require(Right.READ)
-    while True:
-        found = await store.call(GetTtl(0, lease_key(request.ID)))
-        known = await _current(store, request.ID)
-        if known is None:
-            return etcd.LeaseTimeToLiveResponse(store.header(), request.ID, -1)
-        if found.item is not None and found.item.mod_revision == known.created:
-            break
-    keys = [item.key for item in store.mirror.attached(request.ID)] if request.keys else []
+    attached: list[etcd.KeyValue] = []
+    if request.keys:
+        await store.sync()
+        attached = store.mirror.attached(request.ID)
+    found = await store.call(GetTtl(0, lease_key(request.ID)))
+    header = store.header(found.revision)
+    if found.item is None:
+        return etcd.LeaseTimeToLiveResponse(header, request.ID, -1)
+    # The id may have been granted again between the two requests.
+    keys = [item.key for item in attached if item.mod_revision >= found.item.mod_revision]
     for key in keys:
         caller.require(Right.READ, Span.of(key))
-    return etcd.LeaseTimeToLiveResponse(store.header(), request.ID, found.remaining_ms // 1000, known.ttl, keys)
+    return etcd.LeaseTimeToLiveResponse(header, request.ID, found.remaining_ms // 1000, found.ttl_ms // 1000, keys)
 
 
 async def list_all(store: Store, caller: Caller, request: etcd.LeaseLeasesRequest) -> etcd.LeaseLeasesResponse:
     """Return the ids of all leases."""
     caller.require(Right.READ)
-    await store.sync()
-    await store.reap_ended()
-    return etcd.LeaseLeasesResponse(store.header(), [etcd.LeaseStatus(lease) for lease in store.mirror.leases])
-
-
-async def _current(store: Store, lease: int) -> Lease | None:
-    """Return a lease as it is now. If it has ended, delete its keys first, so that no client sees them afterwards."""
-    await store.sync()
-    await store.reap(lease)
-    return store.mirror.leases.get(lease)
-
-
-def _is_owner(caller: Caller, lease: Lease) -> bool:
-    return lease.owner == caller.name.encode() or caller.rights == ROLES["admin"]
-
-
-def _require_owner(caller: Caller, lease: Lease) -> None:
-    if not _is_owner(caller, lease):
-        caller.deny("the lease belongs to another client")
+    pages = [await store.read(ListLeases(), LeaseList)]
+    while start := pages[-1].following:
+        pages.append(await store.read(ListLeases(start), LeaseList))
+    leases = [etcd.LeaseStatus(lease) for page in pages for lease in page.leases]
+    return etcd.LeaseLeasesResponse(store.header(pages[-1].revision), leases)

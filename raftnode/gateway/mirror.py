@@ -1,44 +1,27 @@
-"""A copy of the store with its recent changes. It answers ranges and past reads, and feeds the watches. It does no I/O.
+"""A cache of the store and its recent changes, without I/O. It answers reads, and feeds the watches."""
 
-    watchable_after        readable_from            revision
-          |                      |                      |
-    ------+--[ from the node's history | applied here ]-+
-
-The first part of the log is older than the copy. A node's history has only keys and values, so some of the versions in
-that part are UNKNOWN.
-"""
-
-import re
-from bisect import bisect_left, bisect_right, insort
-from collections.abc import Iterator
-from itertools import groupby
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Iterator, Mapping
+from heapq import merge
 from operator import attrgetter
 from typing import Final, NamedTuple
 
-import msgspec
-
-from raftnode.gateway.keys import COMPACTED, TRANSIENT, Span
+from raftnode.gateway.keys import Span
 from raftnode.gateway.messages import KeyValue
-from raftnode.wire import kv
-from raftnode.wire.gateway import LEASE, MARK, MEMBER, OWN
+from raftnode.wire.gateway import COMPACTED, GATEWAY, OWN, compacted_revision, registered_gateways
+from raftnode.wire.replay import Record
 
-CHANGES_KEPT: Final = 32_768
-BYTES_KEPT: Final = 64 * 1024 * 1024
-UNKNOWN: Final = -1
+CHANGE_OVERHEAD_BYTES: Final = 256
+"""The approximate memory of a change, without its key and values."""
+SORTED_ONE_BY_ONE: Final = 128
+"""Up to so many new and deleted keys, the sorted list changes key by key. For more, a part of it is sorted again."""
 
-# A client of the nodes can write anything under OWN. The gateway ignores the keys that it would not have written.
-_ID: Final = rb"(-?[1-9][0-9]{0,18})"
-_LEASE: Final = re.compile(LEASE + _ID)
-_MARK: Final = re.compile(MARK + _ID + rb"/(.+)", re.DOTALL)
-_MEMBER: Final = re.compile(MEMBER + _ID)
-_NUMBER: Final = re.compile(rb"[0-9]{1,18}")
-
-_read_transient: Final = msgspec.msgpack.Decoder(list[tuple[bytes, bytes, int]]).decode
 _revision_of: Final = attrgetter("revision")
+_key_of: Final = attrgetter("key")
 
 
 class Change(NamedTuple):
-    """A key after and before a revision. A deleted key has version 0."""
+    """A key after a change, and before the change's revision. A deleted key has version 0."""
 
     revision: int
     new: KeyValue
@@ -46,215 +29,143 @@ class Change(NamedTuple):
 
     @property
     def size(self) -> int:
-        """The bytes of its key and values."""
-        return len(self.new.key) + len(self.new.value) + (len(self.old.value) if self.old else 0)
-
-
-class Lease(NamedTuple):
-    """A lease, with the create_revision of its key."""
-
-    ttl: int
-    owner: bytes
-    created: int
+        """The bytes that it counts in the history."""
+        return (
+            CHANGE_OVERHEAD_BYTES + len(self.new.key) + len(self.new.value) + (len(self.old.value) if self.old else 0)
+        )
 
 
 class Mirror:
-    """All keys and leases at `revision`."""
+    """All keys at `revision`, and their changes after `readable_from`."""
 
-    def __init__(self, items: list[kv.KeyValue], revision: int) -> None:
-        """`items` are all keys of the store, in their order."""
-        self.revision = self.readable_from = self.watchable_after = revision
-        self.compacted = self.compacted_at = 0
-        """The revision that the last Compact named, and the revision at which it was stored."""
-        self.transient_at = 0
-        """The mod_revision of the key TRANSIENT."""
-        self.leases: dict[int, Lease] = {}
-        self.marks: dict[int, dict[bytes, int]] = {}
-        """For each lease, the keys that were put with it, and the revisions of their marks."""
-        self.urls: dict[int, str] = {}
+    def __init__(self, records: Iterable[Record], revision: int) -> None:
+        self.revision = self.readable_from = revision
+        self.compacted = 0
+        """The revision that the last Compact named."""
         self.keys: dict[bytes, KeyValue] = {}
-        for item in items:
-            if item.key.startswith(OWN):
-                self._apply_own(item.key, item.value, item.mod_revision)
-        attached = {mark: lease for lease, marks in self.marks.items() for mark in marks.items()}
-        for item in items:
-            if not (key := item.key).startswith(OWN):
-                lease = attached.get((key, item.mod_revision), 0)
-                self.keys[key] = KeyValue(key, item.create_revision, item.mod_revision, item.version, item.value, lease)
-        self.size = sum(len(key) + len(item.value) for key, item in self.keys.items())
-        self.ended = {lease for lease in self.marks if self.orphans(lease)}
-        """The leases that have ended, and may still have keys."""
-        self._sorted = list(self.keys)
+        self.size = 0
+        self._urls: dict[bytes, bytes] = {}
+        self._attached: dict[int, set[bytes]] = {}
+        for record in records:
+            self._store(record)
+        self._sorted = sorted(self.keys)
         self._log: list[Change] = []
         self._log_bytes = 0
 
-    def add_history(self, changes: list[kv.Change], after: int) -> None:
-        """Begin the log of a new mirror with all changes after revision `after`, up to its own revision."""
-        attached = _attached(changes)
-        after = max((each.revision for each in changes if each.key == TRANSIENT and each.value), default=after)
-        changes = [change for change in changes if change.revision > after and not change.key.startswith(OWN)]
-        later: dict[bytes, int] = {}
-        versions: list[KeyValue] = []
-        for change in reversed(changes):
-            key, revision, present = change.key, change.revision, self.keys.get(change.key)
-            if change.value is None:
-                versions.append(KeyValue(key, 0, revision))
-            elif present is None or present.create_revision > revision:
-                versions.append(KeyValue(key, 0, revision, UNKNOWN))
-            else:
-                version = later[key] = later.get(key, present.version + 1) - 1
-                lease = attached.get((key, revision), 0)
-                versions.append(KeyValue(key, present.create_revision, revision, version, change.value, lease))
-        earlier: dict[bytes, KeyValue] = {}
-        for new in reversed(versions):
-            old = None if new.version == 1 else earlier.get(new.key, KeyValue(version=UNKNOWN))
-            self._append(Change(new.mod_revision, new, old))
-            earlier[new.key] = new
-        self.watchable_after = after
-
     # Changes.
 
-    def apply(self, result: kv.ChangesResult) -> list[Change]:
-        """Apply the changes that are newer than the mirror, and return those of the clients' keys."""
-        self._trim()
-        begin = len(self._log)
-        for revision, group in groupby(result.changes, _revision_of):
-            if revision <= self.revision:
-                continue
-            changes = list(group)
-            attached = _attached(changes)
-            self._log_transient(changes)
-            for change in changes:
-                if change.key.startswith(OWN):
-                    self._apply_own(change.key, change.value, revision)
-                else:
-                    self._apply_key(change.key, change.value, revision, attached.get((change.key, revision), 0))
-        self.revision = max(self.revision, result.through)
-        return self._log[begin:]
-
-    def _log_transient(self, changes: list[kv.Change]) -> None:
-        """Log the puts that their own revision undoes. The store has a deletion only if the key existed before."""
-        if (record := next((each for each in changes if each.key == TRANSIENT), None)) is None or not record.value:
-            return
-        try:
-            puts = _read_transient(record.value)
-        except msgspec.DecodeError:
-            return
-        revision, deleted = record.revision, {each.key for each in changes if each.value is None}
-        for key, value, lease in puts:
+    def apply(self, records: Iterable[Record], through: int, history_bytes: int) -> list[Change]:
+        """Apply the changes up to `through` that the mirror lacks. Return the changes of the clients' keys."""
+        self._trim(history_bytes)
+        changes: list[Change] = []
+        latest: dict[bytes, Change] = {}
+        moved: set[bytes] = set()
+        for record in records:
+            key, revision = record.key, record.mod_revision
             old = self.keys.get(key)
-            if old is None or key in deleted:
-                self._append(Change(revision, written(old, key, value, revision, lease), old))
-            if old is None:
-                self._append(Change(revision, KeyValue(key, 0, revision), None))
+            if revision <= self.revision or (new := self._store(record)) is None:
+                continue
+            if old is None or not new.version:
+                moved.add(key)
+            if (earlier := latest.get(key)) and earlier.revision == revision:
+                old = earlier.old
+            latest[key] = change = Change(revision, new, old)
+            changes.append(change)
+            self._log_bytes += change.size
+        self._sort(moved)
+        self._log += changes
+        self.revision = max(self.revision, through)
+        return changes
 
-    def _apply_key(self, key: bytes, value: bytes | None, revision: int, lease: int) -> None:
-        old = self.keys.get(key)
-        if old is not None:
+    def _store(self, record: Record) -> KeyValue | None:
+        """Set or delete a key, and return it as clients see it; None for a key of the gateways."""
+        key = record.key
+        if key.startswith(OWN):
+            if key.startswith(GATEWAY):
+                self._urls[key] = record.value
+            elif key == COMPACTED:
+                self.compacted = compacted_revision(record.value)
+            return None
+        if (old := self.keys.pop(key, None)) is not None:
             self.size -= len(key) + len(old.value)
-        if value is None:
-            new = KeyValue(key, 0, revision)
-            del self.keys[key], self._sorted[bisect_left(self._sorted, key)]
-        else:
-            new = self.keys[key] = written(old, key, value, revision, lease)
-            self.size += len(key) + len(value)
-            if old is None:
-                insort(self._sorted, key)
-        self._append(Change(revision, new, old))
+            if old.lease:
+                self._attached[old.lease].remove(key)
+                if not self._attached[old.lease]:
+                    del self._attached[old.lease]
+        new = KeyValue(key, record.create_revision, record.mod_revision, record.version, record.value, record.lease)
+        if new.version:
+            self.keys[key] = new
+            self.size += len(key) + len(new.value)
+            if new.lease:
+                self._attached.setdefault(new.lease, set()).add(key)
+        return new
 
-    def _apply_own(self, key: bytes, value: bytes | None, revision: int) -> None:
-        if found := _MARK.fullmatch(key):
-            marks = self.marks.setdefault(int(found[1]), {})
-            marks[found[2]] = revision
-            if value is None:
-                del marks[found[2]]
-            if not marks:
-                del self.marks[int(found[1])]
-        elif found := _LEASE.fullmatch(key):
-            ttl, _, owner = (value or b"").partition(b" ")
-            if _NUMBER.fullmatch(ttl):
-                self.leases[int(found[1])] = Lease(int(ttl), owner, revision)
-            elif self.leases.pop(int(found[1]), None) and int(found[1]) in self.marks:
-                self.ended.add(int(found[1]))
-        elif found := _MEMBER.fullmatch(key):
-            self.urls[int(found[1])] = (value or b"").decode(errors="replace")
-        elif key == TRANSIENT:
-            self.transient_at = 0 if value is None else revision
-        elif key == COMPACTED:
-            self.compacted = int(value) if value and _NUMBER.fullmatch(value) else 0
-            self.compacted_at = 0 if value is None else revision
-
-    def _append(self, change: Change) -> None:
-        self._log.append(change)
-        self._log_bytes += change.size
-
-    def _trim(self) -> None:
-        """Discard the oldest revisions, many at a time."""
-        log = self._log
-        if len(log) <= CHANGES_KEPT * 17 // 16 and self._log_bytes <= BYTES_KEPT * 17 // 16:
+    def _sort(self, moved: set[bytes]) -> None:
+        """Update the sorted list for keys that were created or deleted."""
+        names = self._sorted
+        if len(moved) > SORTED_ONE_BY_ONE:
+            start, end = bisect_left(names, min(moved)), bisect_right(names, max(moved))
+            others = [key for key in names[start:end] if key not in moved]
+            names[start:end] = sorted(others + [key for key in moved if key in self.keys])
             return
-        count = 0
-        for change in log:
-            is_enough = len(log) - count <= CHANGES_KEPT and self._log_bytes <= BYTES_KEPT
-            if is_enough and change.revision > self.watchable_after:
+        for key in moved:
+            names[bisect_left(names, key) : bisect_right(names, key)] = (key,) if key in self.keys else ()
+
+    def _trim(self, history_bytes: int) -> None:
+        """Discard the oldest revisions, many at a time. The newest one stays, because calls and watches may need it."""
+        if self._log_bytes <= history_bytes * 17 // 16:
+            return
+        count, newest = 0, self._log[-1].revision
+        for change in self._log:
+            if change.revision == newest or (self._log_bytes <= history_bytes and change.revision > self.readable_from):
                 break
             count += 1
             self._log_bytes -= change.size
-            self.watchable_after = change.revision
-        del log[:count]
-        self.readable_from = max(self.readable_from, self.watchable_after)
+            self.readable_from = change.revision
+        del self._log[:count]
 
-    # Reads.
+    # Reads. The caller must not wait while it uses one of their iterators.
 
-    def changes_after(self, revision: int) -> Iterator[Change]:
-        """Iterate over the later changes, oldest first. The caller must not wait in between."""
-        log = self._log
-        return map(log.__getitem__, range(bisect_right(log, revision, key=_revision_of), len(log)))
-
-    def scan(self, span: Span, revision: int) -> list[KeyValue]:
-        """Return the keys of a span in their order, as they were at a revision from `readable_from` on."""
-        names = self._sorted
-        end = bisect_left(names, span.end) if span.end else len(names)
-        found = [self.keys[name] for name in names[bisect_left(names, span.start) : end]]
-        former: dict[bytes, KeyValue | None] = {}
-        for change in self.changes_after(revision):
-            if span.has(change.new.key):
-                former.setdefault(change.new.key, change.old)
-        return overlaid(found, former)
+    @property
+    def urls(self) -> dict[int, str]:
+        """Each gateway's URL, by the id of its node."""
+        return registered_gateways(self._urls.items())
 
     def attached(self, lease: int) -> list[KeyValue]:
         """Return the keys that are attached to a lease, in their order."""
-        found = map(self.keys.get, sorted(self.marks.get(lease, ())))
-        return [item for item in found if item is not None and item.lease == lease]
+        return [self.keys[key] for key in sorted(self._attached.get(lease, ()))]
 
-    def orphans(self, lease: int) -> list[KeyValue]:
-        """Return the keys that an ended lease with this id has left."""
-        present = self.leases.get(lease)
-        return [item for item in self.attached(lease) if present is None or item.mod_revision < present.created]
+    def count_changes_after(self, revision: int) -> int:
+        """Return the number of later changes."""
+        return 0 if revision >= self.revision else len(self._log) - bisect_right(self._log, revision, key=_revision_of)
 
-    def stale_marks(self) -> Iterator[tuple[int, bytes, int]]:
-        """Iterate over the lease, key and revision of each mark whose key was deleted or written again."""
-        for lease, marks in self.marks.items():
-            for key, revision in marks.items():
-                if (item := self.keys.get(key)) is None or item.mod_revision != revision:
-                    yield lease, key, revision
+    def changes_after(self, revision: int) -> Iterator[Change]:
+        """Iterate over the later changes, oldest first."""
+        log = self._log
+        return map(log.__getitem__, range(len(log) - self.count_changes_after(revision), len(log)))
 
+    def positions(self, span: Span) -> range:
+        """Return where the present keys of a span are in the order of all keys."""
+        names = self._sorted
+        return range(bisect_left(names, span.start), bisect_left(names, span.end) if span.end else len(names))
 
-def written(old: KeyValue | None, key: bytes, value: bytes, revision: int, lease: int) -> KeyValue:
-    """Return a key after a put."""
-    created, version = (revision, 0) if old is None else (old.create_revision, old.version)
-    return KeyValue(key, created, revision, version + 1, value, lease)
+    def scan(
+        self, span: Span, revision: int, written: Mapping[bytes, KeyValue | None], *, reverse: bool = False
+    ) -> tuple[int, Iterator[KeyValue]]:
+        """Return the number of keys in a span, and these keys in order, at a revision from `readable_from` on.
 
-
-def overlaid(items: list[KeyValue], changed: dict[bytes, KeyValue | None]) -> list[KeyValue]:
-    """Return sorted keys after some changes. None deletes a key."""
-    if not changed:
-        return items
-    merged = {item.key: item for item in items} | changed
-    return sorted((item for item in merged.values() if item is not None), key=attrgetter("key"))
-
-
-def _attached(changes: list[kv.Change]) -> dict[tuple[bytes, int], int]:
-    """Return the lease for each key and revision that these changes mark."""
-    marks = ((_MARK.fullmatch(change.key), change.revision) for change in changes if change.value is not None)
-    return {(found[2], revision): int(found[1]) for found, revision in marks if found}
+        `written` overrides keys, and deletes those that are None. Only the keys that the caller takes are read.
+        """
+        different = {key: item for key, item in written.items() if span.has(key)}
+        for _, new, old in self.changes_after(revision):
+            if span.has(new.key):
+                different.setdefault(new.key, old)
+        positions = self.positions(span)
+        names = map(self._sorted.__getitem__, reversed(positions) if reverse else positions)
+        if not different:
+            return len(positions), map(self.keys.__getitem__, names)
+        others = sorted(filter(None, different.values()), key=_key_of, reverse=reverse)
+        count = len(positions) - sum(key in self.keys for key in different) + len(others)
+        return count, merge(
+            (self.keys[key] for key in names if key not in different), others, key=_key_of, reverse=reverse
+        )

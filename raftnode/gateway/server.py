@@ -136,7 +136,7 @@ class Server:
             ("healthy", int(not store.problem()), "1 if /health answers 200, otherwise 0."),
             ("revision", store.mirror.revision, "The revision of the gateway's copy of the store."),
             ("keys", len(store.mirror.keys), "The keys in the gateway's copy."),
-            ("leases", len(store.mirror.leases), "The leases in the gateway's copy."),
+            ("leases", store.lease_count, "The leases in the store."),
             ("watchers", store.watches.count, "Open watches."),
             ("connections", len(self._connections), "Open connections."),
             ("calls_in_progress", self._calls.in_progress, "Calls in progress, with watches."),

@@ -8,13 +8,12 @@ from typing import Final
 from raftnode.client import AsyncClient, ClientError, NodeStatus
 from raftnode.gateway.errors import etcd_error, no_leader
 from raftnode.gateway.store import TIMEOUT_S, Store
-from raftnode.wire import kv
 from raftnode.wire.client import GetStatus
 from raftnode.wire.gateway import member_key
 from raftnode.wire.tls import CredentialsError
 
 CHECK_S: Final = 1.0
-SWEEP_S: Final = 10.0
+URL_CHECK_S: Final = 10.0
 RETRY_S: Final = 0.2
 
 
@@ -50,7 +49,7 @@ class Service:
         try:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._repeat(lambda: self.store.follow(), 0.0))
-                tasks.create_task(self._repeat(self._sweep, SWEEP_S))
+                tasks.create_task(self._repeat(self._restore_url, URL_CHECK_S))
                 tasks.create_task(self._repeat(self._confirm, CHECK_S))
                 tasks.create_task(self._repeat(self._check_health, CHECK_S / 4))
         finally:
@@ -75,13 +74,12 @@ class Service:
                 self.store.failure = str(error)
                 await asyncio.sleep(RETRY_S)
 
-    async def _sweep(self) -> None:
-        """Delete what leases have left, and restore the URL if a second gateway of this node has replaced it."""
+    async def _restore_url(self) -> None:
+        """Restore the URL if a second gateway of this node has replaced it."""
         store = self.store
-        await store.sweep()
         key, found = member_key(store.member), store.mirror.urls.get(store.member)
         if found and found != store.url:
-            await store.write(kv.Transact([kv.ValueIs(key, found.encode())], [kv.Put(key, store.url.encode())]))
+            await store.client.cas(key, found, store.url, timeout=TIMEOUT_S)
             self._log("warn", "gateway.url_restored", url=store.url, found=found)
 
     async def _confirm(self) -> None:

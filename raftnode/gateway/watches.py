@@ -16,7 +16,7 @@ from raftnode.gateway.caller import Caller
 from raftnode.gateway.errors import Code, EtcdError, invalid
 from raftnode.gateway.keys import Span
 from raftnode.gateway.limits import RESPONSE_BYTES_MAX
-from raftnode.gateway.mirror import UNKNOWN, Change, Mirror
+from raftnode.gateway.mirror import Change, Mirror
 from raftnode.wire.identity import Right
 
 WATCHERS_MAX: Final = 20_000
@@ -255,7 +255,7 @@ class Stream:
         """Return a watcher's next events, of whole revisions, and give the turn to the next watcher."""
         mirror = self._watches.mirror
         del self.behind[watcher]
-        if watcher.after < mirror.watchable_after:
+        if watcher.after < mirror.readable_from:
             self.cancel(watcher.number, max(mirror.readable_from + 1, mirror.compacted))
             return None
         events: list[etcd.Event] = []
@@ -267,13 +267,10 @@ class Stream:
             watcher.after = change.revision
             if not watcher.wants(change):
                 continue
-            old = change.old if watcher.wants_previous else None
+            old = change.old if watcher.wants_previous and change.new.version != 1 else None
             size += len(change.new.key) + len(change.new.value) + (len(old.value) if old else 0)
             if size > RESPONSE_BYTES_MAX:
                 self.cancel(watcher.number, change.revision + 1)
-                return None
-            if change.new.version == UNKNOWN or (old is not None and old.version == UNKNOWN):
-                self.cancel(watcher.number, max(mirror.readable_from + 1, mirror.compacted))
                 return None
             kind = etcd.EventType.PUT if change.new.version else etcd.EventType.DELETE
             events.append(etcd.Event(kind, change.new, old))

@@ -6,7 +6,8 @@ from typing import Final, Protocol, runtime_checkable
 from raftnode.core.errors import RaftError
 
 SLOW_COMMAND: Final = -1
-"""What `check()` may return for a short command that takes milliseconds to apply. A leader admits few at a time."""
+"""What `check()` may return for a short command that takes milliseconds to apply. A leader admits few at a time.
+A multiple of it stands for so many such commands."""
 
 
 class CommandRefused(RaftError):
@@ -146,8 +147,8 @@ class KeyedMachine(Protocol):
     begins with one of them. A whole key is a prefix too. They raise CommandRefused if the bytes are malformed.
     """
 
-    def command_keys(self, command: bytes) -> tuple[bytes, ...]:
-        """Return the prefixes of all keys that `command` changes, or whose state its result may show."""
+    def command_keys(self, command: bytes, by: str = "") -> tuple[bytes, ...]:
+        """Return the prefixes of all keys that a command of the caller `by` may change or show."""
 
     def query_keys(self, query: bytes) -> tuple[bytes, ...]:
         """Return the prefixes of all keys that the answer to `query` may show."""
@@ -159,5 +160,5 @@ class LeveledMachine(Protocol):
 
     level: int
 
-    def raise_level(self, level: int) -> None:
-        """Switch on the commands of a higher level. All nodes do this at the same place in the log."""
+    def raise_level(self, level: int, index: int = 0) -> None:
+        """Switch on the commands of a higher level. All nodes do this at the same log entry, `index`."""

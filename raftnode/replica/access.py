@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from raftnode.core.types import EntryKind
+from raftnode.machine.kv.scope import ALL_KEYS
 from raftnode.machine.protocol import CommandRefused, KeyedMachine
 from raftnode.machine.sessions.machine import NO_SESSION, SessionMachine
 from raftnode.quoting import quote
@@ -23,8 +24,6 @@ from raftnode.wire.entries import author_of
 from raftnode.wire.identity import PREFIX_BYTES_MAX, ROLES, Caller, Identity, Right
 from raftnode.wire.kv import printable
 from raftnode.wire.slots import slot_keys, slots_over_limit
-
-ALL_KEYS: Final = (b"",)
 
 SHOWN_MAX: Final = 3
 """How many of a caller's prefixes a message names."""
@@ -96,7 +95,7 @@ class Access(Component):
         if not identity.prefixes:
             return True
         try:
-            keys = self._keys_of(request)
+            keys = self._keys_of(request, identity)
         except CommandRefused as error:
             self._replies.answer(client, refusal(request.id, error))
             return False
@@ -121,15 +120,16 @@ class Access(Component):
             for event in events
         ]
 
-    def _keys_of(self, request: AnyRequest) -> Sequence[bytes]:
+    def _keys_of(self, request: AnyRequest, identity: Identity) -> Sequence[bytes]:
         """Return prefixes of all keys that a request may change or show. Raises CommandRefused."""
         # Compare types, because `match` would take longer than everything else here, for each request of such a caller.
         if type(request) is wire.Write or type(request) is wire.EvaluateWrite:
-            return ALL_KEYS if self._keyed is None else self._keyed.command_keys(request.command)
+            return ALL_KEYS if self._keyed is None else self._keyed.command_keys(request.command, str(identity))
         if type(request) is wire.Read or type(request) is wire.Watch:
             return ALL_KEYS if self._keyed is None else self._keyed.query_keys(request.query)
         if type(request) is wire.KeepAlive:
-            return tuple(key for key, _ in request.keys)
+            owns_all = all(owner == str(identity) for _, owner in request.leases)
+            return tuple(key for key, _ in request.keys) if owns_all else ALL_KEYS
         if type(request) is wire.AwaitLock:
             if reason := slots_over_limit(request.key, request.slots):
                 raise CommandRefused(reason, too_large=True)

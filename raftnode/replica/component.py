@@ -46,6 +46,9 @@ class Transport(Protocol):
     def close_peer(self, peer: NodeId) -> None:
         """Close the connection that was accepted from `peer`, if there is one: it was removed."""
 
+    def close_clients(self) -> None:
+        """Close the connections of all clients. They get no further answer."""
+
 
 class ReplicaContext(NamedTuple):
     """One node's core and its surroundings."""

@@ -12,7 +12,8 @@ been replaced by an older version since, so a leader sends the entry only to a n
 
 Level 2 adds commands to the key-value store. Level 3 changes how an embedded machine keeps values, so any call raises
 it. If a member lacks level 3, a call without corrections runs at the lower level. In the key-value store, level 3 adds
-the condition on a range, which only the gateway sends.
+the condition on a range, which only gateways of 0.3.0 send. Level 4 adds leases and etcd's transactions, and its entry
+converts the keys of those gateways.
 """
 
 from collections.abc import Callable, Sequence
@@ -25,6 +26,7 @@ from msgspec.structs import replace
 from raftnode.core.errors import InvalidRequest, SerializationError
 from raftnode.core.messages import AppendEntriesRequest
 from raftnode.core.types import FEATURE_LEVEL, EntryKind, LogEntry, NodeId
+from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.protocol import LevelNeeded
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.component import Component, ReplicaContext
@@ -35,10 +37,15 @@ from raftnode.wire.codes import Refusal
 from raftnode.wire.entries import LevelEntry, decode_level
 from raftnode.wire.hello import Welcome
 from raftnode.wire.kv import LATER_LEVEL
+from raftnode.wire.leases import LEASE_LEVEL
 
 RAISED: Final = "level.raised"
 
-_LACKS: Final = {LATER_LEVEL: "without locks", EXACT_LEVEL: "that does not keep time zones"}
+_LACKS: Final = {
+    LATER_LEVEL: "without locks",
+    EXACT_LEVEL: "that does not keep time zones",
+    LEASE_LEVEL: "without leases",
+}
 _LEVEL: Final = EntryKind.LEVEL
 _kind_of: Final = attrgetter("kind")
 
@@ -68,6 +75,8 @@ class Levels(Component):
         """Whether these are all the newest one."""
         self._proposed = (0, 0)
         """The term in which this node last proposed a level, and that level."""
+        self._served_level = FEATURE_LEVEL
+        """The level of the state that clients have read. Before `restored()`, no client is connected."""
         self._reported_to = 0
         """The last log entry whose event was already recorded."""
 
@@ -94,8 +103,8 @@ class Levels(Component):
 
     @property
     def has_older_member(self) -> bool:
-        """Whether a member lacked the newest level when this node last connected to it. Any thread may ask."""
-        return any(self._said.get(member, FEATURE_LEVEL) < FEATURE_LEVEL for member in self._others())
+        """Whether a member lacked EXACT_LEVEL when this node last connected to it. Any thread may ask."""
+        return any(self._said.get(member, EXACT_LEVEL) < EXACT_LEVEL for member in self._others())
 
     @property
     def is_current(self) -> bool:
@@ -184,6 +193,7 @@ class Levels(Component):
 
     def _refuse_older(self, level: int) -> None:
         """Refuse the connections of nodes that do not know this level, and end those that are open."""
+        self._fence_old_gateways()
         self._admission.level = max(self._admission.level, level)
         older = [peer for peer, said in self._said.items() if said < level]
         if older:
@@ -192,6 +202,13 @@ class Levels(Component):
             self._transport.set_members(others)
         for peer in older:
             self._transport.close_peer(peer)
+
+    def _fence_old_gateways(self) -> None:
+        """Close the clients' connections before they read the converted store: see `raftnode.machine.kv.upgrade`."""
+        before, self._served_level, store = self._served_level, self._machine.level, self._machine.inner
+        is_converted = before < LEASE_LEVEL <= self._served_level
+        if is_converted and isinstance(store, KvMachine) and (store.gateways() or store.leases.pages):
+            self._transport.close_clients()
 
 
 def _cut(message: AppendEntriesRequest, level: int) -> AppendEntriesRequest:

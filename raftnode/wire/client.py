@@ -242,6 +242,8 @@ class KeepAlive(Request["KeptAlive"], frozen=True, array_like=True, gc=False, ta
     """Renew keys with a time to live. Each is named with its create_revision. Leader only.
 
     The time to live begins again when the request arrives, also if there is no answer.
+
+    Each of the `leases` is named with the owner that it must have; None: any.
     """
 
     right: ClassVar = Right.WRITE
@@ -250,6 +252,7 @@ class KeepAlive(Request["KeptAlive"], frozen=True, array_like=True, gc=False, ta
     is_later: ClassVar = True
 
     keys: Annotated[list[tuple[bytes, int]], msgspec.Meta(max_length=KEPT_KEYS_MAX)]
+    leases: Annotated[list[tuple[int, str | None]], msgspec.Meta(max_length=KEPT_KEYS_MAX)] = []
 
 
 class AwaitLock(Request["LockTurn"], frozen=True, array_like=True, gc=False, tag=26):
@@ -704,9 +707,9 @@ class StatusResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=6
 
 
 class KeptAlive(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=75):
-    """The time to live of each key, in milliseconds, in the order of the request.
+    """The time to live of each key and then of each lease, in milliseconds, in the order of the request.
 
-    0: the key has ended, belongs to another holder, or has no time to live.
+    0: it has ended, or the key belongs to another holder or has no time to live. -1: the lease has another owner.
     """
 
     id: int

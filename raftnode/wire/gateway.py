@@ -1,13 +1,19 @@
-"""What `raftnode gateway` shares with raftctl. raftnode/gateway/keys.py describes the keys."""
+"""What `raftnode gateway` shares with the nodes and with raftctl."""
 
-from collections.abc import Callable
+from collections.abc import Iterable
 from typing import Final
 
-from raftnode.wire import kv
 from raftnode.wire.identity import CLIENT, Identity
+from raftnode.wire.leases import LEASE as LEASE
+from raftnode.wire.leases import LEASE_LEVEL
 
 OWN: Final = b"\0etcd/"
-LEASE: Final = OWN + b"lease/"
+"""The prefix of the gateways' own keys, which no client of etcd sees."""
+GATEWAY: Final = OWN + b"gateway/"
+COMPACTED: Final = OWN + b"compacted"
+"""Has the revision of the last Compact."""
+
+# Below feature level 4: see `raftnode.machine.kv.upgrade`.
 MARK: Final = OWN + b"of/"
 MEMBER: Final = OWN + b"member/"
 
@@ -31,20 +37,28 @@ def gateway_identity(cluster: str, node: str) -> Identity:
     return Identity(cluster, CLIENT, node + GATEWAY_SUFFIX, ("writer",))
 
 
-def member_key(member: int) -> bytes:
+def url_prefix(level: int) -> bytes:
+    """Return the prefix of the keys with the gateways' URLs, at a feature level."""
+    return GATEWAY if level >= LEASE_LEVEL else MEMBER
+
+
+def member_key(member: int, level: int = LEASE_LEVEL) -> bytes:
     """Return the key with the URL of a member's gateway."""
-    return MEMBER + b"%d" % member
+    return url_prefix(level) + b"%d" % member
 
 
-def registered_gateways(query: Callable[[bytes], bytes]) -> dict[int, str]:
-    """Return each gateway's URL by the id of its node. `query` reads the store, where a client can write anything."""
-    found = kv.decode_result(query(kv.encode(kv.List(MEMBER, limit=GATEWAYS_MAX))))
-    assert isinstance(found, kv.ListResult)
+def registered_gateways(items: Iterable[tuple[bytes, bytes]]) -> dict[int, str]:
+    """Return each gateway's URL by the id of its node, from such keys. A client can write anything there."""
     return {
-        int(node): item.value.decode(errors="replace")
-        for item in found.items
-        if (node := item.key.removeprefix(MEMBER)).isdigit()
+        int(node): url.decode(errors="replace")
+        for key, url in items
+        if (node := key.removeprefix(OWN).partition(b"/")[2]).isdigit()
         and len(node) < 19
-        and item.value.startswith((b"http://", b"https://"))
-        and len(item.value) <= URL_BYTES_MAX
+        and url.startswith((b"http://", b"https://"))
+        and len(url) <= URL_BYTES_MAX
     }
+
+
+def compacted_revision(value: bytes) -> int:
+    """Return the revision in the key COMPACTED; 0 if it has none."""
+    return int(value) if len(value) <= 19 and value.isdigit() else 0

@@ -2,10 +2,12 @@
 
 Keys and values are bytes. A revision is the log index of the entry that made the change, so revisions grow
 over the whole store and are the same on every node. Revision 0 stands for "the key does not exist".
+
+txn.py, leases.py and replay.py have what came with feature level 4.
 """
 
 from bisect import bisect_left
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final, final
 
 import msgspec
@@ -13,6 +15,9 @@ import msgspec
 from raftnode.core.errors import SerializationError
 from raftnode.wire.counted import counted
 from raftnode.wire.frame import decode_as
+from raftnode.wire.leases import LEASE_LEVEL, Grant, LeaseList, ListLeases, Revoke, lease_named
+from raftnode.wire.replay import Replay, Replayed, Scan, Scanned
+from raftnode.wire.txn import Aborted, Assign, Decided, DeleteRange, RequireRevision, Step, Txn, parts_of
 
 KEY_BYTES_MAX: Final = 64 * 1024
 VALUE_BYTES_MAX: Final = 8 * 1024 * 1024
@@ -43,7 +48,7 @@ OPERATIONS_MAX: Final = 128
 RANGE_KEYS_MAX: Final = 1000
 """The highest sum of the counts in the RangeIs conditions of a Transact."""
 TRANSACT_BYTES_MAX: Final = VALUE_BYTES_MAX + 2 * KEY_BYTES_MAX
-"""The most bytes of a whole Transact."""
+"""The most bytes of a whole Transact or Txn, and of the keys and values that a command of level 4 changes."""
 TRANSACT_READ_BYTES_MAX: Final = 64 * 1024
 """The most bytes that a Transact reads, because a session remembers them."""
 
@@ -237,7 +242,9 @@ class Clock(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=10):
 Level2Command = PutExpiring | Expire | DeletePrefix | Transact | Renew | Clock
 """The commands that need feature level 2."""
 
-KvCommand = BasicCommand | Level2Command
+Level4Command = Txn | DeleteRange | Grant | Revoke
+
+KvCommand = BasicCommand | Level2Command | Level4Command
 
 
 # Queries: they read.
@@ -252,8 +259,8 @@ class Get(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=1):
 class List(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=2):
     """Read the keys that begin with `prefix`, in byte order, from `start` on (empty: from the first).
 
-    The parts of a long list can all show one state: ask for the first part with `revision` 0, and for the others with
-    the revision of the first result. The node then remembers that state. A result's revision says which state it shows.
+    With a `revision` that the history still has, the result shows the keys as they were then, and otherwise as they are
+    now. Its revision says which. For the first page of a long list, give 0: a node before 0.4.0 then keeps that state.
     """
 
     prefix: bytes
@@ -275,12 +282,12 @@ class Changes(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=3):
 
 
 class WithTtls(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=4):
-    """Answer a List or a Changes, and add the present time to live of each key in the result."""
+    """Answer a List or a Changes, and add the time to live of each key in the result."""
 
     query: List | Changes
 
 
-KvQuery = Get | List | Changes | WithTtls
+KvQuery = Get | List | Changes | WithTtls | Scan | Replay | ListLeases
 
 
 # Results.
@@ -386,7 +393,8 @@ class Transacted(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=10)
 class TtlsResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=11):
     """A result, and for each of its items or changes the key's time to live at `revision`, the machine's latest.
 
-    It is in milliseconds; 0: the key has none, or does not exist.
+    It is in milliseconds; 0: the key has none, or does not exist. A leased key has that of its lease. From 0.4.0 on, an
+    item of a past revision has the time to live that it had then.
     """
 
     result: ListResult | ChangesResult
@@ -406,6 +414,11 @@ KvResult = (
     | Deleted
     | Transacted
     | TtlsResult
+    | Decided
+    | Aborted
+    | Scanned
+    | Replayed
+    | LeaseList
 )
 
 encode: Final[Callable[[msgspec.Struct], bytes]] = msgspec.msgpack.Encoder().encode
@@ -437,41 +450,45 @@ def decode_result(data: bytes) -> KvResult:
 
 def level_of(command: KvCommand) -> int:
     """Return the feature level that `command` needs, which is not a BasicCommand."""
+    if isinstance(command, Level4Command):
+        return LEASE_LEVEL
     has_range = isinstance(command, Transact) and RangeIs in map(type, command.when)
     return RANGE_LEVEL if has_range else LATER_LEVEL
 
 
 def written_keys(command: KvCommand) -> tuple[bytes, ...]:
-    """Return the keys that `command` may change, in its order. A DeletePrefix names none."""
+    """Return the keys that `command` may change, in its order. A prefix, a range and a lease name none."""
     match command:
         case Transact(then=then, otherwise=otherwise):
             return tuple(operation.key for operation in (*then, *otherwise) if type(operation) is not GetKey)
         case Expire(keys=keys):
             return tuple(key for key, _ in keys)
-        case DeletePrefix() | Renew() | Clock():
+        case Txn() | DeleteRange():
+            steps = operations_of(command)
+            return tuple(s.key for s in steps if type(s) is Assign or (type(s) is DeleteRange and s.end is None))
+        case DeletePrefix() | Renew() | Clock() | Grant() | Revoke():
             return ()
     return (command.key,)
 
 
 def may_write(command: KvCommand, key: bytes) -> bool:
-    """Return whether `command` may set, change or delete `key`."""
+    """Return whether `command` may set, change or delete `key`. The end of a lease does not name its keys."""
     if isinstance(command, DeletePrefix):
         return key.startswith(command.prefix)
-    return key in written_keys(command)
+    ranges = (operation for operation in operations_of(command) if isinstance(operation, DeleteRange))
+    return key in written_keys(command) or any(each.has(key) for each in ranges)
 
 
 def values_written(command: KvCommand) -> list[tuple[bytes, bytes]]:
     """Return the keys that `command` may set to a value that it contains, with these values."""
-    match command:
-        case Put(key=key, value=value) | PutExpiring(key=key, value=value) | CompareAndSet(key=key, value=value):
-            return [(key, value)]
-        case Transact(then=then, otherwise=otherwise):
-            return [(o.key, o.value) for o in (*then, *otherwise) if isinstance(o, Put | PutExpiring)]
-    return []
+    writes = (each for each in operations_of(command) if isinstance(each, Put | PutExpiring | CompareAndSet | Assign))
+    return [(each.key, each.value) for each in writes if each.value is not None]
 
 
-def operations_of(command: KvCommand) -> tuple[KvCommand | GetKey, ...]:
-    """Return the operations on both sides of a transaction, or else the command itself."""
+def operations_of(command: KvCommand) -> tuple[KvCommand | GetKey | Assign, ...]:
+    """Return the operations on all sides of a transaction, or else the command itself."""
+    if isinstance(command, Txn):
+        return tuple(part for part in parts_of(command) if isinstance(part, Assign | DeleteRange))
     return (*command.then, *command.otherwise) if isinstance(command, Transact) else (command,)
 
 
@@ -488,7 +505,7 @@ def describe_command(command: bytes, show_key: Callable[[bytes], str] | None = N
         return f"not a key-value command ({counted(len(command), 'byte')})"
 
 
-def _describe(command: KvCommand | GetKey, show: Callable[[bytes], str]) -> str:
+def _describe(command: KvCommand | GetKey | Step, show: Callable[[bytes], str]) -> str:
     match command:
         case Put(key=key, value=value, expected_revision=revision):
             return f"put {show(key)} ({counted(len(value), 'byte')}){_if_revision(revision)}"
@@ -505,17 +522,47 @@ def _describe(command: KvCommand | GetKey, show: Callable[[bytes], str]) -> str:
         case GetKey(key=key):
             return f"get {show(key)}"
         case Expire(keys=keys):
-            return f"expire {_some([show(key) for key, _ in keys], 'key')}"
+            return f"expire {_timed(keys, show)}"
         case Renew(keys=keys):
-            return f"renew {_some([show(key) for key, _ in keys], 'key')}"
+            return f"renew {_timed(keys, show)}"
         case DeletePrefix(prefix=prefix, limit=limit):
             return f"delete up to {counted(limit, 'key')} that begin with {show(prefix)}"
         case Clock(ms=ms):
             return f"advance the cluster clock by {ms / 1000:g} s"
-        case Transact(when=when, then=then, otherwise=otherwise):
-            condition = f" ({counted(len(when), 'condition')})" if when else ""
-            text = f"transaction{condition}: {_some([_describe(o, show) for o in then], 'operation')}"
-            return f"{text}; else {_some([_describe(o, show) for o in otherwise], 'operation')}" if otherwise else text
+        case Transact() | Txn():
+            condition = f" ({counted(len(command.when), 'condition')})" if command.when else ""
+            text = f"transaction{condition}: {_branch(command.then, show)}"
+            return f"{text}; else {_branch(command.otherwise, show)}" if command.otherwise else text
+        case _:
+            return _describe_level4(command, show)
+
+
+def _describe_level4(
+    part: Assign | DeleteRange | RequireRevision | Grant | Revoke, show: Callable[[bytes], str]
+) -> str:
+    match part:
+        case Assign(key=key, value=value, lease=lease):
+            size = "its present value" if value is None else counted(len(value), "byte")
+            return f"put {show(key)} ({size})" + (f" with lease {lease:x}" if lease else "")
+        case DeleteRange(key=key, end=end):
+            if end is None:
+                return f"delete {show(key)}"
+            return f"delete the keys from {show(key)} " + (f"up to {show(end)}" if end else "on")
+        case RequireRevision(revision=revision):
+            return f"require revision {revision}"
+        case Grant(lease=granted, ttl_ms=ttl_ms):
+            return f"grant lease {granted:x} with a TTL of {ttl_ms / 1000:.13g} s"
+        case Revoke(lease=revoked):
+            return f"revoke lease {revoked:x}"
+
+
+def _branch(operations: Sequence[Operation | Step], show: Callable[[bytes], str]) -> str:
+    return _some(["a transaction" if type(o) is Txn else _describe(o, show) for o in operations], "operation")
+
+
+def _timed(keys: list[tuple[bytes, int]], show: Callable[[bytes], str]) -> str:
+    """Name keys and leases. Leases are in hexadecimal, as etcdctl shows them."""
+    return _some([f"lease {lease:x}" if (lease := lease_named(key)) else show(key) for key, _ in keys], "key")
 
 
 def _if_revision(revision: int | None) -> str:

@@ -4,7 +4,7 @@
 
 The data of the InnerChunks, put together, is the store's own part:
 
-    KvHeader | KvBatch ... | KvTimes ...                                 frames again
+    KvHeader | KvLeases ... | KvBatch ... | KvTimes ...                  frames again
 
 A RecordBatch holds SessionRecords, least recently used first, each followed by its ResultRecords, which may
 go on in the next batch.
@@ -14,6 +14,7 @@ from typing import Final
 
 import msgspec
 
+from raftnode.wire import replay
 from raftnode.wire.frame import decode_as
 from raftnode.wire.kv import KeyValue
 
@@ -21,7 +22,9 @@ SESSIONS_FORMAT_VERSION: Final = 1
 KV_FORMAT_VERSION: Final = 1
 """The format of the store's part at feature level 1, which is that of 0.1.0."""
 KV_FORMAT_LATER: Final = 2
-"""Its format from feature level 2 on."""
+"""Its format at feature levels 2 and 3."""
+KV_FORMAT_LEASES: Final = 3
+KV_FORMATS: Final = (KV_FORMAT_VERSION, KV_FORMAT_LATER, KV_FORMAT_LEASES)
 
 Limits = tuple[int, int, int, int]
 
@@ -85,7 +88,7 @@ class KvHeader(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=1):
     """The store's first frame. `revision` is the machine's, `count` the number of records that follow.
 
     In format 1 it ends there. `level` is the feature level, `clock_ms` the cluster clock, and `expiring` the number of
-    keys with a time to live.
+    keys and leases with a time to live.
     """
 
     format_version: int
@@ -97,7 +100,13 @@ class KvHeader(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=1):
 
 
 class KvBatch(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """Some of the records; each key is in one batch only."""
+    """Some of the records; each key is in one batch only. A record without a lease ends before that field."""
+
+    records: list[replay.Record]
+
+
+class KvLeases(msgspec.Struct, frozen=True, array_like=True, tag=4):
+    """Some of the leases, each with its name as the key, its owner as the value, and the log index of its grant."""
 
     records: list[KeyValue]
 
@@ -110,7 +119,7 @@ class KvTimes(msgspec.Struct, frozen=True, array_like=True, tag=3):
     """The `raftnode.wire.slots.Origin` of each key. Versions before 0.4.0 neither write nor read it."""
 
 
-KvPart = KvHeader | KvBatch | KvTimes
+KvPart = KvHeader | KvLeases | KvBatch | KvTimes
 
 _parts: msgspec.msgpack.Decoder[Part] = msgspec.msgpack.Decoder(Part)
 _kv_parts: msgspec.msgpack.Decoder[KvPart] = msgspec.msgpack.Decoder(KvPart)

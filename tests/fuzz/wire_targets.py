@@ -68,7 +68,7 @@ _decode_entry = decoding(
 def _entry(data: bytes) -> None:
     """Decode an entry or what may be in one, and apply it: that may raise nothing at all."""
     _decode_entry(data)
-    for level in (1, 2):
+    for level in (1, 2, 4):
         machine = KvMachine()
         machine.raise_level(level)
         with contextlib.suppress(CommandRefused):

@@ -10,13 +10,15 @@ from typing import Any
 from msgspec.structs import replace
 
 from raftnode.__main__ import main
-from raftnode.gateway import calls, leases
+from raftnode.gateway import calls
 from raftnode.gateway import messages as etcd
 from raftnode.gateway import store as store_module
-from raftnode.gateway.evaluation import Evaluation
+from raftnode.gateway.responses import Reading
 from raftnode.gateway.store import Store
 from raftnode.gateway.watches import Stream
-from raftnode.wire import kv
+from raftnode.wire.client import GetTtl, KeepAlive, KeptAlive
+from raftnode.wire.leases import lease_key
+from raftnode.wire.txn import Txn
 
 
 def connect_from(source: str) -> None:
@@ -29,7 +31,7 @@ def connect_from(source: str) -> None:
 
 def reads_skip_the_barrier() -> None:
     async def read(store: Store, _: Any, request: etcd.RangeRequest) -> etcd.RangeResponse:
-        return Evaluation(store.mirror, store.header).range(request)
+        return Reading(store.mirror, store.header()).range(request)
 
     # The protocols are not imported yet, so they get this table.
     calls.CALLS = tuple(call._replace(handler=read) if call.name == "KV/Range" else call for call in calls.CALLS)
@@ -38,19 +40,23 @@ def reads_skip_the_barrier() -> None:
 def writes_ignore_changes_in_a_range() -> None:
     write = Store.write
 
-    async def careless(store: Store, command: kv.Transact) -> kv.Transacted:
-        when = [condition for condition in command.when if not isinstance(condition, kv.RangeIs)]
-        return await write(store, kv.Transact(when, command.then))
+    async def careless(store: Store, command: Any, *rest: Any) -> Any:
+        if isinstance(command, Txn):
+            command = replace(command, when=[each for each in command.when if each.end is None])
+        return await write(store, command, *rest)
 
     Store.write = careless
 
 
 def renewals_do_not_reach_the_leader() -> None:
-    async def renew(store: Store, _: Any, lease: int) -> int:
-        known = await leases._current(store, lease)
-        return known.ttl if known else 0
+    call = Store.call
 
-    leases._renew = renew
+    async def answer_here(store: Store, request: Any) -> Any:
+        if not isinstance(request, KeepAlive):
+            return await call(store, request)
+        return KeptAlive(0, [(await call(store, GetTtl(0, lease_key(lease)))).ttl_ms for lease, _ in request.leases])
+
+    Store.call = answer_here
 
 
 def watches_resume_at_the_present() -> None:

@@ -18,6 +18,7 @@ from raftnode.gateway.calls import CALLS
 from raftnode.gateway.errors import EtcdError
 from raftnode.wire import client as wire
 from raftnode.wire import kv
+from raftnode.wire.leases import LEASE_LEVEL
 from tests.support.fake_node import FakeCluster
 
 WAIT_S = 30
@@ -132,7 +133,7 @@ def with_gateways(test: Callable[..., Any]) -> Callable[..., None]:
     """Run an async test, whose first argument is a `Gateways` of three nodes."""
 
     async def run(**arguments: Any) -> None:
-        with FakeCluster(level=kv.RANGE_LEVEL) as cluster:
+        with FakeCluster(level=LEASE_LEVEL) as cluster:
             async with AsyncExitStack() as stack:
                 await test(Gateways(cluster, stack), **arguments)
 

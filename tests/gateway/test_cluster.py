@@ -16,6 +16,7 @@ from raftnode.gateway.errors import Code, EtcdError
 from raftnode.gateway.messages import AlarmAction, AlarmRequest, MemberListRequest, StatusRequest
 from raftnode.wire import kv
 from raftnode.wire.gateway import member_key
+from raftnode.wire.leases import LEASE_LEVEL
 from tests.gateway.services import Gateways, Service, error_of, keys, put, until, with_gateways
 from tests.support.fake_node import FakeCluster, FakeNode
 from tests.support.paths import ROOT
@@ -37,7 +38,7 @@ async def test_members_have_the_urls_of_their_gateways(gateways: Gateways) -> No
 async def test_a_gateway_restores_its_url_after_another_has_replaced_it(
     gateways: Gateways, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(service_module, "SWEEP_S", 0.02)
+    monkeypatch.setattr(service_module, "URL_CHECK_S", 0.02)
     service = await gateways.start()
     gateways.write(kv.Put(member_key(1), b"http://other"))
     await until(lambda: "gateway.url_restored" in gateways.events)
@@ -122,7 +123,7 @@ def replace_cluster(gateways: Gateways, cluster_id: str) -> None:
     host, port = gateways.cluster.nodes[1].address.split(":")
     for node in gateways.cluster.nodes:
         gateways.cluster.stop(node)
-    new = gateways.stack.enter_context(FakeCluster(1, cluster_id=cluster_id, level=kv.RANGE_LEVEL))
+    new = gateways.stack.enter_context(FakeCluster(1, cluster_id=cluster_id, level=LEASE_LEVEL))
     for _ in range(10):
         Gateways(new, gateways.stack).write(kv.Put(b"new", b""))
     gateways.stack.enter_context(FakeNode(new.nodes[1].handler, cluster_id=cluster_id, listen=(host, int(port))))

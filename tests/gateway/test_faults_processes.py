@@ -126,7 +126,7 @@ def test_no_fault_causes_a_wrong_answer(tmp_path: Path, seed: int) -> None:
 
 BUGS = [
     (program.reads_skip_the_barrier, [lose_responses], (), "not linearizable"),
-    (program.writes_ignore_changes_in_a_range, [freeze_gateway] * 3, (), "written by a request that failed"),
+    (program.writes_ignore_changes_in_a_range, [freeze_gateway] * 3, (), "not linearizable"),
     (program.renewals_do_not_reach_the_leader, [], LEASE_STEPS, "/lock/"),
     (program.watches_resume_at_the_present, [kill_gateway], (), "the watcher at gateway"),
 ][: None if DEEP else 1]

@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
-from raftnode.gateway import evaluation
+from raftnode.client import NotDone
+from raftnode.gateway import checks, responses
 from raftnode.gateway.caller import ANONYMOUS
-from raftnode.gateway.keys import COMPACTED, TRANSIENT
 from raftnode.gateway.messages import (
     CompactionRequest,
     Compare,
@@ -22,10 +22,11 @@ from raftnode.gateway.messages import (
     SortTarget,
     TxnRequest,
 )
+from raftnode.machine.kv import txn as store_txn
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from raftnode.wire.codes import Refusal
-from raftnode.wire.gateway import LEASE, MARK, member_key
+from raftnode.wire.gateway import COMPACTED, GATEWAY, member_key
 from tests.gateway.services import EVERYTHING, Gateways, error_of, keys, put, read, txn, under, with_gateways
 
 COMPACTED_TEXT = "mvcc: required revision has been compacted"
@@ -60,7 +61,7 @@ async def test_a_past_revision_can_be_read_until_it_is_compacted(gateways: Gatew
     assert await error_of(read(two, key=b"a", revision=first)) == COMPACTED_TEXT
     assert await error_of(two.compact(ANONYMOUS, CompactionRequest(second))) == COMPACTED_TEXT
     assert await keys(two, key=b"a", revision=second) == [b"a"]
-    assert await error_of(read(await gateways.start(3), key=b"a", revision=second)) == COMPACTED_TEXT
+    assert await read(await gateways.start(3), key=b"a", revision=second) == [KeyValue(b"a", first, second, 2, b"2")]
 
 
 @with_gateways
@@ -99,7 +100,7 @@ async def test_a_txn_notices_a_write_that_overtakes_it(gateways: Gateways, compa
 
 
 @with_gateways
-async def test_the_response_shows_the_state_at_the_write_not_at_the_plan(gateways: Gateways) -> None:
+async def test_the_response_shows_the_state_at_the_write(gateways: Gateways) -> None:
     service = await gateways.start()
     gateways.before_next_write(kv.Put(b"a", b"rival"))
     assert (await service.put(ANONYMOUS, PutRequest(b"a", b"1", prev_kv=True))).prev_kv.value == b"rival"
@@ -132,14 +133,39 @@ async def test_of_three_gateways_one_writes_into_an_empty_range(gateways: Gatewa
     assert sum(each.succeeded for each in done) == len(await keys(services[0])) == 1
 
 
-@pytest.mark.parametrize(("span", "count"), [(under(b"p/"), 1100), (EVERYTHING, 300)])
 @with_gateways
-async def test_a_large_prefix_is_deleted_in_steps(gateways: Gateways, span: dict[str, bytes], count: int) -> None:
+async def test_a_true_comparison_holds_however_often_its_key_is_written(gateways: Gateways) -> None:
+    def overtake(_: int, request: Any) -> None:
+        if isinstance(request, wire.Write):
+            gateways.write(kv.Put(b"hot", b""))
+
     service = await gateways.start()
+    gateways.cluster.interfere = overtake
+    request = txn([Compare(CompareResult.GREATER, key=b"hot")], [PutRequest(b"a")])
+    assert (await service.txn(ANONYMOUS, request)).succeeded
+
+
+@with_gateways
+async def test_a_txn_deletes_a_range_at_one_revision(gateways: Gateways) -> None:
+    service = await gateways.start()
+    for number in range(200):
+        gateways.write(kv.Put(b"p/%d" % number, b""))
+    done = await service.txn(ANONYMOUS, txn([], [DeleteRangeRequest(b"a", b"z"), RangeRequest(**EVERYTHING)]))
+    assert (done.responses[0].response_delete_range.deleted, done.responses[1].response_range.count) == (200, 0)
+    assert len(await keys(service, **EVERYTHING, revision=done.header.revision - 1)) == 200
+
+
+@pytest.mark.parametrize("span", [under(b"p/"), EVERYTHING, {"key": b"a", "range_end": b"z"}])
+@with_gateways
+async def test_a_range_above_the_bound_is_deleted_in_steps_but_not_in_a_txn(
+    gateways: Gateways, monkeypatch: pytest.MonkeyPatch, span: dict[str, bytes]
+) -> None:
+    monkeypatch.setattr(store_txn, "DELETED_KEYS_MAX", 10)
+    service, count = await gateways.start(), 25
     names = [b"p/%04d" % number for number in range(count)]
     for name in names:
         gateways.write(kv.Put(name, b""))
-    assert "too many operations" in await error_of(service.delete_range(ANONYMOUS, DeleteRangeRequest(b"a", b"z")))
+    assert "too many operations" in await error_of(service.txn(ANONYMOUS, txn([], [DeleteRangeRequest(**span)])))
     done = await service.delete_range(ANONYMOUS, DeleteRangeRequest(**span, prev_kv=True))
     assert (done.deleted, [item.key for item in done.prev_kvs]) == (count, names)
     assert len(gateways.cluster.machine) == 1, "the gateway's URL stays"
@@ -173,31 +199,32 @@ async def test_an_invalid_txn_writes_nothing(gateways: Gateways, request_: TxnRe
 
 
 @with_gateways
-async def test_a_large_comparison_and_a_large_response_are_refused(
+async def test_a_response_that_is_too_large_becomes_a_shorter_page_if_it_has_a_limit(
     gateways: Gateways, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(responses, "RESPONSE_BYTES_MAX", 10_000)
     service = await gateways.start()
-    for number in range(kv.RANGE_KEYS_MAX + 1):
-        gateways.write(kv.Put(b"p/%d" % number, b""))
-    request = txn([Compare(**under(b"p/"), version=1)], [PutRequest(b"a")])
-    assert "at most 1000 keys" in await error_of(service.txn(ANONYMOUS, request))
-    monkeypatch.setattr(evaluation, "RESPONSE_BYTES_MAX", 10_000)
+    for key in (b"a", b"b", b"c"):
+        await put(service, key, bytes(4000))
+    page = await service.range(ANONYMOUS, RangeRequest(**EVERYTHING, limit=3))
+    assert ([item.key for item in page.kvs], page.more, page.count) == ([b"a", b"b"], True, 3)
     assert "response is too large" in await error_of(read(service))
+    request = txn([], [PutRequest(b"d"), RangeRequest(**EVERYTHING)])
+    assert "the writes were applied" in await error_of(service.txn(ANONYMOUS, request))
 
 
+@pytest.mark.parametrize(
+    "refusal",
+    [
+        wire.Failed(0, wire.ErrorCode.REFUSED, "n1 is older", reason_code=Refusal.OLD_MEMBER),
+        wire.Failed(0, wire.ErrorCode.BAD_REQUEST, "not a key-value command"),
+    ],
+)
 @with_gateways
-async def test_only_a_write_that_depends_on_a_range_needs_level_3(gateways: Gateways) -> None:
-    def refuse(_: int, request: Any) -> wire.Failed | None:
-        if isinstance(request, wire.Write) and kv.level_of(kv.decode_command(request.command)) == kv.RANGE_LEVEL:
-            return wire.Failed(0, wire.ErrorCode.REFUSED, "older", reason_code=Refusal.OLD_MEMBER)
-        return None
-
-    gateways.cluster.interfere = refuse
-    service = await gateways.start()
-    await service.txn(ANONYMOUS, txn([Compare(key=b"a")], [PutRequest(b"a"), RangeRequest(**EVERYTHING)]))
-    assert not (await service.txn(ANONYMOUS, txn([Compare(**EVERYTHING)], [], [RangeRequest(b"a")]))).succeeded
-    assert "0.3.0 on all members" in await error_of(service.delete_range(ANONYMOUS, DeleteRangeRequest(b"a", b"c")))
-    assert (await service.delete_range(ANONYMOUS, DeleteRangeRequest(**under(b"a")))).deleted == 1
+async def test_a_gateway_says_that_it_waits_for_an_old_member(gateways: Gateways, refusal: wire.Failed) -> None:
+    gateways.cluster.interfere = lambda _, request: refusal if isinstance(request, wire.Write) else None
+    with pytest.raises(NotDone, match="old member: n"):
+        await gateways.start()
 
 
 @with_gateways
@@ -217,7 +244,7 @@ async def test_a_failure_after_the_write_does_not_say_that_nothing_happened(gate
 @with_gateways
 async def test_foreign_keys_among_the_gateways_own_are_ignored(gateways: Gateways) -> None:
     before = await gateways.start(1)
-    for key in (LEASE + b"x", LEASE + b"1", MARK + b"1", MARK + b"0/a", COMPACTED, TRANSIENT):
+    for key in (GATEWAY + b"x", GATEWAY + b"7", COMPACTED):
         gateways.write(kv.Put(key, b"\xff"))
     await put(before, b"a")
     assert await keys(before) == await keys(await gateways.start(2)) == [b"a"]
@@ -228,12 +255,12 @@ async def test_a_txn_that_reads_all_keys_again_and_again_is_refused(
     gateways: Gateways, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """With 100,000 keys, 500 such reads stopped a gateway for a minute, and the leases of other clients expired."""
-    monkeypatch.setattr(evaluation, "SCANNED_MAX", 10)
+    monkeypatch.setattr(checks, "SCANNED_MAX", 10)
     service = await gateways.start()
     revisions = [await put(service, b"%d" % number) for number in range(20)]
     for each in (RangeRequest(**EVERYTHING, limit=1), RangeRequest(b"a", revision=revisions[0])):
         assert (await service.txn(ANONYMOUS, txn([], [each] * 2))).succeeded
-        assert "too many operations" in await error_of(service.txn(ANONYMOUS, txn([], [each] * 3)))
+        assert "too many operations" in await error_of(service.txn(ANONYMOUS, txn([], [each] * 4)))
 
 
 @with_gateways
@@ -250,7 +277,7 @@ async def test_deleting_all_keys_survives_a_put_that_overtakes_it(gateways: Gate
 async def test_a_deletion_whose_response_would_be_too_large_deletes_nothing(
     gateways: Gateways, monkeypatch: pytest.MonkeyPatch, span: dict[str, bytes]
 ) -> None:
-    monkeypatch.setattr(evaluation, "RESPONSE_BYTES_MAX", 200_000)
+    monkeypatch.setattr(responses, "RESPONSE_BYTES_MAX", 200_000)
     service = await gateways.start()
     for number in range(200):
         gateways.write(kv.Put(b"p/%03d" % number, bytes(1000)))

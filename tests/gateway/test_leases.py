@@ -5,9 +5,7 @@ from typing import Any
 
 import pytest
 
-from raftnode.gateway import service as service_module
 from raftnode.gateway.caller import ANONYMOUS
-from raftnode.gateway.keys import lease_key, mark_key
 from raftnode.gateway.messages import (
     LeaseGrantRequest,
     LeaseKeepAliveRequest,
@@ -15,10 +13,12 @@ from raftnode.gateway.messages import (
     LeaseRevokeRequest,
     LeaseTimeToLiveRequest,
 )
-from raftnode.gateway.mirror import Mirror
 from raftnode.gateway.store import Store
+from raftnode.machine.kv import lease_plans
 from raftnode.wire import client as wire
 from raftnode.wire import kv
+from raftnode.wire.leases import Grant, lease_key
+from raftnode.wire.txn import Assign, Txn
 from tests.gateway.services import Gateways, error_of, grant, keep_alive, keys, put, read, until, with_gateways
 
 
@@ -43,18 +43,13 @@ async def test_a_lease_from_grant_to_revoke_at_two_gateways(gateways: Gateways) 
 
 
 @with_gateways
-async def test_an_expiry_deletes_the_keys_except_one_that_is_written_again(
-    gateways: Gateways, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(service_module, "SWEEP_S", 0.05)
-    service, machine = await gateways.start(), gateways.cluster.machine
+async def test_a_lease_with_300_keys_ends_at_one_revision(gateways: Gateways) -> None:
+    service = await gateways.start()
     lease = await grant(service)
-    for key in (b"a", b"b"):
-        await put(service, key, lease=lease)
-    gateways.before_next_write(kv.Put(b"b", b"detached"))
+    gateways.write(Txn([], [Assign(b"k%d" % number, b"", lease) for number in range(300)]))
+    watching = await gateways.watch(service, key=b"k", range_end=b"l")
     gateways.cluster.expire(lease_key(lease))
-    await until(lambda: not any(map(machine.record, (b"a", mark_key(lease, b"a"), mark_key(lease, b"b")))))
-    assert await keys(service) == [b"b"]
+    assert len({event.kv.mod_revision for event in await watching.events(300)}) == 1
 
 
 @pytest.mark.parametrize("call", ["keep_alive", "time_to_live", "leases", "put", "revoke", "grant"])
@@ -83,22 +78,10 @@ async def test_the_keys_are_gone_when_a_client_learns_of_the_end(
 
 
 @with_gateways
-async def test_a_gateway_deletes_the_keys_of_ended_leases_before_it_serves(gateways: Gateways) -> None:
-    """The lease 2 has ended, and its id was granted again."""
-    for number in range(150):
-        key = b"k%d" % number
-        gateways.write(kv.Transact([], [kv.Put(key, b""), kv.Put(mark_key(1 + number % 2, key), b"")]))
-    gateways.write(kv.PutExpiring(lease_key(2), b"60 ", 60_000))
-    service = await gateways.start()
-    assert not service.store.mirror.keys
-    assert list(service.store.mirror.leases) == [2]
-
-
-@with_gateways
 async def test_a_ttl_is_raised_to_the_least_of_the_leader(gateways: Gateways) -> None:
     def refuse_short(_: int, request: Any) -> wire.Failed | None:
         command = kv.decode_command(request.command) if isinstance(request, wire.Write) else None
-        is_short = isinstance(command, kv.PutExpiring) and command.ttl_ms < 4500
+        is_short = isinstance(command, Grant) and command.ttl_ms < 4500
         return wire.Failed(0, wire.ErrorCode.BAD_REQUEST, "too short", detail=4500) if is_short else None
 
     service = await gateways.start()
@@ -117,23 +100,31 @@ async def test_a_put_with_a_lease_removes_the_ttl_that_a_client_of_the_nodes_gav
 
 
 @with_gateways
-async def test_a_lease_that_ends_during_a_grant_of_its_id_leaves_no_keys_to_the_new_one(gateways: Gateways) -> None:
+async def test_a_revocation_above_the_bound_returns_when_all_keys_are_gone(
+    gateways: Gateways, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(lease_plans, "DELETED_KEYS_MAX", 2)
     service = await gateways.start()
-    await put(service, b"a", lease=await grant(service, 7))
-    gateways.before_next_write(kv.Delete(lease_key(7)))
-    assert await error_of(grant(service, 7)) == "lease already exists"
+    await grant(service, 7)
+    gateways.write(Txn([], [Assign(key, b"", 7) for key in (b"a", b"b", b"c")]))
+    revoking = asyncio.create_task(service.lease_revoke(ANONYMOUS, LeaseRevokeRequest(7)))
+    await until(lambda: list(service.store.mirror.keys) == [b"c"])
+    assert await keep_alive(service, ANONYMOUS, LeaseKeepAliveRequest(7)) == 0
+    assert not revoking.done()
+    gateways.cluster.expire(lease_key(7))
+    await revoking
+    assert await keys(service) == []
 
 
 @with_gateways
-async def test_the_keys_of_an_ended_lease_are_not_listed_again_for_each_batch(
-    gateways: Gateways, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(Store, "follow", lambda _: asyncio.Event().wait())
-    service, listed, orphans = await gateways.start(), [], Mirror.orphans
+async def test_the_renewals_of_a_stream_share_requests_and_keep_their_order(gateways: Gateways) -> None:
+    async def requests() -> Any:
+        for lease in (7, 8) * 1250:
+            yield LeaseKeepAliveRequest(lease)
+
+    service, sent = await gateways.start(), []
     await grant(service, 7)
-    for key in (b"%d" % number for number in range(300)):
-        gateways.write(kv.Transact([], [kv.Put(key, b""), kv.Put(mark_key(7, key), b"")]))
-    monkeypatch.setattr(Mirror, "orphans", lambda *given: listed.extend(found := orphans(*given)) or found)
-    await service.lease_revoke(ANONYMOUS, LeaseRevokeRequest(7))
-    assert len(listed) == 300
-    assert await keys(service) == []
+    gateways.cluster.interfere = lambda _, request: sent.append(type(request))
+    found = [(each.ID, each.TTL) async for each in service.lease_keep_alive(ANONYMOUS, requests())]
+    assert found == [(7, 60), (8, 0)] * 1250
+    assert sent.count(wire.KeepAlive) == 3

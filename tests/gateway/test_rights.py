@@ -7,8 +7,7 @@ import pytest
 from raftnode.gateway import messages as etcd
 from raftnode.gateway.caller import Caller
 from raftnode.gateway.errors import Code, EtcdError
-from raftnode.gateway.keys import lease_key
-from raftnode.wire.gateway import OWN
+from raftnode.wire.gateway import OWN, member_key
 from raftnode.wire.identity import ROLES
 from tests.gateway.services import (
     CALLS_BY_METHOD,
@@ -103,6 +102,11 @@ async def test_a_lease_belongs_to_its_owner_and_hides_keys_of_other_prefixes(gat
     service, other = await gateways.start(), Caller("other", ROLES["writer"], (b"b/",))
     await put(service, b"a/1", lease=await grant(service, LEASE, Caller("app", ROLES["writer"])))
     for name, request in (
+        ("put", attach := etcd.PutRequest(b"b/1", lease=LEASE)),
+        ("txn", txn([], [txn([], [attach])])),
+    ):
+        assert not await is_allowed(gateways, service, other, name, request)
+    for name, request in (
         ("lease_keep_alive", etcd.LeaseKeepAliveRequest(LEASE)),
         ("lease_time_to_live", etcd.LeaseTimeToLiveRequest(LEASE, keys=True)),
         ("lease_revoke", etcd.LeaseRevokeRequest(LEASE)),
@@ -115,9 +119,8 @@ async def test_a_lease_belongs_to_its_owner_and_hides_keys_of_other_prefixes(gat
 @with_gateways
 async def test_not_even_an_admin_changes_the_gateways_own_keys(gateways: Gateways) -> None:
     service, admin = await gateways.start(), Caller("root", ROLES["admin"])
-    await grant(service, LEASE)
-    assert not await is_allowed(gateways, service, admin, "put", etcd.PutRequest(lease_key(LEASE)))
+    assert not await is_allowed(gateways, service, admin, "put", etcd.PutRequest(member_key(1)))
     assert not await is_allowed(gateways, service, admin, "delete_range", etcd.DeleteRangeRequest(**under(OWN)))
     for span in (EVERYTHING, under(b"\0"), under(OWN[:-1])):
         assert (await service.delete_range(admin, etcd.DeleteRangeRequest(**span))).deleted == 0
-    assert gateways.cluster.machine.record(lease_key(LEASE)) is not None
+    assert gateways.cluster.machine.record(member_key(1)) is not None

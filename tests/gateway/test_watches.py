@@ -20,6 +20,7 @@ from raftnode.gateway.messages import (
 )
 from raftnode.wire import kv
 from tests.gateway.services import EVERYTHING, Gateways, grant, put, read, txn, under, with_gateways
+from tests.support.shared_machine import SharedMachine
 
 
 @with_gateways
@@ -55,7 +56,7 @@ async def test_a_put_that_its_own_txn_deletes_has_both_events(gateways: Gateways
     ]
     assert await read(two) == []
     assert await read(two, **EVERYTHING, revision=before) == [KeyValue(b"a", before, before, 1)]
-    assert (await (await gateways.watch(await gateways.start(3), key=b"b", start_revision=at)).next()).canceled
+    assert len(await (await gateways.watch(await gateways.start(3), key=b"b", start_revision=at)).events(2)) == 2
 
 
 @with_gateways
@@ -89,10 +90,9 @@ async def test_a_future_watch_gets_nothing_before_its_revision(
 
 
 @with_gateways
-async def test_a_slow_watcher_is_canceled_when_the_mirror_discards_its_changes(
-    gateways: Gateways, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(mirror, "CHANGES_KEPT", 4)
+async def test_a_slow_watcher_is_canceled_when_the_mirror_discards_its_changes(gateways: Gateways) -> None:
+    gateways.cluster.machine = SharedMachine(changes_bytes_max=4 * mirror.CHANGE_OVERHEAD_BYTES)
+    gateways.cluster.machine.raise_level(4)
     service = await gateways.start()
     slow, idle = await gateways.watch(service, key=b"a"), await gateways.watch(service, key=b"b")
     for _ in range(12):
@@ -114,21 +114,15 @@ async def test_a_watch_before_a_compaction_is_canceled(gateways: Gateways) -> No
 
 
 @with_gateways
-async def test_a_new_gateway_replays_what_the_history_of_the_node_proves(gateways: Gateways) -> None:
+async def test_a_new_gateway_replays_the_same_events(gateways: Gateways) -> None:
     old = await gateways.start(1)
-    seen = await gateways.watch(old, key=b"a", prev_kv=True)
+    seen = await gateways.watch(old, **EVERYTHING, prev_kv=True)
     start = await put(old, b"a", b"1", lease=await grant(old))
     await put(old, b"a", b"2")
     await put(old, b"gone")
-    deleted = gateways.write(kv.Delete(b"gone"))
-    new = await gateways.start(2)
-    replayed = await gateways.watch(new, key=b"a", prev_kv=True, start_revision=start)
-    assert await replayed.events(2) == await seen.events(2)
-    assert len(await (await gateways.watch(new, key=b"gone", start_revision=deleted)).events(1)) == 1
-    for fields in ({"start_revision": start}, {"start_revision": deleted, "prev_kv": True}):
-        response = await (await gateways.watch(new, key=b"gone", **fields)).next()
-        assert (response.canceled, response.events) == (True, [])
-        assert response.compact_revision > deleted
+    gateways.write(kv.Delete(b"gone"))
+    replayed = await gateways.watch(await gateways.start(2), **EVERYTHING, prev_kv=True, start_revision=start)
+    assert await replayed.events(4) == await seen.events(4)
 
 
 @with_gateways

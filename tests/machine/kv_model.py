@@ -4,6 +4,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
 from raftnode.machine.kv.machine import KvMachine
+from raftnode.machine.kv.record import key_of
 from raftnode.machine.kv.snapshot import KvSnapshot
 from raftnode.machine.kv.ttl_table import unpack_time
 from raftnode.wire.kv import (
@@ -196,5 +197,5 @@ class KvComparison(RuleBasedStateMachine):
         for key, record in self.model.items():
             assert query(self.machine, Get(key)) == GetResult(record, self.revision)
         times = self.machine.times
-        assert {key: unpack_time(packed) for key, packed in times.pages.items_from(b"")} == self.ttls
+        assert {key_of(packed): unpack_time(packed) for packed in times.pages.between(b"", b"")} == self.ttls
         assert (times.count, times.clock_ms) == (len(self.ttls), self.clock)

@@ -82,8 +82,8 @@ def a_command_has_no_limit(patch: Patch) -> None:
 def forgotten_changes_are_not_told(patch: Patch) -> None:
     real = ChangeHistory.append
 
-    def append(self: ChangeHistory, packed: bytes) -> None:
-        real(self, packed)
+    def append(self: ChangeHistory, packed: bytes, former: bytes) -> None:
+        real(self, packed, former)
         self.lost_before = 0
 
     replace(patch, real, append)

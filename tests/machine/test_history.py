@@ -3,9 +3,10 @@
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from raftnode.machine.kv.history import SCANNED_MAX, ChangeHistory, KvWatch
+from raftnode.machine.kv.history import SCANNED_MAX, ChangeHistory
 from raftnode.machine.kv.record import pack
-from raftnode.wire.kv import Change, Changes, ChangesResult, KeyValue
+from raftnode.machine.kv.watch import KvWatch
+from raftnode.wire.kv import Change, Changes, ChangesResult, KeyValue, encode
 
 ALL = 10**9
 
@@ -14,7 +15,7 @@ def history_of(*sizes: int, changes_max: int = ALL, value: bytes = b"v") -> Chan
     """Return a history whose revisions 1, 2, 3 ... have these numbers of changes, of the keys 0, 1, 2 ..."""
     history = ChangeHistory(changes_max, ALL)
     for revision, size in enumerate(sizes, start=1):
-        history.extend([pack(KeyValue(b"%d" % key, value, revision, revision, 1)) for key in range(size)])
+        history.extend([pack(KeyValue(b"%d" % key, value, revision, revision, 1)) for key in range(size)], [b""] * size)
     return history
 
 
@@ -58,10 +59,12 @@ def test_a_watch_wakes_when_all_changes_of_the_revision_are_there() -> None:
     """Whoever looks at once, in the call that wakes, gets all of them."""
     history = history_of(1)
     answers: list[bytes | None] = []
-    watch = KvWatch(history, Changes(b"", 1), lambda: answers.append(watch.look()))
+    watch = KvWatch(
+        history, Changes(b"", 1), lambda: answers.append(watch.look()), lambda q: encode(history.changes(q))
+    )
     assert watch.look() is None
-    history.extend([pack(KeyValue(b"%d" % key, b"", 2, 2, 1)) for key in range(3)])
-    expected = KvWatch(history, Changes(b"", 1), lambda: None).look()
+    history.extend([pack(KeyValue(b"%d" % key, b"", 2, 2, 1)) for key in range(3)], [b""] * 3)
+    expected = encode(history.changes(Changes(b"", 1)))
     assert answers == [expected]
     assert found(history.changes(Changes(b"", 1))) == [(2, b"0"), (2, b"1"), (2, b"2")]
 

@@ -313,7 +313,7 @@ def test_the_history_forgets_by_count_and_says_what_is_lost() -> None:
 
 def test_the_history_forgets_by_bytes() -> None:
     """Large values do not keep more memory than the budget, not even one that is larger than all of it."""
-    machine = KvMachine(changes_bytes_max=1000)
+    machine = KvMachine(changes_bytes_max=2000)
     for index in range(1, 6):
         apply(machine, index, Put(b"k", bytes(300)))
     result = watch(machine, Changes(b"", 0))

@@ -31,8 +31,7 @@ def test_pages_hold_what_a_dict_would_hold(seed: int) -> None:
             before = KeyValue(key, b"", step, 0, 0) if old is None else unpack(old)
             new = pack(KeyValue(key, value, before.create_revision, step, before.version + 1))
             if rng.random() < deleting:
-                pages.delete(key)
-                model.pop(key, None)
+                assert pages.delete(key) == model.pop(key, None)
             elif step % 2:
                 pages.put(key, new)
                 model[key] = new
@@ -40,14 +39,15 @@ def test_pages_hold_what_a_dict_would_hold(seed: int) -> None:
                 assert pages.write(key, value, step) == (new, old, before.mod_revision)
                 model[key] = new
             assert pages.get(key) == model.get(key)
-        assert list(pages.items_from(b"")) == sorted(model.items())
+        assert list(pages.between(b"", b"")) == [model[key] for key in sorted(model)]
         start = rng.choice(KEYS)
-        assert list(pages.items_from(start)) == sorted(item for item in model.items() if item[0] >= start)
+        assert list(pages.between(start, b"")) == [model[key] for key in sorted(model) if key >= start]
+        assert pages.count(start, b"", 300) == min(300, sum(key >= start for key in model))
         assert len(pages) == len(model)
     for key in sorted(model, reverse=bool(seed % 2)):
         assert pages.get(key) == model[key]
         pages.delete(key)
-    assert (len(pages), list(pages.items_from(b""))) == (0, [])
+    assert (len(pages), list(pages.between(b"", b""))) == (0, [])
 
 
 def test_records_sort_as_their_keys_do_whatever_their_values() -> None:

@@ -14,8 +14,7 @@ import pytest
 
 from raftctl.local.processes import lock_held, send_signal
 from raftnode.client import Client
-from raftnode.gateway.keys import lease_key
-from raftnode.wire.gateway import MEMBER, member_key
+from raftnode.wire.gateway import GATEWAY, member_key
 from tests.gateway.processes import wait_until
 from tests.raftctl.conftest import Cli
 from tests.support.processes import free_ports
@@ -63,22 +62,6 @@ def test_a_revocation_holds_only_when_the_gateway_has_it(cli: Cli, ports: list[i
         post(ports[1], "app", "kv/range", {"key": "YQ=="})
 
 
-def test_doctor_finds_keys_that_wait_for_a_gateway(cli: Cli, ports: list[int]) -> None:
-    def warns() -> bool:
-        return "gateway.keys_waiting" in cli("doctor -o name").out
-
-    assert post(ports[1], "admin", "lease/grant", {"ID": 7, "TTL": 600})[0] == 200
-    assert post(ports[1], "admin", "kv/put", {"key": "YQ==", "lease": 7})[0] == 200
-    send_signal("gateways/n1", signal.SIGKILL)
-    wait_until(lambda: not lock_held("gateways/n1"))
-    assert not warns()
-    with Client(f"127.0.0.1:{ports[0]}", credentials="pki/admin") as client:
-        client.delete(lease_key(7))
-    assert warns()
-    assert "started: n1-gateway\n" in cli(f"cluster up --gateway --gateway-port {ports[1]}").out
-    assert not warns()
-
-
 def gateway_findings(cli: Cli, options: str = "") -> list[tuple[str, str]]:
     found = cli(f"doctor -o json {options}").json["findings"]
     return [(each["code"], each["severity"]) for each in found if each["code"].startswith(("gateway.", "client."))]
@@ -107,7 +90,7 @@ def test_the_gateway_of_a_removed_node_is_reported_while_it_runs(cli: Cli, ports
     with Client(f"127.0.0.1:{ports[0]}", credentials="pki/admin") as client:
         client.put(member_key(7), f"https://127.0.0.1:{ports[1]}")
         client.put(member_key(8), b"http://[\xff")
-        client.put(MEMBER + b"9" * 30, "http://[")
+        client.put(GATEWAY + b"9" * 30, "http://[")
         assert gateway_findings(cli) == []
         client.put(member_key(7), f"https://127.0.0.1:{ports[1]}/")
     assert gateway_findings(cli) == [("gateway.removed", "warning")]

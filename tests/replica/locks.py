@@ -14,6 +14,7 @@ from raftnode.wire.kv import (
     decode_result,
     encode,
 )
+from raftnode.wire.txn import Decided
 from tests.support.replicas import SETTINGS, Client, Cluster
 
 TTL = 6.0
@@ -29,7 +30,7 @@ def ask(cluster: Cluster, client: Client, command: KvCommand) -> int:
     answer = client.ask(cluster.leader(), wire.Write(client.next_id(), 0, 1, 0, encode(command)))
     assert isinstance(answer, Written), answer
     result = decode_result(answer.result)
-    assert isinstance(result, PutResult)
+    assert isinstance(result, PutResult | Decided)
     return result.revision
 
 

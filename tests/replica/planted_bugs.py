@@ -200,7 +200,7 @@ def every_role_may_do_everything(patch: Patch) -> None:
 
 @noticed_by("access::test_prefixes_limit_every_request_about_keys")
 def a_prefix_limits_nothing(patch: Patch) -> None:
-    patch.setattr(Access, "_keys_of", lambda self, request: ())
+    patch.setattr(Access, "_keys_of", lambda self, request, identity: ())
 
 
 @noticed_by("access::test_a_session_belongs_to_who_opened_it_also_after_a_restart_and_a_change_of_the_leader")

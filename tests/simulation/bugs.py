@@ -32,7 +32,7 @@ from raftnode.machine.kv import machine as kv_machine
 from raftnode.machine.kv.history import ChangeHistory
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.kv.pages import Pages
-from raftnode.machine.kv.record import pack
+from raftnode.machine.kv.record import key_of, pack
 from raftnode.machine.kv.snapshot import KvSnapshot
 from raftnode.machine.sessions.machine import Applied, Result, SessionMachine
 from raftnode.machine.sessions.snapshot import SessionSnapshot, session_records
@@ -376,7 +376,7 @@ def sessions_left_out_of_a_snapshot(patch: Patch) -> None:
 @noticed_by(r"(from a snapshot,|copy of node \d+'s snapshot) has .*, and the log says", 2)
 def an_increment_lost_in_a_snapshot(patch: Patch) -> None:
     def snapshot(self: KvMachine) -> KvSnapshot:
-        records = dict(self._records.items_from(b""))
+        records = {key_of(packed): packed for packed in self._records.between(b"", b"")}
         if (counter := self.record(b"n0")) is not None:
             records[b"n0"] = pack(msgspec.structs.replace(counter, value=b"%d" % (int(counter.value) - 1)))
         return KvSnapshot(self._revision, Pages(records.values()))
@@ -386,9 +386,7 @@ def an_increment_lost_in_a_snapshot(patch: Patch) -> None:
 
 @noticed_by(r"has the revision 0 at \d+|revision fell")
 def a_revision_left_out_of_a_snapshot(patch: Patch) -> None:
-    patch.setattr(
-        KvMachine, "snapshot", lambda self: KvSnapshot(0, Pages(dict(self._records.items_from(b"")).values()))
-    )
+    patch.setattr(KvMachine, "snapshot", lambda self: KvSnapshot(0, Pages(self._records.between(b"", b""))))
 
 
 @noticed_by(r"snapshot at \d+ has the members .*, which were")

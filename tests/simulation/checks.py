@@ -15,6 +15,7 @@ from raftnode.core.membership import Configuration, decode_configuration
 from raftnode.core.node import RaftNode
 from raftnode.core.types import EntryKind, LogEntry, NodeRole
 from raftnode.machine.kv.machine import KvMachine
+from raftnode.machine.kv.record import key_of
 from raftnode.machine.sessions.machine import Applied, Expired, Opened, Result, RuleBroken, SessionMachine
 from raftnode.storage.segment import WalDamaged
 from raftnode.storage.snapshot_file import StoredSnapshot
@@ -115,7 +116,7 @@ class Checks(Observer):
     def check_machine(self, machine: SessionMachine, index: int, whose: str) -> None:
         """A machine's keys and sessions are those of the reference after the entry at `index`."""
         assert isinstance(machine.inner, KvMachine)
-        for key in sorted({*[key for key, _ in machine.inner._records.items_from(b"")], *self.reference.every_key()}):
+        for key in sorted({*map(key_of, machine.inner._records.between(b"", b"")), *self.reference.every_key()}):
             found, expected = machine.inner.record(key), self.reference.record_at(key, index)
             assert found == expected, f"{whose} has {found} at {index}, and the log says {expected}"
         sessions = {

@@ -6,6 +6,7 @@ from itertools import compress
 from raftnode.core.messages import AppendEntriesResponse
 from raftnode.core.types import NodeRole
 from raftnode.machine.kv.machine import KvMachine
+from raftnode.machine.kv.record import key_of
 from raftnode.machine.sessions.machine import Applied, Result
 from raftnode.wire.client import Answer, KeepAlive, KeptAlive
 from raftnode.wire.entries import WriteEntry, decode_entry
@@ -153,7 +154,7 @@ class LockRules(Observer):
     def turned(self, node: Node, *, rests: bool) -> None:
         core = node.running.node
         if rests and self._now - self._steady[node.id] > LATEST:
-            for key, _ in _machine(node).times.pages.items_from(b""):
+            for key in map(key_of, _machine(node).times.pages.between(b"", b"")):
                 lived = self._now - self._started[node.id, key]
                 is_ending = self._ending.get((core.current_term, key), 0) > core.last_applied
                 assert is_ending or lived <= LATEST, f"node {node.id} lets {key!r} live for {lived:.2f} s"

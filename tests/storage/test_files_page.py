@@ -281,7 +281,7 @@ def test_the_numbers_on_the_page_are_those_of_the_code() -> None:
         "Segment head": "1",
         "SnapshotHead": "1; 2 from feature level 3 on",
         "SessionHeader": "1",
-        "KvHeader": "1; 2 from feature level 2 on",
+        "KvHeader": "1; 2 from feature level 2 on; 3 from level 4 on",
     }
     text = re.sub(r"\s+", " ", reference("files").replace("`", ""))
     for sentence in (

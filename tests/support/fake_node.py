@@ -429,13 +429,15 @@ class FakeCluster:
             case wire.KeepAlive():
                 # No key ends here: a test applies an Expire to its machine.
                 found = ((key, self.machine.revisions(key)[0] == created) for key, created in request.keys)
-                return wire.KeptAlive(0, [self.ttl_ms(key) if held else 0 for key, held in found])
+                with self.machine.lock:
+                    leases = [self.machine.leases.ttl_for(*each) for each in request.leases]
+                return wire.KeptAlive(0, [self.ttl_ms(key) if held else 0 for key, held in found] + leases)
             case wire.AwaitLock():
                 return self._await_lock(request)
             case wire.GetTtl(key=key):
                 with self.machine.lock:
                     item = self.machine.lookup(key, with_value=request.with_value)
-                    ttl_ms = self.machine.times.find(key)[0]
+                    ttl_ms = self.machine.times.find(self.machine.ttl_name(key))[0]
                     return wire.KeyTtl(0, item, self.machine.revision, ttl_ms, ttl_ms)
             case wire.ChangeMembers() | wire.TransferLeadership():
                 return self._decide(request)
@@ -469,9 +471,9 @@ class FakeCluster:
 
     def expire(self, key: bytes) -> None:
         """End a key's time to live. Without this, it lasts for ever."""
-        record = self.machine.record(key)
-        assert record is not None, "the key exists"
-        self._write(wire.Write(0, 0, 1, 0, kv.encode(kv.Expire([(key, record.mod_revision)]))))
+        revision = self.machine.revisions(key)[1]
+        assert revision, "the key or lease exists"
+        self._write(wire.Write(0, 0, 1, 0, kv.encode(kv.Expire([(key, revision)]))))
 
     def _decide(self, request: wire.ChangeMembers | wire.TransferLeadership) -> wire.Answer:
         """Let raftnode's own code decide and do it. The scripted log has no entry for that."""

@@ -162,7 +162,7 @@ class OldMachine(KvMachine):
         except LevelNeeded as error:
             raise CommandRefused("not a key-value command") from error
 
-    def raise_level(self, level: int) -> None:
+    def raise_level(self, level: int, index: int = 0) -> None:
         raise AssertionError("an older version has a level that it does not know")
 
     def _install(self, loaded: Loaded) -> None:
@@ -471,6 +471,10 @@ class _Transport:
         if peer in self._cluster.nodes:
             self._cluster.disconnect(peer, self._node.id)
 
+    def close_clients(self) -> None:
+        for client in self._cluster.clients:
+            client.closed_by(self._node.id)
+
 
 @dataclass(frozen=True)
 class SimulatedConnection:
@@ -501,6 +505,7 @@ class Client:
     on_lost: Callable[[int], None] = lambda request_id: None
     _count: int = 0
     _hang_ups: int = 0
+    _closed: set[int] = field(default_factory=set)
 
     def __hash__(self) -> int:
         return hash(self.name)
@@ -526,7 +531,7 @@ class Client:
     def take(self, connection: SimulatedConnection, body: bytes) -> None:
         """Take an answer. A request has one. One to a connection that was closed is dropped, as sockets do."""
         answer = decode_answer(body)
-        if connection.number < self._hang_ups and answer.id in self.lost:
+        if answer.id in self._closed or (connection.number < self._hang_ups and answer.id in self.lost):
             return
         assert answer.id not in self.answers, f"{self.name}: request {answer.id} is answered twice"
         assert self.waiting.pop(answer.id, None) == connection, f"{self.name}: {answer} to nobody's request"
@@ -552,6 +557,14 @@ class Client:
         request_id = self.send(node, request)
         self.cluster.run_until(lambda: request_id in self.answers, timeout, f"an answer to {request}")
         return self.answers[request_id][0]
+
+    def closed_by(self, node: int) -> None:
+        """Lose the answers that a node still owes, because it has closed the connection."""
+        for request_id in [at for at, there in self.waiting.items() if there.node == node]:
+            del self.waiting[request_id]
+            self._closed.add(request_id)
+            self.lost.add(request_id)
+            self.cluster.clock.after(0.001, self.on_lost, request_id)
 
     def disconnected(self, node: int) -> None:
         """Learn that a node's process is gone."""

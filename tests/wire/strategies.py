@@ -11,9 +11,9 @@ from hypothesis import strategies as st
 from msgspec import inspect as mi
 
 from raftnode.core import membership, messages, types
-from raftnode.wire import client, details, hello, kv, peer
+from raftnode.wire import client, details, hello, kv, leases, peer, replay, txn
 
-WIRE_MODULES = (hello, client, details, kv, peer, messages, membership, types)
+WIRE_MODULES = (hello, client, details, kv, txn, leases, replay, peer, messages, membership, types)
 
 
 def structs_of(module: ModuleType) -> list[type[msgspec.Struct]]:
@@ -53,7 +53,14 @@ def _enum(info: mi.EnumType) -> st.SearchStrategy[enum.Enum]:
     return st.sampled_from(list(info.cls))
 
 
+def _txn(steps: st.SearchStrategy[Any]) -> st.SearchStrategy[txn.Txn]:
+    return st.builds(txn.Txn, *(st.lists(part, max_size=2) for part in (values(txn.Compare), steps, steps)))
+
+
 def _struct(info: mi.StructType) -> st.SearchStrategy[msgspec.Struct]:
+    if info.cls is txn.Txn:
+        steps = st.one_of([values(kind) for kind in (txn.Assign, txn.RequireRevision, txn.DeleteRange)])
+        return _txn(steps | _txn(steps))
     return st.builds(info.cls, *(_strategy(field.type) for field in info.fields))
 
 

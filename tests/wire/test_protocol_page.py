@@ -14,7 +14,7 @@ from raftnode.machine.kv import history, plans
 from raftnode.machine.sessions import machine as sessions
 from raftnode.replica.leadership import leadership_transfer
 from raftnode.replica.requests import expiry, lock_queues, polls
-from raftnode.wire import client, codes, frame, hello, kv, tls
+from raftnode.wire import client, codes, frame, hello, kv, tls, txn
 from raftnode.wire.identity import ROLES
 from tests.support.paths import ROOT
 from tests.wire.strategies import wire_structs
@@ -99,7 +99,9 @@ def test_the_numbers_on_the_page_are_those_of_the_code() -> None:
         f"before {lease.HELD_FRACTION:.0%} of the TTL has passed",
         f"keeps the place for {lock_queues.ABSENT_SECONDS} seconds",
         f"reached limit, {kv.LIST_ITEMS_MAX} keys or about {kv.ANSWER_BYTES_MAX // mebi} MiB",
-        f"the last {history.CHANGES_MAX} changes, or {history.CHANGES_BYTES_MAX // mebi} MiB of changes",
+        f"{history.CHANGES_BYTES_MAX // mebi} MiB by default, and at most {history.CHANGES_MAX} changes",
+        f"at most {txn.PARTS_MAX} comparisons and steps in {txn.DEPTH_MAX} levels",
+        f"compare {txn.COMPARED_KEYS_MAX} keys, delete {txn.DELETED_KEYS_MAX}",
         f"It is below sequence by at most {sessions.RESULTS_MAX},",
         f"keeps {sessions.SESSIONS_MAX} sessions and {sessions.RESULTS_BYTES_MAX // mebi} MiB of unacknowledged",
         f"A session with {sessions.SESSION_BYTES_MAX // mebi} MiB of results or more",

@@ -20,6 +20,8 @@ from raftnode.cli_common.errors import ConditionFalse, UsageError
 from raftnode.client.deadline import Deadline
 from raftnode.wire import kv
 from raftnode.wire.counted import counted
+from raftnode.wire.leases import lease_named
+from raftnode.wire.replay import Record
 from raftnode.wire.snapshot import KvBatch
 
 PART_KEYS: Final = 2000
@@ -133,13 +135,19 @@ def _from_snapshot(ctx: CommandContext, file: str, name: str, prefix: bytes, wri
         raise keys_needed(name, machine, "use a snapshot of the key-value store")
     progress = ctx.progress()
     writer.begin(checked.stored.cluster_id, prefix)
+    leases: dict[int, int] = {}
+    if checked.contents.leases:
+        with opened(file) as (_, chunks):
+            leases = {lease: ttl_ms for name, ttl_ms in read_ttls(chunks) if (lease := lease_named(name))}
     # The times follow all keys, in the same order. A second reader has each at hand when its key comes.
     with opened(file) as (_, chunks), opened(file) as (_, ahead):
         times = read_ttls(ahead)
         expiring = next(times, None)
         for records in _batches(chunks):
             for record in records:
-                ttl_ms = 0
+                ttl_ms = leases.get(record.lease, 0)
+                while expiring is not None and expiring[0] < record.key:
+                    expiring = next(times, None)
                 if expiring is not None and expiring[0] == record.key:
                     ttl_ms, expiring = expiring[1], next(times, None)
                 if record.key.startswith(prefix):
@@ -148,6 +156,6 @@ def _from_snapshot(ctx: CommandContext, file: str, name: str, prefix: bytes, wri
     writer.end(checked.contents.revision)
 
 
-def _batches(chunks: Iterator[bytes]) -> Iterator[list[kv.KeyValue]]:
+def _batches(chunks: Iterator[bytes]) -> Iterator[list[Record]]:
     """Give the keys of a snapshot that was checked."""
     return (part.records for part in store_parts(chunks) if isinstance(part, KvBatch))

@@ -33,7 +33,8 @@ def forget_gateway(
     with ctx.cluster() as cluster:
         view = view_with_leader(cluster)
         found = find_one_member(view, member)
-        key, name = member_key(found.id), escape_text(found.name)
+        assert view.leader is not None
+        key, name = member_key(found.id, view.leader.level), escape_text(found.name)
         # Ask as for all keys. A denial would otherwise recommend a prefix with a zero byte, which no shell can pass.
         page, _ = read(cluster, kv.List(b"", key, limit=1, keys_only=True), kv.ListResult, "linearizable")
         item = next((item for item in page.items if item.key == key), None)

@@ -37,7 +37,7 @@ from raftnode.storage.data_dir import read_boots, read_identity
 from raftnode.storage.inspect import DataDirError, StorageError
 from raftnode.wire.address import is_loopback, parse_address
 from raftnode.wire.client import GetStatus, TlsStatus
-from raftnode.wire.gateway import GATEWAY_SUFFIX, member_key
+from raftnode.wire.gateway import GATEWAY_SUFFIX
 from raftnode.wire.hello import DENIED_CERTIFICATE, DENIED_NAME
 from raftnode.wire.identity import CLIENT, Caller, Right
 from raftnode.wire.tls import CredentialsError
@@ -255,14 +255,14 @@ def find_places(ctx: CommandContext, pki: "Pki", file: ClusterFile | None) -> No
                 places.found = _ask_who_refuses(ctx, cluster, file) or places.found
                 raise
             if places.gateways and cluster.asked is not None:
-                newest = max(cluster.asked.answers.items(), key=lambda answer: answer[1].status.commit_index)[0]
-                places.gateways = _gateways(pki, places, gateway_urls(cluster, newest))
+                address, newest = max(cluster.asked.answers.items(), key=lambda answer: answer[1].status.commit_index)
+                places.gateways = _gateways(pki, places, gateway_urls(cluster, address, newest.status))
     except CommandError as error:
         places.silent, places.are_plain = f"{error.what}: {error.why}", error.code == "E_TLS_PLAIN"
     return places
 
 
-def _gateways(pki: "Pki", places: NodeMachines, urls: Mapping[bytes, str] | None) -> dict[str, NodeMachine]:
+def _gateways(pki: "Pki", places: NodeMachines, urls: Mapping[int, str] | None) -> dict[str, NodeMachine]:
     """Return the places of the gateways. With their `urls`, ask them which files they use."""
     found = {}
     for name, certificate in pki.gateways.items():
@@ -275,7 +275,7 @@ def _gateways(pki: "Pki", places: NodeMachines, urls: Mapping[bytes, str] | None
             own = str(pki.directory / name)
             place = replace(place, data_dir=own, tls_dir=own)
         if urls is not None and node.id:
-            url = urls.get(member_key(node.id))
+            url = urls.get(node.id)
             try:
                 tls = ask_tls(url, certificate.identity, pki.authorities_file) if url else None
             except ConnectionRefusedError:

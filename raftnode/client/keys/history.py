@@ -13,7 +13,7 @@ from raftnode.wire.kv import Change, KeyValue
 class History(NamedTuple):
     """The changes of one key after revision `lost_before` and up to `revision`, oldest first. None is missing there.
 
-    A node keeps the newest 32,768 changes of all keys, or 32 MiB; after a restart, those since its last snapshot. The
+    A node keeps the newest changes of all keys, by default 32 MiB; after a restart, those since its last snapshot. The
     write that set the current value is always known. If `lost_before` is 0, the key has never had other changes.
     """
 

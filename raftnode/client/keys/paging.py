@@ -1,7 +1,7 @@
 """Reads a list of keys page by page, all at one revision. The clients, the gateway and raftctl share this.
 
-Each page asks for the revision of the first one. A node keeps that revision only for some thousand changes, and a new
-leader does not have it. But a later revision is just as good while none of the unread keys has changed:
+Each page asks for the revision of the first one. A node keeps that revision only while its history reaches back
+so far. But a later revision is just as good while none of the unread keys has changed:
 
     read at revision 7   unread
     a b c d e            f g h      If only a to e change up to revision 12, then f to h can be read at 12.
@@ -103,7 +103,7 @@ class Paginator:
         self._due_at = time.monotonic() + KEEP_ALIVE_S
         # The caller can still use the keys that were read. If the error lasts, the first missing page raises it.
         with suppress(NotDone):
-            # A node keeps former values only while lists ask for them.
+            # A node before 0.4.0 keeps former values only while lists ask for them.
             await self._read(kv.List(self._query.prefix, page.start, 1, True, page.read_at), kv.ListResult)
             newest = await self._read(kv.List(self._query.prefix, limit=1, keys_only=True), kv.ListResult)
             if await self._is_unchanged(page.start, page.read_at, newest.revision):

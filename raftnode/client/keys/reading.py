@@ -7,10 +7,11 @@ from typing import Final, NamedTuple, TypeVar
 from raftnode.client.connections.long_poll import LongPoll
 from raftnode.client.deadline import RETRY_DELAY_S, Deadline
 from raftnode.client.dispatch.dispatcher import Dispatcher
-from raftnode.client.errors import ClientClosed, Conflict, NotDone, OutcomeUnknown, Refused
+from raftnode.client.errors import ClientClosed, CommandAborted, Conflict, NotDone, OutcomeUnknown, Refused
 from raftnode.core.errors import SerializationError
 from raftnode.wire import kv
 from raftnode.wire.client import ErrorCode, Read, Watch
+from raftnode.wire.txn import Aborted
 
 LONG_POLL_S: Final = 10.0
 """How long a request for changes waits at its node."""
@@ -111,6 +112,8 @@ def expect(data: bytes, expected: type[R]) -> R:
         return result
     if isinstance(result, kv.ConflictResult):
         raise Conflict(result.reason, result.current)
+    if isinstance(result, Aborted):
+        raise CommandAborted(result.cause)
     if isinstance(result, kv.BadCommand):
         raise Refused(result.reason, ErrorCode.BAD_REQUEST)
     raise OutcomeUnknown(

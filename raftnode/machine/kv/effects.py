@@ -29,9 +29,12 @@ def over_limit(command: BasicCommand | PutExpiring | GetKey) -> str:
     key = command.key
     if not 0 < len(key) <= KEY_BYTES_MAX:
         return key_over_limit(key)
-    if isinstance(command, (Put, CompareAndSet, PutExpiring)) and len(command.value) > VALUE_BYTES_MAX:
-        return f"the value has {len(command.value)} bytes; the limit is {VALUE_BYTES_MAX}"
-    return ""
+    return value_over_limit(command.value) if isinstance(command, (Put, CompareAndSet, PutExpiring)) else ""
+
+
+def value_over_limit(value: bytes) -> str:
+    """Return why there can be no such value, or ""."""
+    return f"the value has {len(value)} bytes; the limit is {VALUE_BYTES_MAX}" if len(value) > VALUE_BYTES_MAX else ""
 
 
 def key_over_limit(key: bytes) -> str:

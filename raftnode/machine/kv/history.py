@@ -1,24 +1,38 @@
-"""The recent changes of the key-value machine, and the watches that wait for the next ones.
+"""The recent changes of the key-value machine. They serve watches, reads of past revisions, and the gateways' mirrors.
 
-lost_before        since(after_revision)
-    |                     |
-----+--[ change  change  change  change ]   revisions grow to the right
-    forgotten            kept
+         lost_before      readable_from                 revision
+    new       [ record  record | record  record  record ]
+    former                     [ record  record  record ]
 
-One revision may have several changes. They are kept, forgotten and returned together.
+Each row has half of the history's bytes. So a deletion of large values, whose former records do not fit, opens no gap
+for watches. One revision may have several changes. They are kept and forgotten together.
 """
 
 from bisect import bisect_right
-from collections.abc import Callable, Sequence
-from itertools import islice
+from collections.abc import Iterable, Iterator, Sequence
+from heapq import merge
+from itertools import accumulate, islice
 from typing import Final
 
-from raftnode.machine.kv.record import NAME_END, NUMBERS_BYTES, key_of, mod_revision, name_of, pack, unpack
+from raftnode.machine.kv.record import (
+    NAME_END,
+    NUMBERS_AT,
+    NUMBERS_BYTES,
+    key_of,
+    mod_revision,
+    name_of,
+    numbers_at,
+    pack_numbers,
+    unpack,
+    whole_record,
+)
 from raftnode.machine.kv.watch_index import WatchIndex
-from raftnode.wire.kv import ANSWER_BYTES_MAX, LIST_ITEMS_MAX, Change, Changes, ChangesResult, KeyValue, encode
+from raftnode.wire.kv import ANSWER_BYTES_MAX, LIST_ITEMS_MAX, Change, Changes, ChangesResult
+from raftnode.wire.replay import Replay, Replayed
 
-CHANGES_MAX: Final = 32_768
-CHANGES_BYTES_MAX: Final = 32 * 1024 * 1024
+CHANGES_BYTES_MAX: Final = 64 * 1024 * 1024
+CHANGES_MAX: Final = 262_144
+"""Bounds the time of a read at a past revision, which looks at all later changes."""
 CHANGE_OVERHEAD_BYTES: Final = 128
 """The approximate overhead of a kept change, without its key and value."""
 
@@ -30,7 +44,7 @@ _PACKED_OVERHEAD_BYTES: Final = CHANGE_OVERHEAD_BYTES - NUMBERS_BYTES - len(NAME
 
 def deletion(key: bytes, revision: int) -> bytes:
     """Return the packed record of a deleted key in the history. Only these have version 0."""
-    return pack(KeyValue(key, b"", 0, revision, 0))
+    return name_of(key) + NAME_END + pack_numbers(0, revision, 0)
 
 
 class ChangeHistory:
@@ -38,47 +52,68 @@ class ChangeHistory:
 
     It keeps the last `changes_max`, or as many as fit into `bytes_max`, and up to a sixteenth more.
 
-    `lost_before` is the highest revision whose change may be forgotten, 0 for none.
+    `lost_before` is the highest revision whose change may be forgotten, 0 for none. `readable_from` is the oldest
+    revision whose keys are known.
     """
 
     def __init__(self, changes_max: int, bytes_max: int) -> None:
         self._changes_max = changes_max
-        self._bytes_max = bytes_max
+        self._row_bytes = bytes_max // 2
         # Many are forgotten at once, which is faster than one for each write.
-        self._changes_full, self._bytes_full = (limit + limit // 16 for limit in (changes_max, bytes_max))
+        self._changes_full, self._row_full = (limit + limit // 16 for limit in (changes_max, self._row_bytes))
         self._records: list[bytes] = []
         """Each key's state after a change: the machine's own packed records, which take no further memory."""
-        self._bytes = 0
-        self.lost_before = 0
+        self._former: list[bytes] = []
+        """For the last of these changes, the key's record before; empty: it did not exist."""
+        self._former_ttls: dict[int, int] = {}
+        """The TTLs that former records had, by their id()."""
+        self._bytes = self._former_bytes = 0
+        self.lost_before = self.readable_from = 0
+        self.leases_from = 0
+        """Records from before this revision may lack their leases, which were separate keys then."""
         self.waiting = WatchIndex()
 
     def __len__(self) -> int:
         return len(self._records)
 
-    def append(self, packed: bytes) -> None:
-        """Keep the change of a key to this record, the only one of its revision, which is above all others."""
+    def append(self, packed: bytes, former: bytes) -> None:
+        """Keep the only change of a revision, which is above all others."""
         self._records.append(packed)
+        self._former.append(former)
         self._bytes += len(packed) + _PACKED_OVERHEAD_BYTES
-        if self._bytes > self._bytes_full or len(self._records) > self._changes_full:
+        self._former_bytes += len(former)
+        full = self._row_full
+        if self._bytes > full or self._former_bytes > full or len(self._records) > self._changes_full:
             self._forget()
         if self.waiting.lengths:
             self.waiting.wake(key_of(packed), mod_revision(packed))
 
-    def extend(self, changes: Sequence[bytes]) -> None:
+    def extend(self, changes: Sequence[bytes], former: Sequence[bytes]) -> None:
         """Keep all changes of one revision, which is above all others."""
         self._records += changes
+        self._former += former
         self._bytes += _size(changes)
-        if self._bytes > self._bytes_full or len(self._records) > self._changes_full:
+        self._former_bytes += sum(map(len, former))
+        if max(self._bytes, self._former_bytes) > self._row_full or len(self._records) > self._changes_full:
             self._forget()
-        if self.waiting.lengths:
-            for packed in changes:
-                self.waiting.wake(key_of(packed), mod_revision(packed))
+        for packed in changes:
+            if not self.waiting.lengths:
+                break
+            self.waiting.wake(key_of(packed), mod_revision(packed))
+
+    def note_ttl(self, former: bytes, ttl_ms: int) -> None:
+        """Remember the TTL of a former record of the next revision, so that an undo does not make the key permanent."""
+        self._former_ttls[id(former)] = ttl_ms
+
+    def former_ttl(self, former: bytes) -> int:
+        """Return the TTL of a former record from `records_at()`."""
+        return self._former_ttls.get(id(former), 0)
 
     def restart(self, revision: int) -> None:
         """Forget everything: the state was replaced by that of `revision`."""
-        self._records.clear()
-        self._bytes = 0
-        self.lost_before = revision
+        self._records, self._former, self._former_ttls = [], [], {}
+        self._bytes = self._former_bytes = self.leases_from = 0
+        self.lost_before = self.readable_from = revision
         self.waiting.wake_all(revision)
 
     @property
@@ -100,7 +135,7 @@ class ChangeHistory:
         cut within a revision: the first one that has matching changes is returned with all of them.
         """
         records, name = self._records, name_of(prefix)
-        start = bisect_right(records, after_revision, key=mod_revision)
+        start = self._position_after(after_revision)
         end = min(len(records), start + SCANNED_MAX)
         if end < len(records):
             end = bisect_right(records, mod_revision(records[end - 1]), end, key=mod_revision)
@@ -121,6 +156,41 @@ class ChangeHistory:
             found.append(Change(revision, record.key, record.value if record.version else None))
         return found, None if end == len(records) else mod_revision(records[end - 1])
 
+    def records_at(self, revision: int, start: bytes, end: bytes, present: Iterable[bytes]) -> Iterator[bytes]:
+        """Return the records of a range at a revision from `readable_from` on, given its `present` ones.
+
+        These are the records that were written by then, and that still exist or were replaced later.
+        """
+        first, last = name_of(start) or b"\0", name_of(end)
+        later = self._former[len(self._former) - len(self._records) + self._position_after(revision) :]
+        in_range = [packed for packed in later if packed >= first and (packed < last or not last)]
+        replaced = sorted([packed for packed in in_range if numbers_at(packed, NUMBERS_AT)[1] <= revision])
+        return merge((packed for packed in present if mod_revision(packed) <= revision), replaced)
+
+    def replay(self, query: Replay, lease_count: int) -> Replayed:
+        """Answer a query. The answer ends within a revision only if it has no other revision."""
+        oldest = max(self.readable_from if query.former else self.lost_before, self.leases_from)
+        lost_before = oldest if oldest > query.after_revision else 0
+        after, skip = (oldest, 0) if lost_before else (query.after_revision, query.skip)
+        start = self._position_after(after) + skip
+        row = self._former if query.former else self._records
+        at = start + len(row) - len(self._records)
+        found = row[at : at + SCANNED_MAX]
+        count = bisect_right(list(accumulate(map(len, found))), ANSWER_BYTES_MAX) or min(len(found), 1)
+        through, skip = max(after, self.revision), 0
+        if start + count < len(self._records):
+            through = mod_revision(self._records[start + count]) - 1
+            if (whole := self._position_after(through) - start) > 0:
+                count = whole
+            else:
+                skip = count - whole
+        records = [whole_record(packed) for packed in found[:count] if packed]
+        return Replayed(records, through, skip, lost_before, self.revision, lease_count, 2 * self._row_bytes)
+
+    def _position_after(self, revision: int) -> int:
+        """Return the number of changes up to a revision."""
+        return len(self) if revision >= self.revision else bisect_right(self._records, revision, key=mod_revision)
+
     def may_concern(self, prefix: bytes, after_revision: int) -> bool:
         """Return whether `since()` may find something. Fast if little is new."""
         if self.lost_before > after_revision:
@@ -135,64 +205,33 @@ class ChangeHistory:
 
     def _forget(self) -> None:
         """Forget the oldest revisions, down to the limits."""
-        records = self._records
-        forgotten = max(0, len(records) - self._changes_max)
-        self._bytes -= _size(records[:forgotten])
-        while forgotten < len(records) and self._bytes > self._bytes_max:
-            self._bytes -= len(records[forgotten]) + _PACKED_OVERHEAD_BYTES
-            forgotten += 1
-        self.lost_before = mod_revision(records[forgotten - 1])
-        while forgotten < len(records) and mod_revision(records[forgotten]) == self.lost_before:
-            self._bytes -= len(records[forgotten]) + _PACKED_OVERHEAD_BYTES
-            forgotten += 1
-        del records[:forgotten]
+        records, former = self._records, self._former
+        surplus = _covering(records, self._bytes - self._row_bytes, _PACKED_OVERHEAD_BYTES)
+        if (count := max(surplus, len(records) - self._changes_max)) > 0:
+            self.lost_before = mod_revision(records[count - 1])
+        if count := _covering(former, self._former_bytes - self._row_bytes, 0):
+            self.readable_from = mod_revision(records[count - 1 - len(former)])
+        self.readable_from = max(self.readable_from, self.lost_before)
+
+        count = self._position_after(self.readable_from) + len(former) - len(records)
+        self._former_bytes -= sum(map(len, former[:count]))
+        for packed in former[:count] if self._former_ttls else ():
+            self._former_ttls.pop(id(packed), None)
+        del former[:count]
+
+        count = self._position_after(self.lost_before)
+        self._bytes -= _size(records[:count])
+        del records[:count]
+
+
+def _covering(records: Sequence[bytes], size: int, overhead: int) -> int:
+    """Return how many of the first records make up at least `size` bytes."""
+    for count, packed in enumerate(records):
+        if size <= 0:
+            return count
+        size -= len(packed) + overhead
+    return len(records)
 
 
 def _size(records: Sequence[bytes]) -> int:
     return sum(map(len, records)) + len(records) * _PACKED_OVERHEAD_BYTES
-
-
-class KvWatch:
-    """A Changes query that waits for a change. See `raftnode.machine.protocol.MachineWatch`."""
-
-    __slots__ = ("_after", "_history", "_limit", "_sleeps", "_wake", "prefix")
-
-    def __init__(self, history: ChangeHistory, query: Changes, wake: Callable[[], None]) -> None:
-        self.prefix, self._after, self._limit = query.prefix, query.after_revision, query.limit
-        self._history = history
-        self._wake = wake
-        self._sleeps = False
-
-    def look(self) -> bytes | None:
-        """Return the answer, or None if no change that it asks for has come yet. Only new changes are scanned."""
-        self.end()
-        history = self._history
-        if self._after < history.revision:
-            if history.may_concern(self.prefix, self._after):
-                # If a part of the changes was scanned without a match, this says where the next watch starts.
-                return self._answer()
-            self._after = history.revision
-        history.waiting.add(self)
-        self._sleeps = True
-        return None
-
-    def give_up(self) -> bytes:
-        """Return the answer as it is now."""
-        self.end()
-        return self._answer()
-
-    def end(self) -> None:
-        """Wait no longer."""
-        if self._sleeps:
-            self._sleeps = False
-            self._history.waiting.remove(self)
-            self._after = max(self._after, self._history.revision)
-
-    def wake(self, revision: int) -> None:
-        """See `IndexedWatch`. No earlier change concerned it, so the next look need not scan them."""
-        self._sleeps = False
-        self._after = max(self._after, revision - 1)
-        self._wake()
-
-    def _answer(self) -> bytes:
-        return encode(self._history.changes(Changes(self.prefix, self._after, self._limit)))

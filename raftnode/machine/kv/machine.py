@@ -1,18 +1,33 @@
-"""The key-value store: the records of the keys, and a short history for watches."""
+"""The key-value store: the records of the keys, their TTLs and leases, and a short history."""
 
 import hashlib
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import suppress
+from itertools import islice
 from typing import Final
 
 import msgspec
 
 from raftnode.core.errors import SerializationError
 from raftnode.machine.kv.effects import effect_of, key_over_limit, over_limit
-from raftnode.machine.kv.history import CHANGES_BYTES_MAX, CHANGES_MAX, ChangeHistory, KvWatch, deletion
+from raftnode.machine.kv.history import CHANGES_BYTES_MAX, CHANGES_MAX, ChangeHistory, deletion
+from raftnode.machine.kv.lease_table import LeaseTable
 from raftnode.machine.kv.pages import Pages
-from raftnode.machine.kv.plans import KeyChange, State, check_least_ttl, check_limits, plan, read_bytes
-from raftnode.machine.kv.record import NAME_END, NUMBERS_AT, mod_revision, numbers_at, unpack, value_bytes
+from raftnode.machine.kv.plans import ClientCommand, check_least_ttl, check_limits, plan, read_bytes
+from raftnode.machine.kv.queries import BulkQuery, answer, ttl_name, without_value
+from raftnode.machine.kv.record import (
+    NAME_END,
+    NO_LEASE,
+    NUMBERS_AT,
+    fields_of,
+    lease_of,
+    mod_revision,
+    numbers_at,
+    unpack,
+    value_bytes,
+    with_lease,
+)
+from raftnode.machine.kv.scope import command_scope, query_scope
 from raftnode.machine.kv.snapshot import (
     RECORD_OVERHEAD_BYTES,
     KvLoader,
@@ -21,24 +36,28 @@ from raftnode.machine.kv.snapshot import (
     read_in_batches,
     read_times,
 )
+from raftnode.machine.kv.state import KeyChange, LeaseChange, Plan, State
 from raftnode.machine.kv.ttl_table import TtlTable
-from raftnode.machine.kv.undo_log import UndoLog
+from raftnode.machine.kv.txn import range_work
+from raftnode.machine.kv.upgrade import RETIRED, RETIRED_REASON, convert_gateway_keys
+from raftnode.machine.kv.watch import KvWatch
 from raftnode.machine.protocol import SLOW_COMMAND, CommandRefused, LevelNeeded, load_all
 from raftnode.wire.digests import keys_digest_input, times_digest_input
 from raftnode.wire.frame import UNREADABLE
+from raftnode.wire.gateway import GATEWAYS_MAX, URL_BYTES_MAX, registered_gateways, url_prefix
 from raftnode.wire.kv import (
-    ANSWER_BYTES_MAX,
     CHANGED_KEYS_MAX,
     KEY_BYTES_MAX,
     LATER_LEVEL,
-    LIST_ITEMS_MAX,
+    TRANSACT_BYTES_MAX,
     TRANSACT_READ_BYTES_MAX,
     BadCommand,
+    BasicCommand,
     Changes,
     Clock,
     CompareAndSet,
     ConflictResult,
-    CreateRevisionIs,
+    Delete,
     DeletePrefix,
     DeleteResult,
     Expire,
@@ -50,27 +69,29 @@ from raftnode.wire.kv import (
     KvCommand,
     KvQuery,
     List,
-    ListResult,
     Put,
     PutExpiring,
     PutResult,
-    RangeIs,
     Renew,
     Transact,
-    TtlsResult,
     WithTtls,
     decode_command,
     decode_query,
     describe_command,
     encode,
     level_of,
-    range_prefix,
+    prefix_end,
     read_command,
 )
-from raftnode.wire.slots import Origin, origin_of, slot_keys
+from raftnode.wire.leases import LEASE, LEASE_LEVEL, Grant, Revoke, lease_key
+from raftnode.wire.replay import Replay
+from raftnode.wire.slots import Origin, origin_of
+from raftnode.wire.txn import DELETED_KEYS_MAX, DeleteRange, Txn
 
 LARGE_READ_BYTES: Final = 4096
 """From this size on, `check()` counts what a transaction reads."""
+SLOW_KEYS: Final = 128
+"""A command that deletes more keys is slow. It counts as one SLOW_COMMAND for each CHANGED_KEYS_MAX of them."""
 
 # Sessions remember results, so they are state, and must not contain texts that depend on a library's version.
 _NOT_A_COMMAND: Final = encode(BadCommand("these bytes are not a key-value command"))
@@ -85,8 +106,8 @@ _read_query: Final[Callable[[bytes], KvQuery]] = msgspec.msgpack.Decoder(KvQuery
 class KvMachine:
     """A StateMachine over the commands and queries of raftnode.wire.kv.
 
-    `revision` is the log index of the last command that changed something. The history that answers watches
-    is bounded by `changes_max` and `changes_bytes_max`. It is not part of the state, and a restore empties it.
+    `revision` is the log index of the last command that changed a key. The history is bounded by `changes_max` and
+    `changes_bytes_max`. It is not part of the state, and a restore empties it.
 
     `level` is the feature level. At level 1, the machine is exactly that of 0.1.0: a later command does nothing.
     """
@@ -96,11 +117,10 @@ class KvMachine:
         self.ttl_ms_min = 0
         """The shortest TTL that `check()` admits. Only a leader checks it, because the nodes' settings may differ."""
         self.times = TtlTable()
+        self.leases = LeaseTable(self.times)
         self._records = Pages()
         self._revision = 0
         self._history = ChangeHistory(changes_max, changes_bytes_max)
-        self._undo_log: UndoLog | None = None
-        """The former records of changed keys, if a long list was read lately."""
         self._refusal: tuple[ConflictResult | BadCommand | None, bytes] = None, b""
         """The last refusal, and its encoding."""
 
@@ -112,13 +132,30 @@ class KvMachine:
     def __len__(self) -> int:
         return len(self._records)
 
-    def raise_level(self, level: int) -> None:
-        """Switch on the commands of a higher feature level. All nodes do this at the same place in the log."""
+    def raise_level(self, level: int, index: int = 0) -> None:
+        """Switch on the commands of a higher feature level, as log entry `index`."""
+        if self.level < LEASE_LEVEL <= level and (changes := convert_gateway_keys(self._state)):
+            self._change(index, changes, Origin.ORDINARY)
+            self._history.leases_from = index
+            size = sum(len(change.key) + len(change.value or b"") + RECORD_OVERHEAD_BYTES for change in changes)
+            if size > TRANSACT_BYTES_MAX:
+                # No answer to a watch could hold this revision.
+                self._history.restart(index)
         self.level = max(self.level, level)
 
+    def gateways(self) -> dict[int, str]:
+        """Return each registered gateway's URL, by the id of its node."""
+        prefix = url_prefix(self.level)
+        found = islice(self._records.between(prefix, prefix_end(prefix)), GATEWAYS_MAX)
+        return registered_gateways(fields_of(packed)[:2] for packed in found if len(packed) < 2 * URL_BYTES_MAX)
+
+    def ttl_name(self, key: bytes) -> bytes:
+        """Return the name under which `times` has the end of a key: that of its lease, or its own."""
+        return ttl_name(key, self._records.get(key))
+
     def revisions(self, key: bytes) -> tuple[int, int]:
-        """Return a key's create_revision and mod_revision, without its value; 0 and 0: it does not exist."""
-        packed = self._records.get(key)
+        """Return the create_revision and mod_revision of a key or a lease's name; 0 and 0: it does not exist."""
+        packed = self._records.get(key) or self.leases.pages.get(key)
         return (0, 0) if packed is None else numbers_at(packed, NUMBERS_AT)[:2]
 
     def record(self, key: bytes) -> KeyValue | None:
@@ -127,16 +164,15 @@ class KvMachine:
         return None if packed is None else unpack(packed)
 
     def lookup(self, key: bytes, *, with_value: bool) -> KeyValue | None:
-        """Return `record()` for a client, with an empty value unless it wants that. Raises CommandRefused."""
+        """Return a key or a lease for a client, with an empty value unless it wants that. Raises CommandRefused."""
         _check_query(Get(key))
-        if (packed := self._records.get(key)) is None:
-            return None
-        return unpack(packed) if with_value else KeyValue(key, b"", *numbers_at(packed, NUMBERS_AT))
+        packed = self._records.get(key) or (None if self.leases.is_ending(key) else self.leases.pages.get(key))
+        return None if packed is None else unpack(packed) if with_value else without_value(packed)
 
     def check(self, command: bytes) -> int:
         """Return the size of what a conflict or a transaction would return; 0 if that is little.
 
-        A DeletePrefix is a SLOW_COMMAND.
+        For a command that works on many keys, return a multiple of SLOW_COMMAND.
 
         Raises CommandRefused if `command` is malformed, over a limit, or only for leaders, and LevelNeeded if it needs
         a higher feature level.
@@ -160,14 +196,18 @@ class KvMachine:
         parsed = _decoded(command)
         if isinstance(parsed, Expire | Renew | Clock):
             raise CommandRefused(f"only a leader writes the command {type(parsed).__name__}")
-        assert isinstance(parsed, PutExpiring | DeletePrefix | Transact), "the basic commands are read before"
+        assert isinstance(parsed, ClientCommand), "the basic commands are read before"
         check_limits(parsed, len(command))
         check_least_ttl(parsed, self.ttl_ms_min)
         if self.level < (level := level_of(parsed)):
             raise LevelNeeded(level, self._result_bytes(parsed))
         return self._result_bytes(parsed)
 
-    def _result_bytes(self, parsed: PutExpiring | DeletePrefix | Transact) -> int:
+    def _result_bytes(self, parsed: ClientCommand) -> int:
+        if isinstance(parsed, Txn | DeleteRange):
+            return _slowness(range_work(parsed, self._records))
+        if isinstance(parsed, Grant | Revoke):
+            return _slowness(self.leases.count_keys(parsed.lease, DELETED_KEYS_MAX)) if type(parsed) is Revoke else 0
         if isinstance(parsed, Transact):
             size = max(read_bytes(parsed.then, self._records), read_bytes(parsed.otherwise, self._records))
             # A transaction that reads more gets a short refusal.
@@ -182,10 +222,10 @@ class KvMachine:
         try:
             parsed = read_command(command)
         except UNREADABLE:
-            return self._apply_level2(index, command)
+            return self._apply_later(index, command)
         key = parsed.key
-        # A short command can break only one limit: its key may be empty.
-        if (len(command) > KEY_BYTES_MAX or not key) and (reason := over_limit(parsed)):
+        # A short command can be invalid only if its key is empty, or begins with a zero byte as retired keys do.
+        if (len(command) > KEY_BYTES_MAX or key < b"\1") and (reason := self._why_invalid(parsed)):
             return encode(BadCommand(reason))
         if type(parsed) is Put and parsed.expected_revision is None:
             value = parsed.value
@@ -197,27 +237,40 @@ class KvMachine:
             value = effect
         stored, old, previous = self._records.write(key, value, index)
         self._revision = index
-        self._history.append(stored)
-        if self._undo_log is not None and not self._undo_log.append(index, key, old):
-            self._undo_log = None
-        if self.times.count and old is not None and self.times.pages.get(key) is not None:
+        if self.times.count and old is not None and self._release(key, old):
             self.times.restart(key)
+        self._history.append(stored, old or b"")
         if type(parsed) is Increment:
             return encode(IncrementResult(index, int(value)))
         return _encode_fields((_PUT_RESULT_TAG, index, previous))
+
+    def _why_invalid(self, command: BasicCommand) -> str:
+        is_retired = self.level >= LEASE_LEVEL and type(command) is not Delete and command.key.startswith(RETIRED)
+        return over_limit(command) or (RETIRED_REASON if is_retired else "")
+
+    def _release(self, key: bytes, old: bytes) -> bool:
+        """Detach a replaced record from its lease, and tell the history its TTL. Return whether the key has a TTL."""
+        name = key
+        if not old.endswith(NO_LEASE):
+            self.leases.detach(lease := lease_of(old), key)
+            name = lease_key(lease)
+        if self.times.pages.get(name) is None:
+            return False
+        self._history.note_ttl(old, self.times.find(name)[0])
+        # The row belongs to a lease if the key was attached, or if the upgrade has just made a lease of the key.
+        return not (name.startswith(LEASE) and self.leases.pages.get(name))
 
     def _delete(self, index: int, key: bytes, old: bytes | None) -> bytes:
         if old is None:
             return encode(DeleteResult(self._revision, False))
         self._records.delete(key)
         self._revision = index
-        self._history.append(deletion(key, index))
-        if self._undo_log is not None and not self._undo_log.append(index, key, old):
-            self._undo_log = None
-        self.times.forget(key)
+        if self.times.count and self._release(key, old):
+            self.times.forget(key)
+        self._history.append(deletion(key, index), old)
         return encode(DeleteResult(index, True))
 
-    def _apply_level2(self, index: int, data: bytes) -> bytes:
+    def _apply_later(self, index: int, data: bytes) -> bytes:
         """Apply a command that needs a feature level above 1."""
         try:
             command = decode_command(data)
@@ -230,14 +283,16 @@ class KvMachine:
                 self.times.advance(ms)
             case Renew(keys=keys):
                 self._renew(keys)
-            case PutExpiring() | Expire() | DeletePrefix() | Transact():
+            case Txn() | PutExpiring() | Transact() | Expire() | DeletePrefix() | DeleteRange() | Grant() | Revoke():
                 try:
                     check_limits(command, len(data))
                 except CommandRefused as error:
                     return encode(BadCommand(str(error)))
-                planned = plan(command, self._state, index)
+                planned = self._plan(command, index)
                 if planned.changes:
                     self._change(index, planned.changes, origin_of(command))
+                for change in planned.leases:
+                    self._change_lease(index, change)
                 if isinstance(planned.result, ConflictResult | BadCommand):
                     return self._encode_refusal(planned.result)
                 return encode(planned.result)
@@ -245,7 +300,14 @@ class KvMachine:
 
     @property
     def _state(self) -> State:
-        return State(self._records, self.times, self._revision)
+        return State(self._records, self.times, self.leases, self._revision)
+
+    def _plan(self, command: ClientCommand | Expire, index: int) -> Plan:
+        planned = plan(command, self._state, index)
+        for change in planned.changes if self.level >= LEASE_LEVEL else ():
+            if change.value is not None and change.key.startswith(RETIRED):
+                return Plan([], BadCommand(RETIRED_REASON))
+        return planned
 
     def _renew(self, keys: list[tuple[bytes, int]]) -> None:
         for key, created in keys[:CHANGED_KEYS_MAX]:
@@ -253,24 +315,37 @@ class KvMachine:
                 self.times.restart(key)
 
     def _change(self, index: int, changes: list[KeyChange], origin: Origin) -> None:
-        """Change several keys at one revision, each once."""
+        """Change several keys at one revision."""
+        records, times = self._records, self.times
         changed: list[bytes] = []
-        for key, value, ttl_ms in changes:
+        former: list[bytes] = []
+        for key, value, ttl_ms, lease in changes:
             if value is None:
-                stored, old = deletion(key, index), self._records.get(key)
-                self._records.delete(key)
-                self.times.forget(key)
+                stored, old = deletion(key, index), records.delete(key)
             else:
-                stored, old, _ = self._records.write(key, value, index)
-                if ttl_ms is not None:
-                    self.times.set(key, ttl_ms, origin)
-                else:
-                    self.times.restart(key)
+                stored, old, _ = records.write(key, value, index)
+            has_ttl = times.count and old is not None and self._release(key, old)
+            if ttl_ms:
+                times.set(key, ttl_ms, origin)
+            elif has_ttl and (value is None or ttl_ms == 0):
+                times.forget(key)
+            elif has_ttl:
+                times.restart(key)
+            if lease:
+                records.put(key, stored := with_lease(stored, lease))
+                self.leases.attach(lease, key)
             changed.append(stored)
-            if self._undo_log is not None and not self._undo_log.append(index, key, old):
-                self._undo_log = None
+            former.append(old or b"")
         self._revision = index
-        self._history.extend(changed)
+        self._history.extend(changed, former)
+
+    def _change_lease(self, index: int, change: LeaseChange) -> None:
+        name = lease_key(change.lease)
+        if change.owner is not None:
+            self.leases.pages.write(name, change.owner, index)
+        elif not change.ttl_ms:
+            self.leases.pages.delete(name)
+        self.times.set(name, change.ttl_ms)
 
     def _encode_refusal(self, refusal: ConflictResult | BadCommand) -> bytes:
         """Encode equal refusals only once, because a conflict contains the key's whole value."""
@@ -289,6 +364,8 @@ class KvMachine:
             parsed = read_command(command)
         except UNREADABLE:
             return self._evaluate_later(command)
+        if reason := self._why_invalid(parsed):
+            return encode(BadCommand(reason))
         old = self._records.get(parsed.key)
         effect = effect_of(parsed, old)
         if effect is None:
@@ -301,8 +378,8 @@ class KvMachine:
 
     def _evaluate_later(self, data: bytes) -> bytes:
         command = decode_command(data)
-        assert isinstance(command, PutExpiring | DeletePrefix | Transact), "it was checked"
-        return encode(plan(command, self._state, self._revision).result)
+        assert isinstance(command, ClientCommand), "it was checked"
+        return encode(self._plan(command, self._revision).result)
 
     def query(self, query: bytes) -> bytes:
         """Answer a query at once. Raises CommandRefused."""
@@ -322,47 +399,25 @@ class KvMachine:
             item = key, packed[packed.index(NAME_END) + 2 : NUMBERS_AT], created, modified, version
             return _encode_fields((_GET_RESULT_TAG, item, self._revision))
         _check_query(parsed)
-        inner = parsed.query if isinstance(parsed, WithTtls) else parsed
-        result = self._list(inner) if isinstance(inner, List) else self._history.changes(inner)
-        if inner is parsed:
-            return encode(result)
-        found = result.items if isinstance(result, ListResult) else result.changes
-        return encode(TtlsResult(result, [self.times.find(each.key)[0] for each in found], self._revision))
+        return self._answer(parsed)
+
+    def _answer(self, query: BulkQuery) -> bytes:
+        return encode(answer(query, self._state, self._history))
 
     def watch(self, query: bytes, wake: Callable[[], None]) -> KvWatch:
-        """Return a watch that answers a Changes query once there is a change. Raises CommandRefused."""
+        """Return a watch that answers a query of the history once there is a change. Raises CommandRefused."""
         parsed = _checked_query(query)
-        if not isinstance(parsed, Changes):
-            raise CommandRefused(f"only Changes can be watched, not {type(parsed).__name__}")
-        return KvWatch(self._history, parsed, wake)
+        if not isinstance(parsed, Changes | Replay):
+            raise CommandRefused(f"only Changes and Replay can be watched, not {type(parsed).__name__}")
+        return KvWatch(self._history, parsed, wake, self._answer)
 
-    def command_keys(self, command: bytes) -> tuple[bytes, ...]:
-        """Return the keys of `command`, or the prefix of a DeletePrefix or a range. Raises CommandRefused."""
-        match _decoded(command):
-            case Transact([CreateRevisionIs(slot, 0), CreateRevisionIs(lock)], [PutExpiring(key)], []) if (
-                key == slot and slot in slot_keys(lock, 2)
-            ):
-                # Whoever may take the slot KEY/1 or KEY/2 must be able to check that KEY is not held.
-                return (slot,)
-            case Transact(when=when, then=then, otherwise=otherwise):
-                parts = (*when, *then, *otherwise)
-                return tuple(range_prefix(p.key, p.end) if type(p) is RangeIs else p.key for p in parts)
-            case DeletePrefix(prefix=prefix):
-                return (prefix,)
-            case Expire(keys=keys) | Renew(keys=keys):
-                return tuple(key for key, _ in keys)
-            case Clock():
-                return ()
-            case parsed:
-                return (parsed.key,)
+    def command_keys(self, command: bytes, by: str = "") -> tuple[bytes, ...]:
+        """See `KeyedMachine`. Raises CommandRefused."""
+        return command_scope(_decoded(command), by)
 
     def query_keys(self, query: bytes) -> tuple[bytes, ...]:
-        """Return the key of a Get, or the prefix of a List or a Changes. Raises CommandRefused."""
-        parsed = _checked_query(query)
-        if isinstance(parsed, WithTtls):
-            parsed = parsed.query
-        # A List's `start` lies within its prefix, or the answer is empty.
-        return (parsed.key if isinstance(parsed, Get) else parsed.prefix,)
+        """See `KeyedMachine`. Raises CommandRefused."""
+        return query_scope(_checked_query(query))
 
     def describe(self, command: bytes) -> str:
         """Return one line for an operator, such as `put "key" (256 bytes)`."""
@@ -370,7 +425,7 @@ class KvMachine:
 
     def snapshot(self) -> KvSnapshot:
         """Return the state at this call, in chunks. It takes next to no time."""
-        return KvSnapshot(self._revision, self._records, self.level, self.times)
+        return KvSnapshot(self._revision, self._records, self.level, self.times, self.leases.pages)
 
     def loader(self) -> KvLoader:
         """Return a loader that replaces the state with a snapshot's."""
@@ -388,8 +443,8 @@ class KvMachine:
         self._revision = loaded.revision
         self.level = loaded.level
         self.times = loaded.times
+        self.leases = loaded.leases
         self._history.restart(loaded.revision)
-        self._undo_log = None
 
     def digest(self) -> bytes:
         """Return a hash of the records and the revision, independent of their history. Reads the whole state."""
@@ -408,39 +463,24 @@ class KvMachine:
             pages.clear()
 
     def times_input(self) -> Generator[bytes, None, None]:
-        """Give the cluster clock and all TTLs as they are at the first piece; nothing at feature level 1."""
+        """Give the cluster clock, the TTLs and leases as they are at the first piece; nothing at feature level 1."""
         if self.level < LATER_LEVEL:
             return
         pages = self.times.pages.read_all()
+        leases = self.leases.pages.read_all(), self.leases.attached.read_all()
         try:
             yield b"%d\n" % self.times.clock_ms
             yield from (times_digest_input(part.times) for part in read_times(pages))
+            for table in leases:
+                while table:
+                    yield b"".join(b"%d\n%b" % (len(packed), packed) for packed in table.pop())
         finally:
-            pages.clear()
+            for table in (pages, *leases):
+                table.clear()
 
-    def _list(self, query: List) -> ListResult:
-        limit = min(query.limit, LIST_ITEMS_MAX)
-        items: list[KeyValue] = []
-        size = 0
-        start, revision = max(query.prefix, query.start), self._revision
-        records = self._records.items_from(start)
-        if self._undo_log is not None and query.revision is not None and 0 < query.revision < revision:
-            former = self._undo_log.read(query.revision, start, query.prefix, records)
-            if former is not None:
-                records, revision = former, query.revision
-        for key, packed in records:
-            if not key.startswith(query.prefix):
-                break
-            record = unpack(packed)
-            if query.keys_only:
-                record = KeyValue(key, b"", record.create_revision, record.mod_revision, record.version)
-            size += len(key) + len(record.value) + RECORD_OVERHEAD_BYTES
-            if items and (len(items) == limit or size > ANSWER_BYTES_MAX):
-                if query.revision is not None and self._undo_log is None:
-                    self._undo_log = UndoLog(self._revision)
-                return ListResult(items, True, revision)
-            items.append(record)
-        return ListResult(items, False, revision)
+
+def _slowness(deleted_keys: int) -> int:
+    return 0 if deleted_keys <= SLOW_KEYS else SLOW_COMMAND * max(1, deleted_keys // CHANGED_KEYS_MAX)
 
 
 def _decoded(command: bytes) -> KvCommand:
@@ -467,5 +507,7 @@ def _check_query(query: KvQuery) -> None:
     if isinstance(query, Get):
         if not 0 < len(query.key) <= KEY_BYTES_MAX:
             raise _key_refused(query.key)
-    elif (limit := (query.query if isinstance(query, WithTtls) else query).limit) < 1:
-        raise CommandRefused(f"the limit is {limit}; the least is 1")
+    elif isinstance(query, WithTtls):
+        _check_query(query.query)
+    elif isinstance(query, List | Changes) and query.limit < 1:
+        raise CommandRefused(f"the limit is {query.limit}; the least is 1")

@@ -9,6 +9,7 @@ once for a page, and costs far less than to keep the former record of each key t
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator
+from itertools import chain
 from typing import Final
 
 from raftnode.machine.kv.record import (
@@ -96,20 +97,26 @@ class Pages:
             self._split(number)
         return new, None, 0
 
-    def put(self, key: bytes, packed: bytes | None) -> None:
-        """Add or replace the record of `key`. None: remove it, if there is one."""
+    def put(self, key: bytes, packed: bytes) -> None:
+        """Add or replace the record of `key`."""
         name = name_of(key)
         number = bisect_right(self._starts, name)
         page = self._own(number)
-        page[bisect_left(page, name) : bisect_left(page, name + ABOVE)] = () if packed is None else (packed,)
+        page[bisect_left(page, name) : bisect_left(page, name + ABOVE)] = (packed,)
         if len(page) > PAGE_KEYS_MAX:
             self._split(number)
-        elif not page and self._starts:
-            del self._pages[number], self._starts[max(number - 1, 0)]
 
-    def delete(self, key: bytes) -> None:
-        """Remove `key`, if it is there."""
-        self.put(key, None)
+    def delete(self, key: bytes) -> bytes | None:
+        """Remove and return the record of `key`, if there is one."""
+        name = key.replace(ZERO, ESCAPED_ZERO)
+        number = bisect_right(self._starts, name)
+        page = self._own(number) if self._protected else self._pages[number]
+        end = bisect_left(page, name + ABOVE)
+        if not end or page[end - 1] < name:
+            return None
+        if len(page) == 1 and self._starts:
+            del self._pages[number], self._starts[max(number - 1, 0)]
+        return page.pop(end - 1)
 
     def _own(self, number: int) -> list[bytes]:
         """Return a page that may change: a copy, if a reader still needs it. Forget the readers that are done."""
@@ -141,18 +148,21 @@ class Pages:
 
     def between(self, start: bytes, end: bytes) -> Iterator[bytes]:
         """Give the records of the keys from `start` up to `end` (empty: no limit), in order. It copies no key."""
+        return chain.from_iterable(self._slices(start, end))
+
+    def count(self, start: bytes, end: bytes, most: int) -> int:
+        """Return how many records `between()` gives, up to `most`."""
+        count = 0
+        for records in self._slices(start, end):
+            if (count := count + len(records)) >= most:
+                return most
+        return count
+
+    def _slices(self, start: bytes, end: bytes) -> Iterator[list[bytes]]:
         first, last = name_of(start), name_of(end)
         for number in range(bisect_right(self._starts, first), len(self._pages)):
             page = self._pages[number]
             stop = bisect_left(page, last) if end else len(page)
-            yield from page[bisect_left(page, first) : stop]
+            yield page[bisect_left(page, first) : stop]
             if stop < len(page):
                 return
-
-    def items_from(self, start: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """Give the keys from `start` on with their records, in order. Nothing may change until the last is read."""
-        name = name_of(start)
-        for number in range(bisect_right(self._starts, name), len(self._pages)):
-            page = self._pages[number]
-            for at in range(bisect_left(page, name), len(page)):
-                yield key_of(page[at]), page[at]

@@ -1,17 +1,16 @@
-"""The commands of feature level 2, which may change several keys at one revision.
+"""Checks and plans the commands above feature level 1, which may change several keys at one revision."""
 
-A plan says what a command changes and what it answers, before anything changes. So a transaction that cannot be done
-completely changes nothing, and a command can be evaluated without being applied.
-"""
-
-from collections.abc import Iterable, Iterator
-from itertools import islice, takewhile
-from typing import Final, NamedTuple
+from collections.abc import Iterable
+from itertools import islice
+from typing import Final
 
 from raftnode.machine.kv.effects import effect_of, key_over_limit, over_limit
+from raftnode.machine.kv.lease_plans import plan_expire, plan_grant, plan_revoke
+from raftnode.machine.kv.lease_table import ENDING_TTL_MS
 from raftnode.machine.kv.pages import Pages
-from raftnode.machine.kv.record import NUMBERS_AT, mod_revision, numbers_at, unpack, value_bytes
-from raftnode.machine.kv.ttl_table import TtlTable
+from raftnode.machine.kv.record import NUMBERS_AT, key_of, mod_revision, numbers_at, unpack, value_bytes
+from raftnode.machine.kv.state import KeyChange, Plan, State, deletion_plan, first_deletions
+from raftnode.machine.kv.txn import check_txn, plan_delete_range, plan_txn
 from raftnode.machine.protocol import CommandRefused
 from raftnode.wire.kv import (
     CHANGED_KEY_BYTES_MAX,
@@ -25,7 +24,6 @@ from raftnode.wire.kv import (
     Condition,
     ConflictResult,
     Delete,
-    Deleted,
     DeletePrefix,
     DeleteResult,
     Expire,
@@ -33,8 +31,7 @@ from raftnode.wire.kv import (
     GetResult,
     Increment,
     IncrementResult,
-    KvResult,
-    Level2Command,
+    Level4Command,
     ModRevisionIs,
     Operation,
     PutExpiring,
@@ -44,38 +41,28 @@ from raftnode.wire.kv import (
     Transacted,
     ValueIs,
     operations_of,
+    prefix_end,
 )
+from raftnode.wire.leases import Grant, Revoke
+from raftnode.wire.txn import DeleteRange, Txn
 
 READ_OVERHEAD_BYTES: Final = 24
 """What a key that a transaction reads counts besides its name and value. It decides results, so it never changes."""
 
 
-class KeyChange(NamedTuple):
-    """The change of one key: its new value (None: it is deleted), and its new TTL (None: it keeps the one it has)."""
-
-    key: bytes
-    value: bytes | None
-    ttl_ms: int | None = None
+ClientCommand = PutExpiring | DeletePrefix | Transact | Level4Command
+"""The commands above level 1 that a client may write."""
 
 
-class Plan(NamedTuple):
-    """What a command changes, each key once, and its result."""
-
-    changes: list[KeyChange]
-    result: KvResult
-
-
-class State(NamedTuple):
-    """What a plan depends on."""
-
-    records: Pages
-    times: TtlTable
-    revision: int
-
-
-def check_limits(command: Level2Command, size: int) -> None:
+def check_limits(command: ClientCommand | Expire, size: int) -> None:
     """Raise CommandRefused if a command of `size` bytes exceeds a limit. What a leader writes is always within them."""
+    if size > TRANSACT_BYTES_MAX and isinstance(command, Transact | Txn):
+        raise CommandRefused(f"the transaction has {size} bytes; the limit is {TRANSACT_BYTES_MAX}", too_large=True)
     match command:
+        case Txn():
+            check_txn(command)
+        case Grant(lease=lease, ttl_ms=ttl_ms) if not lease or not ENDING_TTL_MS < ttl_ms <= TTL_MS_MAX:
+            raise CommandRefused(f"a lease needs an id other than 0, and a TTL from 2 to {TTL_MS_MAX} ms")
         case PutExpiring():
             _check_operation(command)
         case DeletePrefix(prefix=prefix, limit=limit):
@@ -84,9 +71,6 @@ def check_limits(command: Level2Command, size: int) -> None:
             if prefix and (reason := key_over_limit(prefix)):
                 raise CommandRefused(reason, too_large=True)
         case Transact(when=when, then=then, otherwise=otherwise):
-            if size > TRANSACT_BYTES_MAX:
-                message = f"the transaction has {size} bytes; the limit is {TRANSACT_BYTES_MAX}"
-                raise CommandRefused(message, too_large=True)
             for part, noun in ((when, "conditions"), (then, "operations"), (otherwise, "operations")):
                 if len(part) > OPERATIONS_MAX:
                     message = f"the transaction has {len(part)} {noun}; the limit is {OPERATIONS_MAX}"
@@ -99,10 +83,10 @@ def check_limits(command: Level2Command, size: int) -> None:
             _check_side(otherwise)
 
 
-def check_least_ttl(command: Level2Command, least_ms: int) -> None:
+def check_least_ttl(command: ClientCommand, least_ms: int) -> None:
     """Raise CommandRefused if `command` sets a TTL below `least_ms`, three of the longest election timeouts."""
-    for operation in operations_of(command):
-        if isinstance(operation, PutExpiring) and 0 < operation.ttl_ms < least_ms:
+    for operation in () if type(command) is Txn else operations_of(command):
+        if isinstance(operation, PutExpiring | Grant) and 0 < operation.ttl_ms < least_ms:
             raise CommandRefused(
                 f"the TTL is {operation.ttl_ms / 1000:g} s; the least is {least_ms / 1000:g} s, which is 3 times "
                 f"raft.election_timeout_max ({least_ms / 3000:g} s)",
@@ -138,10 +122,12 @@ def _check_operation(operation: Operation, where: str = "") -> None:
         raise CommandRefused(f"{where}the TTL is {operation.ttl_ms} ms; it must be from 0 to {TTL_MS_MAX}")
 
 
-def plan(command: PutExpiring | Expire | DeletePrefix | Transact, state: State, index: int) -> Plan:
+def plan(command: ClientCommand | Expire, state: State, index: int) -> Plan:
     """Return what a command, which is within the limits, does as log entry `index`."""
     records = state.records
     match command:
+        case Txn():
+            return plan_txn(command, state, index)
         case PutExpiring(key=key, ttl_ms=ttl_ms):
             old = records.get(key)
             effect = effect_of(command, old)
@@ -149,31 +135,19 @@ def plan(command: PutExpiring | Expire | DeletePrefix | Transact, state: State, 
                 return Plan([], effect)
             return Plan([KeyChange(key, effect, ttl_ms)], PutResult(index, _revision_of(old)))
         case DeletePrefix(prefix=prefix, limit=limit):
-            found = takewhile(lambda key: key.startswith(prefix), (key for key, _ in records.items_from(prefix)))
-            return _deletion(found, min(limit, CHANGED_KEYS_MAX), state, index)
-        case Expire(keys=keys):
-            over = (
-                key
-                for key, revision in dict(keys).items()
-                if revision and _revision_of(records.get(key)) == revision and not state.times.is_before_deadline(key)
-            )
-            return _deletion(over, CHANGED_KEYS_MAX, state, index)
+            keys = map(key_of, records.between(prefix, prefix_end(prefix)))
+            changes, more = first_deletions(keys, min(limit, CHANGED_KEYS_MAX), CHANGED_KEY_BYTES_MAX)
+            return deletion_plan(changes, more, state, index)
         case Transact():
             return _transaction(command, state, index)
-
-
-def _deletion(keys: Iterator[bytes], limit: int, state: State, index: int) -> Plan:
-    """Delete the first of these keys, which exist."""
-    changes: list[KeyChange] = []
-    size = 0
-    more = False
-    for key in keys:
-        size += len(key)
-        if len(changes) == limit or size > CHANGED_KEY_BYTES_MAX:
-            more = True
-            break
-        changes.append(KeyChange(key, None))
-    return Plan(changes, Deleted(index if changes else state.revision, len(changes), more))
+        case DeleteRange():
+            return plan_delete_range(command, state, index)
+        case Expire():
+            return plan_expire(command, state, index)
+        case Grant():
+            return plan_grant(command, state)
+        case Revoke():
+            return plan_revoke(command, state, index)
 
 
 def _transaction(command: Transact, state: State, index: int) -> Plan:

@@ -37,7 +37,7 @@ def unpack_origin(packed: bytes) -> int:
 
 
 class TtlTable:
-    """The keys with a time to live (TTL). Each has a deadline on the cluster clock, which is 0 for a short TTL."""
+    """The keys and leases with a time to live (TTL). Each has a deadline on the cluster clock; 0 for a short TTL."""
 
     __slots__ = ("clock_ms", "count", "pages", "started")
 

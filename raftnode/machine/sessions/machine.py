@@ -35,7 +35,7 @@ import msgspec
 
 from raftnode.core.errors import StorageError
 from raftnode.core.types import FEATURE_LEVEL, INDEX_MAX, LogEntry
-from raftnode.machine.protocol import SLOW_COMMAND, CommandRefused, LeveledMachine, MachineWatch, StateMachine, load_all
+from raftnode.machine.protocol import CommandRefused, LeveledMachine, MachineWatch, StateMachine, load_all
 from raftnode.machine.sessions.session import RESULT_OVERHEAD_BYTES, Session
 from raftnode.machine.sessions.snapshot import SessionLoader, SessionSnapshot, session_records
 from raftnode.wire.entries import LevelEntry, OpenEntry, WriteEntry, decode_level, describe_data, read_entry
@@ -155,7 +155,7 @@ class SessionMachine:
             message = f"the command has {len(command)} bytes; the limit is {COMMAND_BYTES_MAX}"
             raise CommandRefused(message, too_large=True)
         if session == NO_SESSION:
-            return SLOW_COMMAND if self.inner.check(command) == SLOW_COMMAND else 0
+            return min(self.inner.check(command), 0)
         # This comes first, because a command that needs a feature level counts as valid.
         if not 0 <= acknowledged < sequence:
             raise CommandRefused(_numbers_refused(sequence, acknowledged))
@@ -252,7 +252,7 @@ class SessionMachine:
                 "run the version of raftnode that wrote it, or a newer one"
             )
         if self._leveled is not None:
-            self._leveled.raise_level(entry.level)
+            self._leveled.raise_level(entry.level, index)
         return entry
 
     def evaluate(self, command: bytes) -> bytes:

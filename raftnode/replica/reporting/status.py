@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from raftnode.config.values import rfc3339
 from raftnode.core.types import NodeId
+from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.durability import Durability
@@ -17,7 +18,6 @@ from raftnode.replica.snapshots.healing import Healer
 from raftnode.replica.snapshots.scheduler import Snapshots
 from raftnode.storage.data_dir import public_instance
 from raftnode.wire.client import MemberStatus, NodeStatus
-from raftnode.wire.gateway import registered_gateways
 
 
 class StatusReport(Component):
@@ -100,7 +100,7 @@ class StatusReport(Component):
             machine=identity.machine,
             damaged_files=self._healer.damaged_files,
             snapshot_failure=self._snapshots.failure,
-            gateways=registered_gateways(self._machine.query) if identity.machine is None else {},
+            gateways=store.gateways() if isinstance(store := self._machine.inner, KvMachine) else {},
         )
 
     def _with_snapshot(self, member: MemberStatus) -> MemberStatus:

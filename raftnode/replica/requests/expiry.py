@@ -1,5 +1,7 @@
 """Ends keys whose time to live (TTL) is over, renews them, and reports their remaining time.
 
+A lease counts as a key here, under the name that `lease_key()` gives it.
+
 Only the leader knows how long a key still has. The log only has that a key has ended. So a renewal needs no write:
 
     KeepAlive arrives -> the TTL begins again -> a quorum confirms this leader -> is an Expire for the key under way?
@@ -18,6 +20,7 @@ in the log (see `cluster_clock`). Its renewal is an entry, too.
 from collections import deque
 from collections.abc import Iterator
 from heapq import heapify, heappop, heappush
+from itertools import islice
 from typing import Final, NamedTuple
 
 from raftnode.core.errors import NotLeader, ProposalRejected
@@ -43,6 +46,7 @@ from raftnode.wire.kv import (
     Renew,
     encode,
 )
+from raftnode.wire.leases import lease_key, lease_named
 
 STEP_MAX: Final = 0.5
 """The most seconds that pass for keys between two turns."""
@@ -229,6 +233,9 @@ class Expiry(Component):
         for key, created in request.keys:
             if self._machine.revisions(key)[0] == created:
                 self._start(key)
+        for lease, owner in request.leases:
+            if not self._machine.leases.obstacle(lease, owner):
+                self._start(lease_key(lease))
 
     def settle(self, request: KeepAlive) -> int:
         """Return the last entry that must be applied before `answer()`, now that a quorum has confirmed this leader.
@@ -244,9 +251,14 @@ class Expiry(Component):
             for key, created in request.keys
             if machine.times.find(key)[1] and machine.revisions(key)[0] == created
         }
+        names = [key for key, _ in request.keys]
+        for lease, owner in request.leases:
+            names.append(name := lease_key(lease))
+            if machine.times.find(name)[1] and not machine.leases.obstacle(lease, owner):
+                long[name] = machine.revisions(name)[0]
         if long:
             return self._renew_in_log(long)
-        return max((self._under_way.get(key, NO_ENDING).log_index for key, _ in request.keys), default=0)
+        return max((self._under_way.get(name, NO_ENDING).log_index for name in names), default=0)
 
     def _renew_in_log(self, keys: dict[bytes, int]) -> int:
         """Propose the renewal of keys with a long TTL, and return the index of its last entry."""
@@ -266,7 +278,7 @@ class Expiry(Component):
             machine.times.find(key)[0] if created and machine.revisions(key)[0] == created else 0
             for key, created in request.keys
         ]
-        return KeptAlive(request.id, kept)
+        return KeptAlive(request.id, kept + [machine.leases.ttl_for(*each) for each in request.leases])
 
     # The remaining time.
 
@@ -274,15 +286,15 @@ class Expiry(Component):
         """Answer a GetTtl, now that a quorum has confirmed this leader. Raises CommandRefused."""
         if not self._leads():
             return Failed(request.id, ErrorCode.NOT_LEADER, f"{self._address_book.own_name} is no longer the leader")
-        machine, key = self._machine, request.key
-        item = machine.lookup(key, with_value=request.with_value)
+        machine, key = self._machine, self._machine.ttl_name(request.key)
+        item = machine.lookup(request.key, with_value=request.with_value)
         ttl_ms, deadline = machine.times.find(key)
         if deadline:
             now_ms = self._cluster_clock.now_ms(self._now)
             left = min(self._long_begun.get(key, now_ms) + ttl_ms, deadline) - now_ms
         elif (short_end := self._short.get(key)) is not None:
             left = round((short_end - self._now) * 1000)
-        elif item is not None and self._under_way.get(key, NO_ENDING).mod_revision == item.mod_revision:
+        elif item is not None and self._under_way.get(key, NO_ENDING).mod_revision == machine.revisions(key)[1]:
             left = 0
         else:
             # The TTL has yet to begin: this leader has not read it, or a write has overtaken the key's Expire.
@@ -308,7 +320,7 @@ class Expiry(Component):
         if self._durability.full or (requests_wait and self._now - self._looked_at <= STEP_MAX):
             return
         if self._now - self._looked_at >= EXPIRY_BATCH_INTERVAL_SECONDS / 2 and len(self._proposed) < PROPOSED_MAX:
-            self._expire(self._pop_over())
+            self._expire(*self._pop_over())
         if self._long:
             if self._cluster_clock.due <= self._now:
                 self._step_clock()
@@ -316,9 +328,9 @@ class Expiry(Component):
             if (left := self._cluster_clock.due - self._now) > 0:
                 self._timer.set(self._seen_at + max(left, EXPIRY_BATCH_INTERVAL_SECONDS / 10))
 
-    def _expire(self, over: list[bytes]) -> None:
+    def _expire(self, over: list[bytes], is_full: bool) -> None:
         """Propose the end of these keys."""
-        if len(over) == CHANGED_KEYS_MAX:
+        if is_full:
             self._timer.set(self._seen_at + EXPIRY_BATCH_INTERVAL_SECONDS)
         else:
             self._looked_at = self._now
@@ -352,17 +364,19 @@ class Expiry(Component):
             return  # a transfer is under way: this leader or the next one does it afterwards
         self._cluster_clock.proposed(self._term, self._now)
 
-    def _pop_over(self) -> list[bytes]:
-        """Return keys whose time is over, as many as one entry can end."""
+    def _pop_over(self) -> tuple[list[bytes], bool]:
+        """Return keys whose time is over, as many as one entry can end, and whether they fill it."""
         over: list[bytes] = []
-        size = 0
+        count = size = 0
         for ends, now in ((self._short, self._now), (self._long, float(self._machine.times.clock_ms))):
-            while len(over) < CHANGED_KEYS_MAX and size <= CHANGED_KEY_BYTES_MAX - KEY_BYTES_MAX:
-                if (key := ends.pop(now)) is None:
-                    break
+            while (key := ends.pop(now)) is not None:
                 over.append(key)
-                size += len(key)
-        return over
+                attached = self._machine.leases.keys_of(lease) if (lease := lease_named(key)) else ()
+                for each in (key, *islice(attached, CHANGED_KEYS_MAX)):
+                    count, size = count + 1, size + len(each)
+                if count >= CHANGED_KEYS_MAX or size > CHANGED_KEY_BYTES_MAX - KEY_BYTES_MAX:
+                    return over, True
+        return over, False
 
     def _propose(self, command: Level2Command) -> int:
         """Propose a command, and return its index. Raises ProposalRejected."""

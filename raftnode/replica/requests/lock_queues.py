@@ -20,9 +20,9 @@ from itertools import count
 from operator import attrgetter
 from typing import Final
 
-from raftnode.machine.kv.history import KvWatch
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.kv.slots import FreeSlot, Slots
+from raftnode.machine.kv.watch import KvWatch
 from raftnode.machine.protocol import CommandRefused, LevelNeeded
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.component import ReplicaContext

@@ -252,14 +252,14 @@ class Writes(Component):
 
     def _reserve(self, client: Hashable, request_id: int, result_bytes: int) -> bool:
         """Count a slow command or a large result of `check_write()`. At a limit, answer BUSY and return False."""
-        if result_bytes != SLOW_COMMAND:
+        if result_bytes > SLOW_COMMAND:
             return result_bytes < LARGE_RESULT_BYTES or self._reserve_result(client, request_id, result_bytes)
         self._slow_commands.release(self._node.last_applied)
         if self._slow_commands.total + self._batch_slow_commands >= SLOW_COMMANDS_MAX:
-            message = f"{SLOW_COMMANDS_MAX} commands that change many keys are already in progress"
+            message = "other commands that change many keys are already in progress"
             self._replies.fail(client, request_id, ErrorCode.BUSY, message)
             return False
-        self._batch_slow_commands += 1
+        self._batch_slow_commands += result_bytes // SLOW_COMMAND
         return True
 
     def _reserve_result(self, client: Hashable, request_id: int, result_bytes: int) -> bool:

@@ -13,11 +13,11 @@ from raftnode.client.keys import paging
 from raftnode.client.keys.reading import expect
 from raftnode.client.watches.iterators import Listing
 from raftnode.machine.kv.machine import KvMachine
-from raftnode.machine.kv.undo_log import UNDO_CHANGES_MAX
 from raftnode.wire import kv
 from tests.client.helpers import put
 from tests.support.fake_node import FakeCluster
 
+CHANGES_MAX = 100
 OLD = {b"k/%d" % number: b"old" for number in range(7)}
 
 
@@ -37,7 +37,7 @@ class Nodes:
     """Two machines with the same keys. The first one answers."""
 
     def __init__(self) -> None:
-        self.machines = [KvMachine(), KvMachine()]
+        self.machines = [KvMachine(CHANGES_MAX), KvMachine(CHANGES_MAX)]
         self.index = 0
         self.is_down = False
         for key, value in OLD.items():
@@ -83,7 +83,7 @@ def test_a_slow_loop_outlasts_what_the_node_remembers(slow: None, written: bytes
     for item in nodes.listing:
         found.append(item)
         ahead.append(nodes.pages.page.following is not None)
-        nodes.write(kv.Put(written, b"new"), UNDO_CHANGES_MAX // 4)
+        nodes.write(kv.Put(written, b"new"), CHANGES_MAX // 4)
     assert (values(found), nodes.listing.revision, any(ahead)) == (OLD, len(OLD), reads_ahead)
 
 
@@ -98,9 +98,11 @@ def test_a_new_leader_continues_a_list_whose_unread_keys_are_unchanged() -> None
 @pytest.mark.parametrize("change", [kv.Put(b"k/6", b"new"), kv.Put(b"k/7", b""), kv.Delete(b"k/2")])
 def test_a_new_leader_never_mixes_revisions(change: kv.KvCommand) -> None:
     nodes = Nodes()
-    run(nodes.pages.next())
+    found = run(nodes.pages.next())
     nodes.write(change)
     nodes.machines.reverse()
+    assert values(found + run(nodes.pages.next())) == dict(list(OLD.items())[:4])
+    nodes.machines[0].restore(list(nodes.machines[0].snapshot()))
     for _ in range(2):
         with pytest.raises(Compacted) as raised:
             run(nodes.pages.next())
@@ -111,7 +113,7 @@ def test_a_forgotten_change_is_not_taken_for_none(slow: None) -> None:
     nodes = Nodes()
     next(nodes.listing)
     nodes.write(kv.Delete(b"k/6"))
-    nodes.write(kv.Put(b"other", b""), 2 * UNDO_CHANGES_MAX)
+    nodes.write(kv.Put(b"other", b""), 2 * CHANGES_MAX)
     with pytest.raises(Compacted):
         list(nodes.listing)
 

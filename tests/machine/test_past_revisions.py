@@ -1,12 +1,13 @@
-"""All parts of a long list show the state of the first one, for as long as the changes since then are known."""
+"""A list shows a past revision for as long as the history has the former records."""
 
 import random
 
 import pytest
 
 from raftnode.machine.kv.machine import KvMachine
-from raftnode.machine.kv.undo_log import UndoLog
 from raftnode.wire import kv
+from raftnode.wire.leases import Grant, Revoke
+from raftnode.wire.txn import Assign, Txn
 from tests.machine.kv_calls import apply, query
 
 
@@ -53,9 +54,8 @@ def test_a_state_that_is_not_known_any_more_is_not_shown() -> None:
     machine = KvMachine()
     for index in range(1, 11):
         apply(machine, index, kv.Put(b"%02d" % index, b""))
-    query(machine, kv.List(b"", limit=3))
     apply(machine, 11, kv.Put(b"11", b""))
-    assert part(machine, b"05", 10).revision == 11, "a list that does not go on needs no record"
+    assert part(machine, b"05", 10).revision == 10
     apply(machine, 12, kv.Delete(b"05"))
     assert part(machine, b"05", 11).items[0].key == b"05"
     assert part(machine, b"05", 13).revision == 12, "a revision that does not exist yet"
@@ -64,17 +64,30 @@ def test_a_state_that_is_not_known_any_more_is_not_shown() -> None:
     assert (result.items[0].key, result.revision) == (b"06", 12)
 
 
-@pytest.mark.parametrize("former", [None, b"x" * 100])
-def test_the_past_is_bounded_and_ends_when_no_list_needs_it(former: bytes | None) -> None:
-    """The older half is forgotten, and everything if no list has asked for a part since then."""
-    past = UndoLog(0, changes_max=10, bytes_max=2000)
-    answers = []
-    for revision in range(1, 30):
-        answers.append(past.append(revision, b"k", former))
-        if not answers[-1]:
-            break
-    assert past.since > 0
-    assert past.read(past.since - 1, b"", b"", iter([])) is None
-    assert 10 < len(answers) < 20
-    assert past.read(past.since, b"", b"", iter([])) is not None
-    assert past.append(30, b"k", former), "a list needs it again"
+def test_a_deletion_of_large_values_limits_past_reads_but_opens_no_gap_for_watches() -> None:
+    machine = KvMachine(changes_bytes_max=10_000)
+    machine.raise_level(2)
+    for index in range(1, 11):
+        apply(machine, index, kv.Put(b"k%d" % index, bytes(1000)))
+    apply(machine, 11, kv.DeletePrefix(b"k"))
+    assert part(machine, b"", 10).revision == 11
+    found = query(machine, kv.Changes(b"", 10))
+    assert (len(found.changes), found.lost_before) == (10, 0)
+
+
+def test_a_key_of_a_past_revision_has_the_ttl_that_it_had_then() -> None:
+    machine = KvMachine()
+    machine.raise_level(4)
+    commands = [
+        kv.PutExpiring(b"a", b"", 6000),
+        kv.Put(b"b", b""),
+        Grant(7, 9000),
+        Txn([], [Assign(b"c", b"", 7)]),
+        kv.Delete(b"a"),
+        kv.PutExpiring(b"b", b"", 7000),
+        Revoke(7),
+    ]
+    for index, command in enumerate(commands, start=1):
+        apply(machine, index, command)
+        if index >= 4:
+            assert query(machine, kv.WithTtls(kv.List(b"", revision=4))).ttls_ms == [6000, 0, 9000]

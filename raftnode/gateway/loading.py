@@ -1,0 +1,45 @@
+"""Builds a mirror with the store's whole history, while the store keeps changing.
+
+    oldest      first page ... last page
+      |              |            |
+    --+--------------+------------+----->    revisions
+
+The keys at the oldest readable revision are the records that were written by then: the pages have those that still
+exist, and the history has those that were replaced. The mirror begins there, and applies the changes since.
+"""
+
+from msgspec.structs import replace
+
+from raftnode.client.keys.paging import Reader
+from raftnode.gateway.mirror import Mirror
+from raftnode.wire.replay import Record, Replay, Replayed, Scan, Scanned
+
+
+async def load_mirror(read: Reader) -> Mirror:
+    """Return a mirror that has every write that ended before this call. Raises the errors of `read`."""
+    while True:
+        pages = [await read(Scan(), Scanned)]
+        while pages[-1].more:
+            pages.append(await read(Scan(pages[-1].records[-1].key + b"\0"), Scanned))
+        new = await replay_through(read, Replay(0), pages[-1].revision)
+        former = await replay_through(read, Replay(new.lost_before, former=True), pages[-1].revision)
+        if (oldest := max(new.lost_before, former.lost_before)) <= pages[0].revision:
+            break
+    parts = [*(page.records for page in pages), former.records]
+    mirror = Mirror((record for part in parts for record in part if record.mod_revision <= oldest), oldest)
+    mirror.apply(new.records, new.through, new.history_bytes)
+    return mirror
+
+
+async def replay_through(read: Reader, query: Replay, revision: int) -> Replayed:
+    """Return the changes up to at least `revision` as one answer, which has only whole revisions."""
+    records: list[Record] = []
+    lost_before = 0
+    while True:
+        found = await read(query, Replayed)
+        if found.lost_before:
+            records, lost_before = [], found.lost_before
+        records += found.records
+        if found.through >= revision and not found.skip:
+            return replace(found, records=records, lost_before=lost_before)
+        query = Replay(found.through, found.skip, query.former)
