@@ -6,14 +6,17 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
 from contextlib import aclosing, contextmanager
 from typing import Any, Final, NamedTuple
 
-from raftnode.gateway import cluster, keyspace, leases
+from raftnode.gateway import cluster, elections, health, keyspace, leases
 from raftnode.gateway import messages as m
 from raftnode.gateway.caller import Caller
 from raftnode.gateway.connection import Connection
-from raftnode.gateway.errors import Code, EtcdError, too_many_requests
+from raftnode.gateway.errors import Code, EtcdError, no_leader, too_many_requests, unavailable
 from raftnode.gateway.limits import CALLS_MAX
 from raftnode.gateway.service import Service
 from raftnode.gateway.store import Store
+from raftnode.wire.identity import Right
+
+_ANYONE: Final = Caller("", Right(0))
 
 
 class Call(NamedTuple):
@@ -26,6 +29,8 @@ class Call(NamedTuple):
     is_stream: bool = False
     waits: bool = False
     """Whether a unary call waits for other clients, without a time limit. It must end when its own client leaves."""
+    is_public: bool = False
+    """Whether it needs no credentials."""
 
     @property
     def grpc_path(self) -> str:
@@ -55,6 +60,15 @@ CALLS: Final = (
     Call("Maintenance/Alarm", "maintenance/alarm", m.AlarmRequest, cluster.alarm),
     Call("Maintenance/Defragment", "maintenance/defragment", m.DefragmentRequest, cluster.defragment),
     Call("Auth/Authenticate", "auth/authenticate", m.AuthenticateRequest, _authenticate),
+    Call("v3lockpb.Lock/Lock", "lock/lock", m.LockRequest, elections.lock, waits=True),
+    Call("v3lockpb.Lock/Unlock", "lock/unlock", m.UnlockRequest, elections.unlock),
+    Call("v3electionpb.Election/Campaign", "election/campaign", m.CampaignRequest, elections.campaign, waits=True),
+    Call("v3electionpb.Election/Proclaim", "election/proclaim", m.ProclaimRequest, elections.proclaim),
+    Call("v3electionpb.Election/Resign", "election/resign", m.ResignRequest, elections.resign),
+    Call("v3electionpb.Election/Leader", "election/leader", m.LeaderRequest, elections.leader),
+    Call("v3electionpb.Election/Observe", "election/observe", m.LeaderRequest, elections.observe, is_stream=True),
+    Call("grpc.health.v1.Health/Check", "", m.HealthCheckRequest, health.check, is_public=True),
+    Call("grpc.health.v1.Health/Watch", "", m.HealthCheckRequest, health.watch, is_stream=True, is_public=True),
 )
 
 
@@ -77,7 +91,7 @@ class Calls:
             if isinstance(request, m.AuthenticateRequest):
                 caller = connection.log_in(request.name, request.password)
             else:
-                caller = connection.caller(token)
+                caller = _ANYONE if call.is_public else connection.caller(token)
             response: m.Message = await call.handler(store, caller, request)
             return response
 
@@ -85,13 +99,20 @@ class Calls:
         self, call: Call, connection: Connection, token: str, requests: AsyncIterator[m.Message], needs_leader: bool
     ) -> AsyncGenerator[m.Message, None]:
         """Yield the responses of a streaming call. Raises EtcdError."""
-        with self.service.serving(needs_leader) as store:
-            async with aclosing(call.handler(store, connection.caller(token), requests)) as responses:
-                async for response in responses:
-                    yield response
+        try:
+            with self.service.serving(needs_leader) as store:
+                responses = call.handler(store, _ANYONE if call.is_public else connection.caller(token), requests)
+                async with aclosing(responses):
+                    next_of = self.service.outage.interrupting if needs_leader else lambda each: anext(each, None)
+                    while (response := await next_of(responses)) is not None:
+                        yield response
+        except EtcdError as error:
+            if error.text == no_leader().text and not (needs_leader and self.service.outage.has_begun):
+                raise unavailable() from error
+            raise
 
     async def drain(self) -> None:
-        """Refuse new calls, and wait until the unary calls in progress have ended."""
+        """Refuse new calls, and wait for the calls in progress, except streams and those that wait for others."""
         self._drained = asyncio.Event()
         if self._unary:
             await self._drained.wait()
@@ -101,12 +122,13 @@ class Calls:
         """Count a call from its arrival until it is answered. Raises EtcdError if the gateway has no room for it."""
         status = "CANCELLED"
         self.in_progress += 1
-        self._unary += not call.is_stream
+        is_brief = not (call.is_stream or call.waits)
+        self._unary += is_brief
         try:
             if self._drained is not None:
                 raise EtcdError(Code.UNAVAILABLE, "server stopped")
             if self.in_progress > CALLS_MAX:
-                raise too_many_requests()
+                raise unavailable() if call.is_stream else too_many_requests()
             yield
             status = "OK"
         except EtcdError as error:
@@ -115,6 +137,6 @@ class Calls:
         finally:
             self.ended[call.name.partition("/")[2], status] += 1
             self.in_progress -= 1
-            self._unary -= not call.is_stream
+            self._unary -= is_brief
             if self._drained is not None and not self._unary:
                 self._drained.set()

@@ -25,9 +25,9 @@ class Code(enum.IntEnum):
 class EtcdError(Exception):
     """A call failed. `text` is the reason with etcd's prefix."""
 
-    def __init__(self, code: Code, reason: str) -> None:
+    def __init__(self, code: Code, reason: str, prefix: str = "etcdserver: ") -> None:
         self.code = code
-        self.text = f"etcdserver: {reason}"
+        self.text = prefix + reason
         super().__init__(self.text)
 
 
@@ -39,6 +39,10 @@ unidentified: Final = partial(invalid, "user name is empty")
 too_many_requests: Final = partial(EtcdError, Code.RESOURCE_EXHAUSTED, "too many requests")
 denied: Final = partial(EtcdError, Code.PERMISSION_DENIED, "permission denied")
 no_leader: Final = partial(EtcdError, Code.UNAVAILABLE, "no leader")
+"""Clients take it as the final end of a stream, so only a stream that has sent `hasleader` may get it."""
+unavailable: Final = partial(EtcdError, Code.UNAVAILABLE, "the cluster is unavailable through this gateway")
+"""After any other text with this code, clients resume a stream, at the next endpoint."""
+election_error: Final = partial(EtcdError, Code.UNKNOWN, prefix="")
 
 
 def etcd_error(error: ClientError) -> EtcdError:
@@ -46,7 +50,8 @@ def etcd_error(error: ClientError) -> EtcdError:
     if isinstance(error, OutcomeUnknown):
         return EtcdError(Code.UNAVAILABLE, "request timed out")
     if isinstance(error, NotAllowed):
-        return denied()
+        # The nodes see only the gateway's certificate, so the client is not at fault.
+        return EtcdError(Code.UNAVAILABLE, "the cluster refuses this gateway")
     # After a restore, the gateway soon connects to the new cluster.
     if not isinstance(error, Refused) or isinstance(error, WrongCluster):
         return no_leader()

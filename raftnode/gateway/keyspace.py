@@ -8,7 +8,6 @@ from itertools import islice
 from raftnode.gateway import messages as etcd
 from raftnode.gateway.caller import Caller
 from raftnode.gateway.checks import check_put, check_reads, check_txn
-from raftnode.gateway.errors import no_leader
 from raftnode.gateway.keys import Span
 from raftnode.gateway.responses import Outcome, Reading, check_revision, shows_keys
 from raftnode.gateway.store import Store, after_write
@@ -89,11 +88,9 @@ async def delete_range(store: Store, caller: Caller, request: etcd.DeleteRangeRe
 async def watch(
     store: Store, caller: Caller, requests: AsyncIterator[etcd.WatchRequest]
 ) -> AsyncGenerator[etcd.WatchResponse, None]:
-    """Serve a stream of watches. They continue after the last request."""
-    if store.problem():
-        raise no_leader()
+    """Serve a stream of watches. They continue after the last request, and through an outage."""
     with closing(Stream(store.watches, caller)) as stream:
-        reader = asyncio.create_task(stream.read_requests(requests, store.sync))
+        reader = asyncio.create_task(stream.read_requests(requests, store.try_sync))
         try:
             async with aclosing(stream.responses()) as responses:
                 async for response in responses:

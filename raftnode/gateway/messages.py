@@ -265,6 +265,74 @@ class LeaseLeasesResponse(Response):
     leases: Annotated[list[LeaseStatus], 2] = []
 
 
+# Locks and elections.
+
+
+class LockRequest(Message):
+    name: Annotated[bytes, 1] = b""
+    lease: Annotated[int, 2] = 0
+
+
+class LockResponse(Response):
+    key: Annotated[bytes, 2] = b""
+
+
+class UnlockRequest(Message):
+    key: Annotated[bytes, 1] = b""
+
+
+class LeaderKey(Message):
+    name: Annotated[bytes, 1] = b""
+    key: Annotated[bytes, 2] = b""
+    rev: Annotated[int, 3] = 0
+    lease: Annotated[int, 4] = 0
+
+
+class CampaignRequest(Message):
+    name: Annotated[bytes, 1] = b""
+    lease: Annotated[int, 2] = 0
+    value: Annotated[bytes, 3] = b""
+
+
+class CampaignResponse(Response):
+    leader: Annotated[LeaderKey | None, 2] = None
+
+
+class ProclaimRequest(Message):
+    leader: Annotated[LeaderKey | None, 1] = None
+    value: Annotated[bytes, 2] = b""
+
+
+class ResignRequest(Message):
+    leader: Annotated[LeaderKey | None, 1] = None
+
+
+class LeaderRequest(Message):
+    name: Annotated[bytes, 1] = b""
+
+
+class LeaderResponse(Response):
+    kv: Annotated[KeyValue | None, 2] = None
+
+
+# gRPC's health checks.
+
+
+class ServingStatus(enum.IntEnum):
+    UNKNOWN = 0
+    SERVING = 1
+    NOT_SERVING = 2
+    SERVICE_UNKNOWN = 3
+
+
+class HealthCheckRequest(Message):
+    service: Annotated[str, 1] = ""
+
+
+class HealthCheckResponse(Message):
+    status: Annotated[ServingStatus, 1] = ServingStatus.UNKNOWN
+
+
 # The cluster.
 
 

@@ -17,8 +17,6 @@ _INSTEAD: Final = {
     "alarm": "a node recovers when it has free space; to find a full disk, use raftctl doctor",
     "downgrade": "the feature level never decreases; to see it, use raftctl status -o wide",
     "auth/": "use raftctl tls client NAME, or raftctl tls token NAME",
-    "lock/": "use the lock of your etcd client, or use raftctl lock KEY -- COMMAND",
-    "election/": "use the election of your etcd client, or see raftctl elect --help",
 }
 """By a pattern that matches the call's path in both protocols."""
 

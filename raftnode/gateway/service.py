@@ -1,12 +1,14 @@
 """Keeps a `Store` of the node's cluster current, and replaces it after a restore."""
 
 import asyncio
+import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from typing import Final
 
-from raftnode.client import AsyncClient, ClientError, NodeStatus
+from raftnode.client import AsyncClient, ClientError, NodeStatus, NotAllowed
 from raftnode.gateway.errors import etcd_error, no_leader
+from raftnode.gateway.outage import Outage
 from raftnode.gateway.store import TIMEOUT_S, Store
 from raftnode.wire.client import GetStatus
 from raftnode.wire.gateway import member_key
@@ -15,6 +17,10 @@ from raftnode.wire.tls import CredentialsError
 CHECK_S: Final = 1.0
 URL_CHECK_S: Final = 10.0
 RETRY_S: Final = 0.2
+PAUSE_S: Final = 1.0
+"""If a check of the health is this late, the gateway itself has stood still."""
+RECOVERY_S: Final = 3.0
+"""After its own pause, the gateway has this long to reach a leader before it reports an outage."""
 
 
 class Service:
@@ -27,7 +33,11 @@ class Service:
     def __init__(self, connect: Callable[[], AsyncClient], node: str, url: str, log: Callable[..., None]) -> None:
         self.store: Store
         self._connect, self._node, self._url, self._log = connect, node, url, log
-        self._is_cut_off = False
+        self.outage = Outage()
+        self._is_healthy = True
+        self._refusal: NotAllowed | None = None
+        """Why the nodes have refused the last check, if they have."""
+        self._checked_at = self._recovers_until = 0.0
 
     async def open(self, unless: str = "") -> bool:
         """Copy the node's cluster, unless it has this id. Return whether `store` is new.
@@ -46,6 +56,7 @@ class Service:
 
     async def run(self) -> None:
         """Work until cancelled, after `open()`. Then close the store. A bug ends it, and with it the process."""
+        self._checked_at = time.monotonic()
         try:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._repeat(lambda: self.store.follow(), 0.0))
@@ -59,7 +70,7 @@ class Service:
     def serving(self, needs_leader: bool = False) -> Iterator[Store]:
         """Give the store for one whole call, and translate the errors of its client."""
         try:
-            if self.store.is_replaced or (needs_leader and self._is_cut_off):
+            if self.store.is_replaced or (needs_leader and self.outage.has_begun):
                 raise no_leader()
             yield self.store
         except ClientError as error:
@@ -87,10 +98,11 @@ class Service:
         old = self.store
         try:
             await old.sync()
-            old.failure = ""
+            old.failure, self._refusal = "", None
             status = (await old.call(GetStatus(0))).status
             old.status = status if status.term >= old.status.term else old.status
-        except ClientError:
+        except ClientError as error:
+            self._refusal = error if isinstance(error, NotAllowed) else None
             if not await self.open(unless="" if old.is_replaced else old.status.cluster_id):
                 raise
         else:
@@ -98,17 +110,24 @@ class Service:
                 await self.open()
         if (new := self.store) is not old:
             self._log("warn", "gateway.reloaded", cluster_id=new.status.cluster_id, revision=new.mirror.revision)
+            if old.is_replaced or new.status.cluster_id != old.status.cluster_id:
+                old.watches.cancel_all(new.mirror.revision)
             await old.close()
 
     def _member(self, status: NodeStatus, default: int) -> int:
         return next((each.id for each in status.members if each.address == self._node), default)
 
     async def _check_health(self) -> None:
-        """End the watches of a gateway that is cut off, so that their clients try another."""
-        if reason := self.store.problem():
-            self.store.watches.fail_all(no_leader())
-        if reason and not self._is_cut_off:
+        """Tell an outage of the cluster from a fault of this gateway, which must not end a stream for good."""
+        reason, now = self.store.problem(), time.monotonic()
+        if now - self._checked_at > CHECK_S / 4 + PAUSE_S and not self.outage.has_begun:
+            self._recovers_until = now + RECOVERY_S
+        self._checked_at = now
+        if reason and self._refusal is not None:
+            self.store.watches.fail_all(etcd_error(self._refusal))
+        self.outage.update(bool(reason) and self._refusal is None and now >= self._recovers_until)
+        if reason and self._is_healthy:
             self._log("warn", "gateway.unhealthy", reason=reason)
-        elif self._is_cut_off and not reason:
+        elif not reason and not self._is_healthy:
             self._log("info", "gateway.healthy")
-        self._is_cut_off = bool(reason)
+        self._is_healthy = not reason

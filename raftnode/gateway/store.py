@@ -33,6 +33,8 @@ from raftnode.wire.txn import Assign, Cause, Decided, Txn
 TIMEOUT_S: Final = 5.0
 SILENCE_S: Final = 5.0
 """A gateway is cut off if no leader has confirmed its mirror for this long."""
+OUTAGE_WAIT_S: Final = 0.5
+"""How long a gateway that is cut off waits for a leader before it creates a watch without one."""
 POLL_MS: Final = 1000
 UNWATCHED_PAUSE_S: Final = 0.05
 """Without watchers, the mirror takes the changes in batches, which costs less."""
@@ -92,7 +94,7 @@ class Store:
 
     async def close(self) -> None:
         """End the watches, and close the client, which ends the other calls."""
-        self.watches.fail_all(no_leader())
+        self.watches.close()
         await self.client.close()
         await asyncio.gather(
             *filter(None, (self._syncing, self._next_sync)), *self.renewals.batches, return_exceptions=True
@@ -108,6 +110,7 @@ class Store:
 
     def header(self, revision: int = 0) -> ResponseHeader:
         """Return the header of a response; by default with the mirror's revision."""
+        self.watches.reported = max(self.watches.reported, revision)
         return ResponseHeader(self._cluster_id, self.member, revision or self.mirror.revision, self.status.term)
 
     async def call(self, request: Request[T]) -> T:
@@ -155,6 +158,15 @@ class Store:
             # All callers may be gone before it fails.
             self._next_sync.add_done_callback(lambda task: task.cancelled() or task.exception())
         await asyncio.shield(self._next_sync)
+
+    async def try_sync(self) -> None:
+        """Like `sync()`, but in an outage the mirror stays as it is."""
+        try:
+            async with asyncio.timeout(OUTAGE_WAIT_S if self.problem() else None):
+                await self.sync()
+        except (NotDone, TimeoutError):
+            if self.is_replaced:
+                raise no_leader() from None
 
     async def _sync_after(self, running: asyncio.Task[None] | None) -> None:
         if running is not None and not running.done():

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from raftnode.gateway import messages as etcd
 from raftnode.gateway.caller import Caller
-from raftnode.gateway.errors import Code, EtcdError, invalid
+from raftnode.gateway.errors import Code, EtcdError, invalid, unavailable
 from raftnode.gateway.keys import Span
 from raftnode.gateway.limits import RESPONSE_BYTES_MAX
 from raftnode.gateway.mirror import Change, Mirror
@@ -22,6 +22,8 @@ from raftnode.wire.identity import Right
 WATCHERS_MAX: Final = 20_000
 WATCHED_KEY_BYTES_MAX: Final = 4096
 PROGRESS_S: Final = 5.0
+FRESH_S: Final = 0.05
+"""The watches that a stream creates within this time share one question to the leader."""
 REPLIES_MAX: Final = 64
 """A stream reads no further requests while this many replies wait for its client."""
 SCANNED_MAX: Final = 1000
@@ -64,6 +66,9 @@ class Watches:
         self.header = header
         self.streams: set[Stream] = set()
         self.count = 0
+        self.is_closed = False
+        self.reported = 0
+        """The highest revision in any response of this gateway. A watch without `start_revision` begins after it."""
         self._by_key: dict[bytes, set[Watcher]] = {}
         self._by_prefix: dict[bytes, set[Watcher]] = {}
         self._lengths: Counter[int] = Counter()
@@ -110,6 +115,17 @@ class Watches:
         for stream in self.streams:
             stream.fail(error)
 
+    def cancel_all(self, compact_revision: int) -> None:
+        """Cancel every watch as compacted, so that its client reads the keys again."""
+        for stream in self.streams:
+            for number in list(stream.watchers):
+                stream.cancel(number, compact_revision)
+
+    def close(self) -> None:
+        """End all streams, and later ones too. Their clients resume them."""
+        self.is_closed = True
+        self.fail_all(unavailable())
+
 
 class Stream:
     """The watches of one call."""
@@ -129,7 +145,7 @@ class Stream:
         """Whether to send the mirror's revision as soon as all watches have reached it."""
         self._progress_at: float | None = None
         """When notifications are due. None: no watch has asked for them, so an idle stream has no timer."""
-        self._error: BaseException | None = None
+        self._error: BaseException | None = unavailable() if watches.is_closed else None
         watches.streams.add(self)
 
     def close(self) -> None:
@@ -139,7 +155,7 @@ class Stream:
             self._watches.remove(watcher)
 
     def fail(self, error: BaseException) -> None:
-        """Let `responses()` raise this error."""
+        """Let `responses()` raise this error, after the replies that wait."""
         self._error = error
         self.has_work.set()
 
@@ -148,11 +164,15 @@ class Stream:
     async def read_requests(
         self, requests: AsyncIterator[etcd.WatchRequest], sync: Callable[[], Awaitable[None]]
     ) -> None:
-        """Handle the client's requests. `sync` makes the mirror current. Errors go to `responses()`."""
+        """Handle the client's requests. `sync` updates the mirror. Errors go to `responses()`."""
+        watches, fresh_until = self._watches, 0.0
         try:
             async for request in requests:
                 if request.create_request is not None:
-                    await sync()
+                    # Go's client waits for each reply, so its requests never arrive as a batch.
+                    if _now() >= fresh_until or watches.mirror.revision < watches.reported:
+                        await sync()
+                        fresh_until = _now() + FRESH_S
                     self.create(request.create_request)
                 elif request.cancel_request is not None:
                     self.cancel(request.cancel_request.watch_id)
@@ -165,13 +185,13 @@ class Stream:
             self.fail(error)
 
     def create(self, request: etcd.WatchCreateRequest) -> None:
-        """Begin a watch, or reply why not. The mirror must be current."""
+        """Begin a watch, or reply why not."""
         mirror, span = self._watches.mirror, Span.of(request.key or b"\0", request.range_end)
         if reason := self._refusal(request, span):
             self._reply(watch_id=NO_WATCH, created=True, canceled=True, cancel_reason=reason)
             return
         number = request.watch_id or next(free for free in self._numbers if free not in self.watchers)
-        after = request.start_revision - 1 if request.start_revision else mirror.revision
+        after = request.start_revision - 1 if request.start_revision else max(mirror.revision, self._watches.reported)
         watcher = self.watchers[number] = Watcher(self, number, request, span, after)
         self._watches.add(watcher)
         self._reply(watch_id=number, created=True)
@@ -214,7 +234,7 @@ class Stream:
 
     async def responses(self) -> AsyncGenerator[etcd.WatchResponse, None]:
         """Yield the replies, the events and the progress notifications."""
-        while self._error is None:
+        while self._replies or self._error is None:
             if self._replies:
                 yield self._replies.popleft()
             elif self.behind:

@@ -18,8 +18,10 @@ from tests.gateway.processes import WAIT_S, Codec, streaming
 from tests.simulation.history import Outcome
 
 NOT_FOUND = "requested lease not found"
+UNAVAILABLE = "the cluster is unavailable through this gateway"
 OUTCOMES: dict[str, Outcome] = {
     "no leader": "fail",
+    UNAVAILABLE: "fail",
     "too many requests": "fail",
     NOT_FOUND: "fail",
     "request timed out": "unknown",

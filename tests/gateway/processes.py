@@ -71,12 +71,16 @@ class Gateway:
         return Channel("127.0.0.1", self.port, codec=Codec(), ssl=tls)
 
 
+def _path(name: str) -> str:
+    return f"/{name}" if "." in name else f"/etcdserverpb.{name}"
+
+
 def unary(channel: Channel, name: str, response: type) -> UnaryUnaryMethod:
-    return UnaryUnaryMethod(channel, f"/etcdserverpb.{name}", object, response)
+    return UnaryUnaryMethod(channel, _path(name), object, response)
 
 
 def streaming(channel: Channel, name: str, response: type) -> StreamStreamMethod:
-    return StreamStreamMethod(channel, f"/etcdserverpb.{name}", object, response)
+    return StreamStreamMethod(channel, _path(name), object, response)
 
 
 def wait_until(condition: Callable[[], object]) -> None:

@@ -6,6 +6,7 @@ import inspect
 import re
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, aclosing
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -14,7 +15,7 @@ from raftnode.client import AsyncClient
 from raftnode.gateway import messages as etcd
 from raftnode.gateway import service as service_module
 from raftnode.gateway.caller import ANONYMOUS, Caller
-from raftnode.gateway.calls import CALLS
+from raftnode.gateway.calls import CALLS, Calls
 from raftnode.gateway.errors import EtcdError
 from raftnode.wire import client as wire
 from raftnode.wire import kv
@@ -22,26 +23,23 @@ from raftnode.wire.leases import LEASE_LEVEL
 from tests.support.fake_node import FakeCluster
 
 WAIT_S = 30
-CALLS_BY_METHOD = {re.sub(r"\B([A-Z])", r"_\1", call.name.partition("/")[2]).lower(): call for call in CALLS}
+CALLS_BY_METHOD = {
+    re.sub(r"\B([A-Z])", r"_\1", call.name.replace("Health/", "/Health").partition("/")[2]).lower(): call
+    for call in CALLS
+}
 
 
 class Service(service_module.Service):
     """A service with a method for each call, named as in gRPC, such as `lease_grant(caller, request)`."""
 
-    def __getattr__(self, name: str) -> Callable[[Caller, Any], Any]:
+    def __getattr__(self, name: str) -> Callable[..., Any]:
         call = CALLS_BY_METHOD[name]
 
-        async def answer(caller: Caller, request: Any) -> Any:
-            with self.serving() as store:
-                return await call.handler(store, caller, request)
+        def method(caller: Caller, request: Any, needs_leader: bool = False) -> Any:
+            serve = Calls(self).stream if call.is_stream else Calls(self).answer
+            return serve(call, SimpleNamespace(caller=lambda _: caller), "", request, needs_leader)
 
-        async def stream(caller: Caller, requests: Any) -> AsyncIterator[Any]:
-            with self.serving() as store:
-                async with aclosing(call.handler(store, caller, requests)) as responses:
-                    async for response in responses:
-                        yield response
-
-        return stream if call.is_stream else answer
+        return method
 
 
 async def _stop(task: asyncio.Task[None]) -> None:
@@ -88,9 +86,11 @@ class Gateways:
 
         self.cluster.interfere = interfere
 
-    async def watch(self, service: Service, caller: Caller = ANONYMOUS, **fields: Any) -> "Watching":
+    async def watch(
+        self, service: Service, caller: Caller = ANONYMOUS, needs_leader: bool = False, **fields: Any
+    ) -> "Watching":
         """Open a stream with one watch, and read the reply to its creation."""
-        watching = Watching(service, caller)
+        watching = Watching(service, caller, needs_leader)
         await self.stack.enter_async_context(aclosing(watching.responses))
         watching.created = await watching.create(**fields)
         return watching
@@ -101,9 +101,9 @@ class Watching:
 
     created: etcd.WatchResponse
 
-    def __init__(self, service: Service, caller: Caller) -> None:
+    def __init__(self, service: Service, caller: Caller, needs_leader: bool = False) -> None:
         self.requests: asyncio.Queue[etcd.WatchRequest] = asyncio.Queue()
-        self.responses = service.watch(caller, self._requests())
+        self.responses = service.watch(caller, self._requests(), needs_leader)
 
     async def _requests(self) -> AsyncIterator[etcd.WatchRequest]:
         while True:
@@ -156,6 +156,12 @@ async def error_of(call: Any) -> str:
     with pytest.raises(EtcdError) as failed:
         await call
     return failed.value.text.removeprefix("etcdserver: ")
+
+
+async def only(request: etcd.Message) -> AsyncIterator[etcd.Message]:
+    """Yield one request, and keep the stream open."""
+    yield request
+    await asyncio.Event().wait()
 
 
 def under(prefix: bytes) -> dict[str, bytes]:

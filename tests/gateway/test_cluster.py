@@ -57,27 +57,6 @@ async def test_a_gateway_follows_its_node_to_a_new_id(gateways: Gateways, monkey
 
 
 @with_gateways
-async def test_without_a_leader_it_is_unhealthy_and_ends_its_watches(
-    gateways: Gateways, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(service_module, "CHECK_S", 0.02)
-    service = await gateways.start()
-    watching = await gateways.watch(service, key=b"a")
-    assert service.store.problem() == ""
-    with monkeypatch.context() as patch:
-        patch.setattr(store, "SILENCE_S", 0.1)
-        patch.setattr(store, "TIMEOUT_S", 0.1)
-        gateways.cluster.leader = 0
-        assert await error_of(watching.next()) == "no leader"
-        assert await error_of(keys(service, key=b"a", serializable=True)) == "no leader"
-        assert "no leader has answered" in service.store.problem()
-        assert await error_of(gateways.watch(service, key=b"a")) == "no leader"
-    gateways.cluster.leader = 2
-    await until(lambda: gateways.events[-1] == "gateway.healthy")
-    assert await keys(service) == []
-
-
-@with_gateways
 async def test_a_gateway_that_is_cut_off_refuses_the_member_list_without_waiting(
     gateways: Gateways, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -161,7 +140,7 @@ async def test_it_never_serves_the_keys_of_a_former_cluster(
             answers.append(error.code)
             await until(lambda: "gateway.reloaded" in gateways.events)
     assert all(answer is Code.UNAVAILABLE for answer in answers[:-1])
-    assert await error_of(watching.next()) == "no leader"
+    assert (await watching.next()).compact_revision
 
 
 @pytest.mark.parametrize(
@@ -176,8 +155,6 @@ async def test_it_never_serves_the_keys_of_a_former_cluster(
         ("etcdserverpb.Maintenance/HashKV", "maintenance/hashkv", "cluster verify"),
         ("etcdserverpb.Maintenance/Downgrade", "maintenance/downgrade", "status"),
         ("etcdserverpb.Auth/UserAdd", "auth/user/add", "tls client"),
-        ("v3lockpb.Lock/Unlock", "lock/unlock", "lock"),
-        ("v3electionpb.Election/Leader", "election/leader", "elect"),
     ],
 )
 def test_a_refusal_names_the_call_and_a_command_that_exists(method: str, path: str, wanted: str) -> None:

@@ -11,7 +11,7 @@ import pytest
 
 from raftnode.gateway import messages as etcd
 from tests.gateway.faults import NODES, deployed, freeze_gateway
-from tests.gateway.links import LINKS, Failed, Json, JsonLink, Link, text
+from tests.gateway.links import LINKS, UNAVAILABLE, Failed, Json, JsonLink, Link, text
 from tests.gateway.processes import WAIT_S
 from tests.gateway.services import EVERYTHING, txn
 from tests.support.processes import ProcessCluster
@@ -93,9 +93,10 @@ def test_no_gateway_serves_its_old_copy_after_a_restore(tmp_path: Path, variant:
 
         for (link, port), answers, responses in zip(ways, asked, watches, strict=True):
             assert [answer.result() for answer in answers] == saved
+            assert "compact_revision" in next(responses)
             with pytest.raises(Failed) as ended:
                 next(responses)
-            assert ended.value.reason == "no leader"
+            assert ended.value.reason == UNAVAILABLE
             assert [_answer(link(port), question) for question in QUESTIONS] == saved
 
         revision = int(writer.call(etcd.PutRequest(b"new", b"new"))["header"]["revision"])

@@ -1,5 +1,6 @@
 """Each request against each role, and against prefixes."""
 
+from contextlib import aclosing
 from typing import Any
 
 import pytest
@@ -15,8 +16,8 @@ from tests.gateway.services import (
     Gateways,
     Service,
     grant,
-    keep_alive,
     keys,
+    only,
     put,
     txn,
     under,
@@ -38,6 +39,15 @@ CALLS = [
     ("lease_keep_alive", etcd.LeaseKeepAliveRequest(LEASE), WRITERS),
     ("lease_time_to_live", etcd.LeaseTimeToLiveRequest(LEASE), READERS),
     ("lease_leases", etcd.LeaseLeasesRequest(), READERS),
+    ("lock", etcd.LockRequest(b"lock", LEASE), WRITERS),
+    ("unlock", etcd.UnlockRequest(b"lock/7"), WRITERS),
+    ("campaign", etcd.CampaignRequest(b"free", LEASE), WRITERS),
+    ("proclaim", etcd.ProclaimRequest(etcd.LeaderKey(key=b"led/1")), WRITERS),
+    ("resign", etcd.ResignRequest(etcd.LeaderKey(key=b"led/1")), WRITERS),
+    ("leader", etcd.LeaderRequest(b"led"), READERS),
+    ("observe", etcd.LeaderRequest(b"led"), READERS),
+    ("health_check", etcd.HealthCheckRequest(), set(ROLES)),
+    ("health_watch", etcd.HealthCheckRequest(), set(ROLES)),
     ("lease_revoke", etcd.LeaseRevokeRequest(LEASE), WRITERS),
     ("member_list", etcd.MemberListRequest(), set(ROLES)),
     ("status", etcd.StatusRequest(), set(ROLES)),
@@ -50,9 +60,14 @@ async def is_allowed(gateways: Gateways, service: Service, caller: Caller, name:
     if name == "watch":
         return "permission denied" not in (await gateways.watch(service, caller, **request)).created.cancel_reason
     try:
-        is_stream = name == "lease_keep_alive"
-        await (keep_alive(service, caller, request) if is_stream else getattr(service, name)(caller, request))
+        if CALLS_BY_METHOD[name].is_stream:
+            async with aclosing(getattr(service, name)(caller, only(request))) as responses:
+                await anext(responses)
+        else:
+            await getattr(service, name)(caller, request)
     except EtcdError as error:
+        if error.text == "election: not leader":
+            return True
         if error.code is not Code.PERMISSION_DENIED:
             raise
         return False
@@ -68,6 +83,7 @@ def test_the_table_has_every_call() -> None:
 async def test_each_role_may_make_only_its_calls(gateways: Gateways, role: str) -> None:
     service = await gateways.start()
     await grant(service, LEASE, Caller("app", ROLES["writer"]))
+    await put(service, b"led/1")
     for name, request, roles in CALLS:
         allowed = await is_allowed(gateways, service, Caller("app", ROLES[role]), name, request)
         assert allowed == (role in roles), (name, request)

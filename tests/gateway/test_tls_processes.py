@@ -106,6 +106,8 @@ def test_a_token_is_the_password_in_grpc(gateway: Gateway) -> None:
             with pytest.raises(GRPCError) as failed:
                 await put(m.PutRequest(b"a/b"))
             assert failed.value.status is Status.INVALID_ARGUMENT
+            health = unary(channel, "grpc.health.v1.Health/Check", m.HealthCheckResponse)
+            assert (await health(m.HealthCheckRequest())).status is m.ServingStatus.SERVING
             # grpclib does not wait for the TLS shutdown. If the event loop ended before it, the socket would leak.
             channel._protocol.connection._transport.abort()
 

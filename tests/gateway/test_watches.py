@@ -1,6 +1,7 @@
 """A watch gets every change in order, or is canceled as compacted."""
 
 import asyncio
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -150,6 +151,23 @@ async def test_ids_refusals_and_cancellation(gateways: Gateways, monkeypatch: py
     assert (await watching.next()).watch_id == 2
     await watching.responses.aclose()
     assert service.store.watches.count == 0
+
+
+@with_gateways
+async def test_a_burst_of_watches_asks_the_leader_once_and_begins_after_the_gateways_own_writes(
+    gateways: Gateways, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(watches, "FRESH_S", 1000.0)
+    monkeypatch.setattr("raftnode.gateway.service.CHECK_S", 1000.0)
+    monkeypatch.setattr("raftnode.gateway.store.Store.follow", lambda _: asyncio.Event().wait())
+    service = await gateways.start()
+    monkeypatch.setattr(service.store, "sync", sync := AsyncMock(wraps=service.store.sync))
+    watching = await gateways.watch(service, key=b"a")
+    for _ in range(20):
+        await watching.create(key=b"a")
+    assert sync.await_count == 1
+    revision = await put(service, b"b")
+    assert (await watching.create(key=b"b")).header.revision == revision
 
 
 @with_gateways

@@ -1,0 +1,37 @@
+"""Ends the streams that have sent `hasleader` when the cluster has no leader. All other streams wait, as in etcd."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from typing import TypeVar
+
+from raftnode.gateway.errors import no_leader
+
+T = TypeVar("T")
+
+
+class Outage:
+    """Whether the cluster has no leader, as far as this gateway can tell."""
+
+    def __init__(self) -> None:
+        self.has_begun = False
+        self._waits: set[asyncio.Timeout] = set()
+
+    def update(self, has_begun: bool) -> None:
+        """Begin or end the outage."""
+        self.has_begun = has_begun
+        while has_begun and self._waits:
+            self._waits.pop().reschedule(0)
+
+    async def interrupting(self, responses: AsyncIterator[T]) -> T | None:
+        """Return a stream's next response, or None after the last one. Raises EtcdError as soon as an outage begins."""
+        if self.has_begun:
+            raise no_leader()
+        wait = asyncio.timeout(None)
+        try:
+            async with wait:
+                self._waits.add(wait)
+                return await anext(responses, None)
+        except TimeoutError:
+            raise no_leader() from None
+        finally:
+            self._waits.discard(wait)
