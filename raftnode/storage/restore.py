@@ -17,7 +17,7 @@ directory that has one is complete.
 import os
 import posixpath
 import shutil
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from os import fspath
 from typing import Final
@@ -57,13 +57,14 @@ def restore_data_dir(
     skip_indexes: int = 0,
     level: int = 1,
     machine: StoredMachine | None = None,
+    bumped: Iterable[bytes] | None = None,
     progress: Callable[[int], None] = lambda size: None,
 ) -> tuple[NodeIdentity, StoredSnapshot]:
     """Make a new data directory from `source`; return its identity and its snapshot.
 
     `voters` are the new cluster's members, each with its context. The log continues `skip_indexes` after the snapshot's
-    index. `level` is the snapshot's feature level, and `machine` its machine. `progress` is called with how many bytes
-    of state were written.
+    index. `level` is the snapshot's feature level, and `machine` its machine. `bumped` replaces its chunks with those
+    that have the new index as their revision. `progress` is called with how many bytes of state were written.
 
     Raises DataDirError as `check_unused()` does, SnapshotDamaged, StorageError; then nothing is left behind.
     """
@@ -89,11 +90,12 @@ def restore_data_dir(
             fs=fs,
             level=level,
             machine=machine,
-            origin=f"{index}-{source.term}-{source.checksum:08x}",
+            # A node that an earlier release restored from the same file has another revision, and must be refused.
+            origin=f"{index}-{source.term}-{source.checksum:08x}" + ("" if bumped is None else "+bumped"),
         )
         store = SnapshotStore(posixpath.join(part, data_files.SNAPSHOTS), fs, cluster_id=cluster_id)
         writer = store.writer(index, source.term, configuration, is_exact=source.format_version == FORMAT_EXACT)
-        for chunk in read_chunks(source, fs):
+        for chunk in read_chunks(source, fs) if bumped is None else bumped:
             writer.write(chunk)
             progress(writer.size_bytes)
         stored = writer.finish()

@@ -156,6 +156,8 @@ def test_a_backup_has_all_keys_as_a_file_and_after_a_restore(backup: Path, tmp_p
     address = restore(backup, tmp_path)
     with running(tmp_path, address):
         assert keys_in(raftctl(tmp_path, "kv", "export", "-e", address)) == keys
+        gap = raftctl(tmp_path, "kv", "watch", "--once", "--after", str(2**40), "-o", "jsonl", "-e", address)
+        assert json.loads(gap.splitlines()[0])["schema"] == "raftctl.gap/1"
 
 
 def use_leases(node: str, state: Path) -> None:

@@ -288,9 +288,8 @@ def _snapshot_commands(directory: Path) -> Sequence[Target]:
         run_command("snapshot", "verify", str(saved), "-o", "json")
         with saved.open(encoding="utf-8") as stream, patch.object(sys, "stdin", stream):
             run_command("snapshot", "verify", "-")
-        run_command(
-            "snapshot", "restore", str(saved), "-f", str(cluster_file), "--name", "n1", "--data-dir", str(restored)
-        )
+        options = "--name", "n1", "--data-dir", str(restored), "--skip-indexes", "9"
+        run_command("snapshot", "restore", str(saved), "-f", str(cluster_file), *options)
         assert not Path(f"{restored}.part").exists()
         if restored.exists():
             shutil.rmtree(restored)

@@ -142,6 +142,7 @@ READERS = {
     "raftctl.local.processes:Child.log_tail": "raftnode.log",
     "raftctl.local.contexts:load_contexts": "contexts.toml",
     "raftctl.offline.snapshot_contents:_StoreReader.feed": "raftctl snapshot, of a sealed state",
+    "raftctl.recovery.revision_bump:_with_revision": "raftctl snapshot, of a sealed state",
     "raftctl.offline.snapshot_contents:store_parts": "raftctl snapshot, of a sealed state",
     "raftctl.offline.snapshot_contents:_parts": "raftctl snapshot, of a sealed state",
     "raftctl.offline.snapshot_contents:read_contents": "raftctl snapshot, of a sealed state",

@@ -64,7 +64,8 @@ def watch(
     With --latest, these describe the last change, or a gap if there was one.
 
     --state saves a revision when all its changes were handled. So after a restart none is missed, but COMMAND may run
-    again for the changes of one revision. The file is refused for another cluster or another prefix.
+    again for the changes of one revision. The file is refused for another prefix or another cluster. But if that
+    cluster was restored later, with a time in its id, the watch reports a gap and continues.
 
     If COMMAND fails, the watch exits with COMMAND's exit code. The watch's own errors then have exit code 125, or 126
     and 127 as in `raftctl lock`. A signal such as SIGTERM is passed to COMMAND, and the watch exits after COMMAND does;
@@ -129,7 +130,8 @@ def _begin(cluster: Cluster, prefix: bytes, after: int | None, state: str | None
     if state is None:
         return now, lambda _: None
     file = StateFile(state, cluster.cluster_id, prefix)
-    if (saved := file.load(answer.applied_index)) is not None:
+    oldest, _ = read(cluster, kv.Changes(prefix, 0, limit=1), kv.ChangesResult, "linearizable")
+    if (saved := file.load(answer.applied_index, oldest.lost_before)) is not None:
         return saved, file.save
     if after is not None and after > answer.applied_index:
         raise UsageError(f"there is no revision {after} yet", f"the newest is {now}", "correct --after")

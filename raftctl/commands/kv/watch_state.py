@@ -9,7 +9,9 @@ import msgspec
 from raftctl.commands.kv.values import read_file
 from raftctl.local.atomic_write import PUBLIC, is_special, whole_file
 from raftctl.output.formats import json_text
+from raftctl.output.output import note
 from raftctl.output.text import bytes_field, escape_key
+from raftctl.recovery.dated_id import index_of
 from raftnode.cli_common.errors import ConflictError, UsageError
 from raftnode.cli_common.interrupts import uninterrupted
 from raftnode.config.values import WHOLE_MAX
@@ -37,8 +39,11 @@ class StateFile:
         self._prefix = prefix
         self._revision: int | None = None
 
-    def load(self, newest: int) -> int | None:
-        """Return the saved revision; None: there is no file. `newest` is the cluster's. Raises CommandError."""
+    def load(self, newest: int, lost_before: int = 0) -> int | None:
+        """Return the saved revision; None: there is no file. Raises CommandError.
+
+        `newest` is the cluster's last index, and its history begins after `lost_before`.
+        """
         if self._path == "-" or is_special(self._path):
             raise UsageError(f"--state cannot be {self._path}", "it is not a regular file", "specify a regular file")
         if not os.path.exists(self._path):
@@ -51,16 +56,27 @@ class StateFile:
             why = f"it has the schema {saved.schema[:40]}, but this version reads {SCHEMA}"
             raise UsageError(f"{self._path} is a watch state file of another version", why, START_ANEW)
         prefix = saved.prefix_b64 or saved.prefix.encode()
-        if saved.cluster_id != self._cluster_id:
+        is_own = saved.cluster_id == self._cluster_id
+        # The file of a former cluster is safe to use only if the watch then reports a gap.
+        if not is_own and saved.revision >= min(self._restored_index(), lost_before):
             why = f"it is for cluster {saved.cluster_id}, and the nodes belong to {self._cluster_id}"
         elif prefix != self._prefix:
             why = f"it is for the prefix '{escape_key(prefix)}', not '{escape_key(self._prefix)}'"
         elif saved.revision > newest:
             why = f"it has revision {saved.revision}, but the cluster is at {newest}: was it re-created or restored?"
         else:
+            if not is_own:
+                note(f"cluster {self._cluster_id} was restored after {self._path} was saved")
             self._revision = saved.revision
             return saved.revision
         raise ConflictError(f"{self._path} is the state file of another watch", why, START_ANEW)
+
+    def _restored_index(self) -> int:
+        """Return the index at which the cluster was restored; 0: its id does not show a restore."""
+        try:
+            return index_of(self._cluster_id) or 0
+        except ValueError:
+            return 0
 
     def save(self, revision: int) -> None:
         """Replace the file, unless it has this revision. Raises CommandError."""

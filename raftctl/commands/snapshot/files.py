@@ -23,6 +23,7 @@ from raftctl.offline.corruption_hints import ByteStats, explained, name_alterati
 from raftctl.offline.data_dir import chunks_of, damaged, of_later_version, storage_errors
 from raftctl.offline.snapshot_contents import Contents, UnknownPartFormat, read_contents, read_level, read_machine
 from raftctl.output.progress import ProgressDisplay
+from raftctl.recovery.revision_bump import bumped_chunks
 from raftctl.view.cluster_view import View
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, InternalError, NotFound, UsageError
@@ -340,5 +341,6 @@ def restore_node(
             skip_indexes=skip_indexes,
             level=level_of(stored),
             machine=None if machine is None else (machine.name, machine.version, (machine.shape,)),
+            bumped=bumped_chunks(stored, stored.index + skip_indexes) if skip_indexes else None,
             progress=progress.at,
         )

@@ -131,8 +131,8 @@ def _default_skip(ctx: CommandContext, cluster: ClusterFile, index: int, level: 
         ) from None
     if start is None:
         ctx.note(
-            "warning: revisions and lock tokens from after the snapshot may be used again, because the new id has no "
-            f"time; to rule that out, restore all nodes with {_new_id()}"
+            "warning: revisions and lock tokens from after the snapshot may be used again, and watches may miss the "
+            f"restore, because the new id has no time; to rule that out, restore all nodes with {_new_id()}"
         )
         return SKIP_TOKENS if level > 1 else 0
     if start > (now + AHEAD_S_MAX) * INDEXES_PER_S:

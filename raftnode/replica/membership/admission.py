@@ -153,8 +153,9 @@ class Admission:
         return Rejected(
             REJECT_CLUSTER,
             f"node {node} began with {_describe(theirs)}, and node {me.node_id} with {_describe(mine)}: the first "
-            "members of a cluster are all restored from the same file, with the same --skip-indexes; one that has lost "
-            "its data comes back as a new member: see RECOVER FROM A DEAD DISK in raft-operations(7)",
+            "members of a cluster are all restored from the same file, with the same --skip-indexes and version of "
+            "raftctl; one that has lost its data comes back as a new member: "
+            "see RECOVER FROM A DEAD DISK in raft-operations(7)",
         )
 
     def _check_instance(self, node: NodeId, instance: str, *, remember: bool) -> Rejected | None:

@@ -1,0 +1,60 @@
+"""After a restore, every revision of the former cluster counts as compacted."""
+
+import shutil
+from contextlib import closing
+from itertools import islice
+from pathlib import Path
+
+import pytest
+
+from raftnode.client import Client, Gap
+from raftnode.wire import kv
+from raftnode.wire.client import Read
+from tests.raftctl.conftest import Cli
+from tests.support.processes import running_cluster
+
+
+@pytest.mark.parametrize(("cluster_id", "ttl"), [("test@20260101T000000Z", None), ("undated", 600)])
+def test_a_watch_from_the_former_cluster_reports_one_gap(
+    tmp_path: Path, cli: Cli, monkeypatch: pytest.MonkeyPatch, cluster_id: str, ttl: int | None
+) -> None:
+    """It went on as if nothing had happened, so its caller kept keys that the restore had removed."""
+    backup, resume = tmp_path / "backup.snap", f"kv watch k --once --state {tmp_path}/state"
+    with running_cluster(tmp_path, 1) as cluster:
+        monkeypatch.setenv("RAFTCTL_ENDPOINTS", cluster.endpoints[0])
+        with Client(cluster.endpoints) as client:
+            client.put("kept", "v", ttl=ttl)
+            assert cli(f"snapshot save {backup}").code == 0
+            seen = client.put("k/lost", "v").revision
+        assert cli(resume).code == 0
+        cluster.kill()
+        shutil.rmtree(cluster.data_dir("n1"))
+        file = cluster.cluster_file
+        file.write_text(file.read_text().replace("[cluster]", f'[cluster]\nid = "{cluster_id}"'))
+        restored = cli(f"snapshot restore {backup} -f {file} --name n1 -o json").json["first_log_index"] - 1
+        gap = [(seen + 1, restored)]
+
+        def gaps(command: str) -> list[tuple[int, int]]:
+            outcome = cli(command)
+            assert outcome.code == 0
+            return [(line["from"], line["to"]) for line in outcome.lines]
+
+        # The second start is from a snapshot that the new cluster took before its first write.
+        for _ in range(2):
+            cluster.kill()
+            cluster.start()
+            cluster.wait_leader()
+            assert gaps(f"kv watch k --once --after {seen}") == gap
+            assert gaps(f"kv watch k --once --after {restored}") == []
+            assert cli("snapshot trigger").code == 0
+        if "@" in cluster_id:
+            assert [gaps(resume), gaps(resume)] == [gap, []]
+        else:
+            assert cli(resume).error == "E_CONFLICT", "nothing shows that this cluster was restored"
+
+        with Client(cluster.endpoints) as client, closing(client.watch("k", after=seen)) as watch:
+            written = client.put("k/new", "v").revision
+            assert list(islice(watch, 2)) == [Gap(seen, restored), kv.Change(written, b"k/new", b"v")]
+            for asked, served in ((seen, written), (restored, restored)):
+                answer = client.call(Read(0, kv.encode(kv.List(b"k", revision=asked))))
+                assert kv.decode_result(answer.result).revision == served
