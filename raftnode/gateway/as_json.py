@@ -11,10 +11,13 @@ from collections.abc import Iterator
 from functools import cache
 from typing import Any, Final, TypeVar
 
+import msgspec
+
 from raftnode.gateway.errors import invalid, too_large
 from raftnode.gateway.limits import DEPTH_MAX, PARTS_MAX
 from raftnode.gateway.messages import Message
 from raftnode.gateway.schema import Field, fields_of
+from raftnode.gateway.sizes import batches, is_divisible
 
 M = TypeVar("M", bound=Message)
 
@@ -30,6 +33,24 @@ def to_json(message: Message) -> dict[str, Any]:
         if value := getattr(message, field.name):
             found[field.name] = [_plain(field, item) for item in value] if field.is_list else _plain(field, value)
     return found
+
+
+def json_pieces(message: Message) -> Iterator[bytes]:
+    """Yield the JSON of a large message in short steps."""
+    yield b"{"
+    for at, field in enumerate(each for each in fields_of(type(message)) if getattr(message, each.name)):
+        value = getattr(message, field.name)
+        yield b'%s"%s":%s' % (b"," if at else b"", field.name.encode(), b"[" if field.is_list else b"")
+        for number, batch in enumerate(batches(value) if field.is_list else [[value]]):
+            if number:
+                yield b","
+            if is_divisible(batch[0]):
+                yield from json_pieces(batch[0])
+            else:
+                yield msgspec.json.encode([_plain(field, item) for item in batch])[1:-1]
+        if field.is_list:
+            yield b"]"
+    yield b"}"
 
 
 def _plain(field: Field, value: Any) -> Any:

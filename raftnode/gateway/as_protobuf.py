@@ -19,6 +19,7 @@ from raftnode.gateway.errors import invalid, too_large
 from raftnode.gateway.limits import DEPTH_MAX, PARTS_MAX
 from raftnode.gateway.messages import Message
 from raftnode.gateway.schema import fields_of
+from raftnode.gateway.sizes import batches, is_divisible
 
 M = TypeVar("M", bound=Message)
 
@@ -41,12 +42,36 @@ def _library_classes() -> dict[str, Any]:
 
 
 _CLASSES: Final = _library_classes()
+_LENGTH_DELIMITED: Final = 2
 
 
 def to_protobuf(message: Message) -> bytes:
     """Return the bytes of a message."""
     values = msgspec.to_builtins(message, builtin_types=(bytes,))
     return bytes(_CLASSES[type(message).__name__](**values).SerializeToString())
+
+
+def protobuf_pieces(message: Message) -> Iterator[bytes]:
+    """Yield the bytes of a large message in short steps. A step may yield no bytes."""
+    kind = type(message)
+    for field in fields_of(kind):
+        value = getattr(message, field.name)
+        for part in batches(value) if field.is_list else [value]:
+            inner: Any = part[0] if field.is_list and part else part
+            if not is_divisible(inner):
+                # Protobuf merges messages that follow each other.
+                yield to_protobuf(kind(**{field.name: part}))
+                continue
+            pieces = []
+            for piece in protobuf_pieces(inner):
+                pieces.append(piece)
+                yield b""
+            yield _varint(field.number << 3 | _LENGTH_DELIMITED) + _varint(sum(map(len, pieces)))
+            yield from pieces
+
+
+def _varint(number: int) -> bytes:
+    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + _varint(number >> 7)
 
 
 def from_protobuf(kind: type[M], data: bytes) -> M:

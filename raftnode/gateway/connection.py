@@ -2,48 +2,25 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
 from asyncio import StreamReader, StreamWriter
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import suppress
+from typing import Final
 
 from raftnode.daemon.log import RepeatedLog
 from raftnode.daemon.tls.security import ends_soon
 from raftnode.gateway.caller import ANONYMOUS, Caller
 from raftnode.gateway.errors import Code, EtcdError, denied, invalid, too_many_requests, unidentified
-from raftnode.gateway.limits import HELD_BYTES_MAX, SMALL_BYTES, STALLED_S, UNIDENTIFIED_S, UNSENT_BYTES_MAX
+from raftnode.gateway.limits import HELD_BYTES_MAX, SMALL_BYTES, STALLED_S, UNIDENTIFIED_S, UNREAD_S
+from raftnode.gateway.memory import Memory
 from raftnode.gateway.tls import GatewayTls
 from raftnode.wire import identity
 from raftnode.wire.tls import TlsError, TlsStream
 
-
-class Memory:
-    """The bytes of requests and responses that all connections hold."""
-
-    def __init__(self) -> None:
-        self.requests = 0
-        self.responses = 0
-        self._unsent: dict[Connection, int] = {}
-        """The connections whose responses wait for their clients, the longest waiting first."""
-
-    def add_response(self, connection: Connection, size: int) -> None:
-        """Count a response. If there is no room, close the connections that have waited longest.
-
-        An error instead of the response would be wrong, because the call has taken effect.
-        """
-        while self._unsent and self.responses + size > UNSENT_BYTES_MAX:
-            slowest = next(iter(self._unsent))
-            self.responses -= self._unsent.pop(slowest)
-            slowest.evict()
-        self._unsent[connection] = self._unsent.get(connection, 0) + size
-        self.responses += size
-
-    def remove_response(self, connection: Connection, size: int) -> None:
-        """Stop counting a response."""
-        unsent = self._unsent.pop(connection, 0)
-        self.responses -= min(size, unsent)
-        if unsent > size:
-            self._unsent[connection] = unsent - size
+_CHECKS: Final = 5
+"""UNREAD_S is counted in this many waits, so that a pause of the gateway is not blamed on the client."""
 
 
 class Connection:
@@ -54,22 +31,22 @@ class Connection:
     ) -> None:
         host, port, *_ = writer.get_extra_info("peername") or ("", 0)
         self.remote = f"{host}:{port}"
-        self._reader, self._writer, self._memory, self._log = reader, writer, memory, log
+        self._reader, self._writer, self.memory, self._log = reader, writer, memory, log
         self._stream = TlsStream(tls.context) if tls else None
         self._security = tls.security if tls else None
         self._trust = tls.security.trust if tls else 0
         self._callers: dict[str, tuple[identity.Caller, Caller]] = {}
         """The callers so far, with their proofs, by token. The certificate's owner has the token ""."""
-        self._is_identified = False
+        self.is_identified = False
         self._opened = self._held_at = time.monotonic()
         self.is_evicted = False
-        self._held = 0
+        self._held = self._written = 0
 
     async def receive(self) -> bytes:
         """Return the next bytes, or b"" at the end."""
         while data := await self._reader.read(1 << 16):
             if self._stream is None:
-                self._is_identified = True
+                self.is_identified = True
                 return data
             try:
                 data = self._stream.receive(data)
@@ -88,25 +65,45 @@ class Connection:
 
     def _write_raw(self, data: bytes) -> None:
         if data and not self._writer.is_closing():
+            self._written += len(data)
             self._writer.write(data)
+
+    @property
+    def buffered(self) -> int:
+        """The written bytes that the system has not taken yet."""
+        return self._writer.transport.get_write_buffer_size()
 
     async def drain(self) -> None:
         """Wait until the client has taken most of what was written."""
         await self._writer.drain()
 
-    @contextmanager
-    def sending(self, size: int) -> Iterator[None]:
-        """Count a response while it waits for the client."""
-        self._memory.add_response(self, size)
-        try:
-            yield
-        finally:
-            self._memory.remove_response(self, size)
+    async def drain_or_evict(self) -> None:
+        """Like `drain()`, for a response that holds a reservation."""
+        if not self.buffered:
+            await self.drain()
+        elif not await self.wait_for_client(self.drain, lambda: self._written - self.buffered):
+            raise self.evict()
 
-    def evict(self) -> None:
-        """Close the connection, because others need the memory of its responses."""
+    async def wait_for_client(self, wait: Callable[[], Awaitable[None]], progress: Callable[[], int]) -> bool:
+        """Await `wait()`. Return False if responses wait for room, and `progress()` has stood still for UNREAD_S."""
+        idle = 0
+        while idle < _CHECKS or not self.memory.waiting:
+            before, limit = progress(), asyncio.timeout(UNREAD_S / _CHECKS)
+            try:
+                async with limit:
+                    await wait()
+                return True
+            except TimeoutError:
+                if not limit.expired():
+                    raise
+            idle = idle + 1 if progress() == before else 0
+        return False
+
+    def evict(self) -> ConnectionError:
+        """Close the connection, because others need the memory of its responses. Return the error to raise."""
         self.is_evicted = True
         self.close()
+        return ConnectionError("the client does not read its responses")
 
     async def finish(self) -> None:
         """Wait until the system has taken everything that was written."""
@@ -148,7 +145,7 @@ class Connection:
 
     def admit(self, token: str) -> None:
         """Lift the limits of an unidentified client if the token is valid. If it is not, `caller()` refuses it."""
-        if token and not self._is_identified:
+        if token and not self.is_identified:
             with suppress(TlsError):
                 self._identify(token)
 
@@ -157,7 +154,7 @@ class Connection:
         assert self._stream is not None
         proof = self._security.identify(None if token else self._stream.certificate, token, self._trust)
         caller = Caller(str(proof.identity), proof.identity.rights, proof.identity.prefixes, self._log_denied)
-        self._callers[token], self._is_identified = (proof, caller), True
+        self._callers[token], self.is_identified = (proof, caller), True
         return proof, caller
 
     def _log_denied(self, caller: str, reason: str) -> None:
@@ -172,10 +169,10 @@ class Connection:
 
     def reason_to_close(self) -> str:
         """Return why the connection may not stay open, or "" if it may."""
-        if not self._is_identified and time.monotonic() > self._opened + UNIDENTIFIED_S:
+        if not self.is_identified and time.monotonic() > self._opened + UNIDENTIFIED_S:
             return f"the client did not identify itself within {UNIDENTIFIED_S:g} s"
         is_stalled = self._held > SMALL_BYTES and time.monotonic() > self._held_at + STALLED_S
-        if is_stalled and self._memory.requests > HELD_BYTES_MAX // 2:
+        if is_stalled and self.memory.requests > HELD_BYTES_MAX // 2:
             return f"its request has not advanced for {STALLED_S:g} s, and others need the memory"
         if self._security is not None:
             try:
@@ -188,15 +185,15 @@ class Connection:
     def hold(self, size: int) -> None:
         """Count bytes of a request until `release()`. Raises EtcdError if there is no room."""
         if self._held + size > SMALL_BYTES:
-            if not self._is_identified:
+            if not self.is_identified:
                 raise unidentified()
-            if self._memory.requests + size > HELD_BYTES_MAX:
+            if self.memory.requests + size > HELD_BYTES_MAX:
                 raise too_many_requests()
         self._held_at = time.monotonic()
         self._held += size
-        self._memory.requests += size
+        self.memory.requests += size
 
     def release(self, size: int) -> None:
         """Stop counting bytes that `hold()` has counted."""
         self._held -= size
-        self._memory.requests -= size
+        self.memory.requests -= size

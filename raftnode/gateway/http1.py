@@ -3,21 +3,23 @@
 import asyncio
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import aclosing, suppress
-from functools import lru_cache
+from functools import lru_cache, partial
 from http import HTTPStatus
 from typing import Final
 
 import h11
 import msgspec
 
-from raftnode.gateway.as_json import from_json, to_json
+from raftnode.gateway.as_json import from_json, json_pieces, to_json
 from raftnode.gateway.calls import CALLS, Call, Calls
 from raftnode.gateway.cluster import VERSION
 from raftnode.gateway.connection import Connection
 from raftnode.gateway.errors import Code, EtcdError, invalid, too_large
-from raftnode.gateway.limits import HEADER_BYTES_MAX, REQUEST_BYTES_MAX
+from raftnode.gateway.limits import HEADER_BYTES_MAX, MEDIUM_RESPONSE_BYTES, REQUEST_BYTES_MAX
+from raftnode.gateway.memory import Reservation
 from raftnode.gateway.messages import Message
 from raftnode.gateway.refusals import refusal
+from raftnode.gateway.sizes import PIECE_BYTES
 
 LINGER_S: Final = 2.0
 """How long to discard the rest of a refused request. Closing at once would reset the connection and lose the answer."""
@@ -25,6 +27,7 @@ LINGER_S: Final = 2.0
 _JSON: Final = b"application/json"
 _TEXT: Final = b"text/plain"
 _END: Final = h11.EndOfMessage()
+_CHUNKED: Final = h11.Response(status_code=200, reason=b"OK", headers=[(b"Content-Type", _JSON)])
 _VERSIONS: Final = ("v3", "v3beta", "v3alpha")
 _CALLS: Final = {f"/{v}/{path}": call for call in CALLS for path in call.paths.split() for v in _VERSIONS}
 _STATUS: Final = {
@@ -45,6 +48,7 @@ class Http1:
     def __init__(self, connection: Connection, calls: Calls, metrics: Callable[[], bytes]) -> None:
         self._connection, self._calls, self._metrics = connection, calls, metrics
         self._http = h11.Connection(h11.SERVER, max_incomplete_event_size=HEADER_BYTES_MAX)
+        self._reservation = Reservation(connection.memory, connection)
         self._is_head = self._needs_leader = False
 
     async def serve(self, received: bytes) -> None:
@@ -94,6 +98,7 @@ class Http1:
             self._fail(error)
         finally:
             self._connection.release(len(body))
+            self._reservation.release()
 
     async def _route(self, method: bytes, path: str, token: str, body: bytes) -> None:
         call = _CALLS.get(path)
@@ -112,11 +117,29 @@ class Http1:
     async def _answer(self, call: Call, token: str, body: bytes) -> None:
         with self._calls.counted(call):
             request = next(from_json(call.request, body))
-            response = await self._calls.answer(call, self._connection, token, request, self._needs_leader)
-        data = msgspec.json.encode(to_json(response))
-        with self._connection.sending(len(data)):
-            self._reply(HTTPStatus.OK, data)
-            await self._connection.drain()
+            handle = partial(self._calls.answer, call, self._connection, token, request, self._needs_leader)
+            response = await self._reservation.answer(handle)
+        if not self._reservation.size:
+            self._reply(HTTPStatus.OK, msgspec.json.encode(to_json(response)))
+        elif self._reservation.size <= MEDIUM_RESPONSE_BYTES:
+            self._reply(HTTPStatus.OK, await self._encode(response))
+            await self._connection.drain_or_evict()
+        else:
+            self._send(_CHUNKED)
+            for piece in json_pieces(response):
+                self._send(h11.Data(piece))
+                await self._connection.drain_or_evict()
+                await self._connection.memory.pacer.wait()
+            self._send(_END)
+
+    async def _encode(self, response: Message) -> bytes:
+        if self._reservation.size <= PIECE_BYTES:
+            return msgspec.json.encode(to_json(response))
+        pieces = []
+        for piece in json_pieces(response):
+            pieces.append(piece)
+            await self._connection.memory.pacer.wait()
+        return b"".join(pieces)
 
     def _probe(self, path: str) -> None:
         reason = self._calls.service.store.problem()
@@ -163,12 +186,12 @@ class Http1:
         async with aclosing(self._calls.stream(call, self._connection, token, each(), self._needs_leader)) as responses:
             async for response in responses:
                 if self._http.our_state is h11.SEND_RESPONSE:
-                    self._send(h11.Response(status_code=200, reason=b"OK", headers=[(b"Content-Type", _JSON)]))
+                    self._send(_CHUNKED)
+                await self._reservation.cover(response)
                 # Clients expect exactly one message in each chunk.
-                data = msgspec.json.encode({"result": to_json(response)}) + b"\n"
-                with self._connection.sending(len(data)):
-                    self._send(h11.Data(data))
-                    await self._connection.drain()
+                self._send(h11.Data(b'{"result":%s}\n' % await self._encode(response)))
+                await (self._connection.drain_or_evict() if self._reservation.size else self._connection.drain())
+                self._reservation.release()
         self._send(_END)
 
     def _fail(self, error: EtcdError) -> None:

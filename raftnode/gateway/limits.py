@@ -3,23 +3,38 @@
 from typing import Final
 
 CONNECTIONS_MAX: Final = 4096
-STREAMS_MAX: Final = 256
+STREAMS_MAX: Final = 12_288
 """Calls in progress on one HTTP/2 connection."""
 CALLS_MAX: Final = 16_384
 """Calls in progress on all connections."""
+HANDLED_AT_ONCE: Final = 256
+"""Unary calls of one connection that use the store. Further ones wait before their timeout begins."""
+UNIDENTIFIED_CALLS_MAX: Final = 256
+"""Calls in progress on a connection without a certificate or a token."""
 HEADER_BYTES_MAX: Final = 16 << 10
 REQUEST_BYTES_MAX: Final = 3 << 20
 """Enough for etcd's own limit of 1.5 MiB in base64."""
 HELD_BYTES_MAX: Final = 64 << 20
 """The bytes of all requests that are arriving or being answered."""
+ARRIVING_BYTES_MAX: Final = 16 << 20
+"""The same for one HTTP/2 connection, whose further large requests wait."""
+SMALL_MESSAGE_BYTES: Final = 16 << 10
+"""A call always has room for a response of this size, and in gRPC for a request."""
 SMALL_BYTES: Final = 4 << 10
 """A connection always has room for this much, so leases are renewed. An unidentified one has room for no more."""
 STALLED_S: Final = 30.0
 """How long a larger request may stand still while memory is short."""
 RESPONSE_BYTES_MAX: Final = 128 << 20
 """The keys and values of one response."""
-UNSENT_BYTES_MAX: Final = 256 << 20
-"""The bytes of all responses that wait for their clients. A single response may be larger."""
+MEDIUM_RESPONSE_BYTES: Final = 4 << 20
+"""Enough for any single key or event."""
+UNSENT_MEDIUM_BYTES_MAX: Final = 64 << 20
+UNSENT_LARGE_BYTES_MAX: Final = 192 << 20
+"""The bytes of all responses that are being sent, up to that size and above it. Further responses wait."""
+UNREAD_S: Final = 5.0
+"""How long a client may take nothing of such a response while others wait."""
+BUFFERED_BYTES_MAX: Final = 256 << 10
+"""If more than this waits for its socket, an HTTP/2 connection neither reads nor sends small responses."""
 UNIDENTIFIED_S: Final = 10.0
 """How long a connection stays open without a certificate or a token."""
 DEPTH_MAX: Final = 40

@@ -17,11 +17,13 @@ from raftnode.daemon.network.connection_limit import connections_possible
 from raftnode.daemon.network.listener import Listener
 from raftnode.daemon.tls.security import Security
 from raftnode.gateway.calls import Calls
-from raftnode.gateway.connection import Connection, Memory
-from raftnode.gateway.frames import NO_GRPC, PREFACE, FrameReader, refuse_calls
+from raftnode.gateway.connection import Connection
 from raftnode.gateway.http1 import Http1
 from raftnode.gateway.limits import CONNECTIONS_MAX
+from raftnode.gateway.memory import Memory
+from raftnode.gateway.no_grpc import NO_GRPC, PREFACE, refuse_calls
 from raftnode.gateway.service import Service
+from raftnode.gateway.sizes import PIECE_BYTES
 from raftnode.gateway.tls import GatewayTls
 from raftnode.wire.gateway import CLIENT_END_METRIC, TLS_METRIC
 from raftnode.wire.tls import TlsError
@@ -89,6 +91,8 @@ class Server:
         accepted.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE_S)
         accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, KEEPALIVE_S)
+        # Otherwise the system queues megabytes ahead of a small response, and hides a slow client's progress.
+        accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, 2 * PIECE_BYTES)
         task = self._connections[connection] = asyncio.create_task(self._serve_connection(connection))
         task.add_done_callback(lambda _: self._forget(connection))
 
@@ -120,10 +124,10 @@ class Server:
         if not received.startswith(PREFACE):
             await Http1(connection, self._calls, lambda: generate_latest(self)).serve(received)
         elif HAS_GRPC:
-            await Http2(connection, self._calls).serve(FrameReader(connection, received))
+            await Http2(connection, self._calls).serve(received)
         else:
             self._log.line("warn", "gateway.no_grpc", connection.remote, ("reason", NO_GRPC))
-            await refuse_calls(connection, FrameReader(connection, received))
+            await refuse_calls(connection, received)
 
     def _log_closed(self, connection: Connection, cause: str, reason: str) -> None:
         self._refused += 1
@@ -142,6 +146,7 @@ class Server:
             ("calls_in_progress", self._calls.in_progress, "Calls in progress, with watches."),
             ("request_bytes", self._memory.requests, "The bytes of the requests in progress."),
             ("response_bytes", self._memory.responses, "The bytes of responses that wait for their clients."),
+            ("responses_waiting", self._memory.waiting, "Responses that wait for memory."),
         ):
             yield GaugeMetricFamily(f"raftnode_gateway_{name}", meaning, value)
         yield CounterMetricFamily(

@@ -41,9 +41,10 @@ _RENEW = m.LeaseKeepAliveRequest(7)
 _COUNTS = [f"raftnode_gateway_{name}" for name in ("calls_in_progress", "request_bytes", "response_bytes")]
 
 
-async def _answer(*_: object) -> m.Message:
+async def _answer(store: object, caller: object, request: m.Message) -> m.Message:
     await asyncio.sleep(0)
-    return m.PutResponse(prev_kv=m.KeyValue(b"key"))
+    size = 100_000 if isinstance(request, m.DeleteRangeRequest) else 0
+    return m.PutResponse(prev_kv=m.KeyValue(b"key", value=bytes(size)))
 
 
 async def _watch(store: object, caller: object, requests: AsyncIterator[m.Message]) -> AsyncIterator[m.Message]:
@@ -82,6 +83,9 @@ class _Transport(asyncio.Transport):
 
     def set_write_buffer_limits(self, *_: object) -> None:
         pass
+
+    def get_write_buffer_size(self) -> int:
+        return 0
 
     def is_closing(self) -> bool:
         return self.closed.is_set()
@@ -153,6 +157,7 @@ def _http1_seeds() -> list[bytes]:
     )
     requests = [
         *map(_request, probes),
+        _request(b"POST /v3/kv/deleterange"),
         _request(b"POST /v3/auth/user/add"),
         _request(b"POST /v3/auth/authenticate", m.AuthenticateRequest("a", "b")),
         _request(b"POST /v3/kv/put", PUT, headers=b"Authorization: Bearer a\r\nExpect: 100-continue\r\n"),
@@ -178,7 +183,12 @@ def _http2_seeds() -> list[bytes]:
     slow.call("KV/Put", prefixed(PUT)).call("Watch/Watch", prefixed(_WATCH), end=False)
     slow.increment_flow_control_window(100, 1)
     slow.send_headers(3, [("trailer", "a")], end_stream=True)
-    return [frames.data_to_send() for frames in (calls, canceled, slow)]
+    large = Frames().call("KV/DeleteRange", bytes(5)).call("KV/DeleteRange", bytes(5))
+    large.call("KV/Put", (100_000).to_bytes(5), end=False).call("KV/Put", b"{}", content_type="application/json")
+    large.increment_flow_control_window(200_000)
+    large.increment_flow_control_window(100_000, 3)
+    large.reset_stream(1)
+    return [frames.data_to_send() for frames in (calls, canceled, slow, large)]
 
 
 def http_targets() -> list[Target]:
@@ -187,6 +197,6 @@ def http_targets() -> list[Target]:
     return [
         Target("the gateway's HTTP/1.1", _http1_seeds(), _serve),
         Target("the gateway's HTTP/2", _http2_seeds(), _serve),
-        Target("the gateway's HTTP/2 without h2", _http2_seeds(), partial(_serve, has_grpc=False)),
+        Target("the gateway's HTTP/2 without the extra", _http2_seeds(), partial(_serve, has_grpc=False)),
         Target("the gateway's gRPC messages", bodies, _grpc),
     ]

@@ -21,10 +21,18 @@ class Frames(H2Connection):
         super().__init__()
         self.initiate_connection()
 
-    def call(self, name: str, body: bytes, *headers: tuple[str, str], frame_bytes: int = 100, end: bool = True) -> Self:
+    def call(
+        self,
+        name: str,
+        body: bytes,
+        *headers: tuple[str, str],
+        frame_bytes: int = 100,
+        end: bool = True,
+        content_type: str = "application/grpc",
+    ) -> Self:
         stream = self.get_next_available_stream_id()
         pseudo = {":method": "POST", ":scheme": "http", ":authority": "x", ":path": f"/etcdserverpb.{name}"}
-        self.send_headers(stream, [*pseudo.items(), ("content-type", "application/grpc"), *headers])
+        self.send_headers(stream, [*pseudo.items(), ("content-type", content_type), *headers])
         for at in range(0, len(body), frame_bytes):
             self.send_data(stream, body[at : at + frame_bytes])
         if end:

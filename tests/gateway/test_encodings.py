@@ -4,10 +4,11 @@ import msgspec
 import pytest
 
 from raftnode.gateway import messages as m
-from raftnode.gateway.as_json import from_json, to_json
-from raftnode.gateway.as_protobuf import from_protobuf, to_protobuf
+from raftnode.gateway.as_json import from_json, json_pieces, to_json
+from raftnode.gateway.as_protobuf import from_protobuf, protobuf_pieces, to_protobuf
 from raftnode.gateway.errors import Code, EtcdError
 from raftnode.gateway.limits import DEPTH_MAX, PARTS_MAX
+from raftnode.gateway.sizes import PIECE_BYTES, size_of
 from tests.gateway.samples import REQUESTS
 
 
@@ -15,6 +16,29 @@ from tests.gateway.samples import REQUESTS
 def test_a_message_survives_both_encodings(message: m.Message) -> None:
     assert from_protobuf(type(message), to_protobuf(message)) == message
     assert list(from_json(type(message), msgspec.json.encode(to_json(message)))) == [message]
+
+
+_HEADER = m.ResponseHeader(1, 2, 3, 4)
+_ITEMS = [m.KeyValue(b"%d" % n, n, value=bytes(n if n % 300 else PIECE_BYTES)) for n in range(700)]
+_PAGE = m.ResponseOp(m.RangeResponse(_HEADER, _ITEMS, True, 900))
+_EMPTY = m.ResponseOp(response_put=m.PutResponse())
+
+
+@pytest.mark.parametrize(
+    "message",
+    [
+        _PAGE.response_range,
+        m.TxnResponse(_HEADER, True, [_EMPTY, _PAGE, m.ResponseOp(response_txn=m.TxnResponse(responses=[_PAGE]))]),
+        m.WatchResponse(_HEADER, 7, events=[m.Event(m.EventType.DELETE, item, item) for item in _ITEMS]),
+        m.LeaseTimeToLiveResponse(TTL=-1, keys=[item.value for item in _ITEMS]),
+        m.PutResponse(_HEADER, _ITEMS[0]),
+    ],
+)
+def test_a_large_message_has_the_same_bytes_in_short_pieces(message: m.Message) -> None:
+    assert b"".join(protobuf_pieces(message)) == to_protobuf(message)
+    assert b"".join(json_pieces(message)) == msgspec.json.encode(to_json(message))
+    assert max(map(len, [*protobuf_pieces(message), *json_pieces(message)])) < 2 * PIECE_BYTES
+    assert size_of(message) == pytest.approx(len(to_protobuf(message)), rel=0.2)
 
 
 def test_json_has_strings_for_integers_names_for_enums_and_no_zeros() -> None:

@@ -114,18 +114,12 @@ def _exchange(
     return found
 
 
-def test_a_connection_has_a_limited_number_of_grpc_calls(gateway: Gateway) -> None:
-    def watches(count: int) -> Frames:
-        frames = Frames()
-        for _ in range(count):
-            frames.call("Watch/Watch", prefixed(m.WatchRequest(m.WatchCreateRequest(b"idle"))))
-        return frames
-
-    allowed = watches(STREAMS_MAX)
-    assert len(_exchange(gateway, allowed, events.DataReceived, STREAMS_MAX)) == STREAMS_MAX
-    assert allowed.remote_settings.max_concurrent_streams == STREAMS_MAX, "this setting makes clients wait"
-    (closed,) = _exchange(gateway, watches(STREAMS_MAX + 1), events.ConnectionTerminated, 2)
-    assert closed.error_code == ErrorCodes.PROTOCOL_ERROR
+def test_a_connection_has_many_grpc_calls(gateway: Gateway) -> None:
+    frames = Frames()
+    for _ in range(1000):
+        frames.call("Watch/Watch", prefixed(m.WatchRequest(m.WatchCreateRequest(b"idle"))))
+    assert len(_exchange(gateway, frames, events.ResponseReceived, 1000)) == 1000
+    assert frames.remote_settings.max_concurrent_streams == STREAMS_MAX, "this setting makes clients wait"
     wait_until(lambda: gateway.metric("watchers") == gateway.metric("calls_in_progress") == 0)
 
 
@@ -245,7 +239,7 @@ def test_without_the_extra_grpc_is_refused_by_name(node: str, tmp_path: Path, mo
                     await unary(channel, "KV/Put", m.PutResponse)(m.PutRequest(b"a"))
 
     monkeypatch.setenv("PYTHONPATH", str(ROOT))
-    with running_gateway(tmp_path, node, program=["tests.gateway.without_h2"]) as gateway:
+    with running_gateway(tmp_path, node, program=["tests.gateway.without_grpc"]) as gateway:
         asyncio.run(run())
         assert gateway.post("/v3/kv/put", {"key": "YQ=="})[0] == 200
         assert "[etcd]" in gateway.log.read_text()

@@ -5,5 +5,5 @@ import sys
 from raftnode.__main__ import main
 
 if __name__ == "__main__":
-    sys.modules["h2"] = None
+    sys.modules["ngh2"] = None
     main()
