@@ -226,11 +226,12 @@ class ChangeHistory:
 
 def _covering(records: Sequence[bytes], size: int, overhead: int) -> int:
     """Return how many of the first records make up at least `size` bytes."""
-    for count, packed in enumerate(records):
-        if size <= 0:
-            return count
-        size -= len(packed) + overhead
-    return len(records)
+    count = 0
+    # Whole slices first, because a step for each record would make every write slower.
+    for step in (256, 1):
+        while (part := records[count : count + step]) and (taken := sum(map(len, part)) + len(part) * overhead) < size:
+            count, size = count + len(part), size - taken
+    return min(count + (size > 0), len(records))
 
 
 def _size(records: Sequence[bytes]) -> int:
