@@ -6,6 +6,7 @@ from contextlib import aclosing, closing, nullcontext
 from itertools import islice
 
 from raftnode.gateway import messages as etcd
+from raftnode.gateway.aborts import abort_error
 from raftnode.gateway.caller import Caller
 from raftnode.gateway.checks import check_put, check_reads, check_txn
 from raftnode.gateway.keys import Span
@@ -14,9 +15,11 @@ from raftnode.gateway.store import Store, after_write
 from raftnode.gateway.translation import command_for, deletion_for
 from raftnode.gateway.watches import Stream
 from raftnode.wire import kv
+from raftnode.wire.client import GetTtl
 from raftnode.wire.gateway import COMPACTED
 from raftnode.wire.identity import Right
-from raftnode.wire.txn import Assign, Decided, RequireRevision, Txn
+from raftnode.wire.leases import lease_key
+from raftnode.wire.txn import Assign, Cause, Decided, RequireRevision, Txn
 
 
 async def read(store: Store, caller: Caller, request: etcd.RangeRequest) -> etcd.RangeResponse:
@@ -31,6 +34,9 @@ async def read(store: Store, caller: Caller, request: etcd.RangeRequest) -> etcd
 async def put(store: Store, caller: Caller, request: etcd.PutRequest) -> etcd.PutResponse:
     """Write a key."""
     check_put(caller, request)
+    # Outside a transaction, etcd reports a missing lease before a missing key.
+    if request.lease and request.ignore_value and (await store.call(GetTtl(0, lease_key(request.lease)))).item is None:
+        raise abort_error(Cause.LEASE_NOT_FOUND)
     if request.lease or request.prev_kv or request.ignore_value or request.ignore_lease:
         response = await _transact(store, caller, etcd.TxnRequest(success=[etcd.RequestOp(request_put=request)]))
         assert response.responses[0].response_put is not None

@@ -289,3 +289,10 @@ async def test_a_deletion_whose_response_would_be_too_large_deletes_nothing(
 async def test_a_comparison_does_not_see_the_gateways_own_keys(gateways: Gateways) -> None:
     service = await gateways.start()
     assert (await service.txn(ANONYMOUS, txn([Compare(key=member_key(1))], [PutRequest(b"a")]))).succeeded
+
+
+@with_gateways
+async def test_a_missing_lease_comes_before_a_missing_key_only_outside_a_txn(gateways: Gateways) -> None:
+    service, request = await gateways.start(), PutRequest(b"a", lease=7, ignore_value=True)
+    assert await error_of(service.put(ANONYMOUS, request)) == "requested lease not found"
+    assert await error_of(service.txn(ANONYMOUS, txn([], [request]))) == "key not found"
