@@ -17,7 +17,8 @@ from raftctl.view.problems import Problem
 from raftnode.cli_common.advice import raftctl
 from raftnode.config.values import rfc3339
 from raftnode.wire.address import is_loopback
-from raftnode.wire.gateway import CLIENT_END_METRIC, HEALTHY_METRIC
+from raftnode.wire.gateway import CLIENT_END_METRIC, HEALTHY_METRIC, LEVEL_METRIC
+from raftnode.wire.kv import RANGE_LEVEL
 
 UNHEALTHY: Final = "unhealthy"
 UNREACHABLE: Final = "unreachable"
@@ -66,7 +67,7 @@ def ask_gateways(view: View, authorities: str | None, within_s: float = ASK_S) -
         if not is_local and _is_loopback(urls[node]):
             found[node] = found[node]._replace(state=UNKNOWN, reason="it serves only its own machine")
         else:
-            found[node] = _ask(found[node], authorities)
+            found[node] = _ask(found[node], authorities, view.leader.level if view.leader else 1)
 
     # Daemon threads, because neither a name lookup nor a trickling answer may delay the command's end.
     threads = [threading.Thread(target=ask, args=(node,), daemon=True) for node in found]
@@ -85,7 +86,7 @@ def _is_loopback(url: str) -> bool:
         return False
 
 
-def _ask(gateway: Gateway, authorities: str | None) -> Gateway:
+def _ask(gateway: Gateway, authorities: str | None, level: int) -> Gateway:
     if authorities is None and gateway.url.startswith("https://"):
         return gateway._replace(state=UNKNOWN, reason="it uses TLS, and this command has no credentials")
     try:
@@ -100,6 +101,8 @@ def _ask(gateway: Gateway, authorities: str | None) -> Gateway:
     if healthy is None:
         return gateway._replace(state=DOWN, reason="another program answers there")
     state, reason = (HEALTHY, "") if healthy else (UNHEALTHY, "it reaches no leader")
+    if next((sample.value for sample in samples if sample.name == LEVEL_METRIC), RANGE_LEVEL) < level:
+        state, reason = UNHEALTHY, f"its version is too old for feature level {level}: upgrade and restart it"
     return gateway._replace(state=state, reason=reason, ending=ending)
 
 

@@ -12,6 +12,7 @@ from typing import Final
 from prometheus_client import generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
+from raftnode.core.types import FEATURE_LEVEL
 from raftnode.daemon.log import LogWriter, RepeatedLog
 from raftnode.daemon.network.connection_limit import connections_possible
 from raftnode.daemon.network.listener import Listener
@@ -138,6 +139,7 @@ class Server:
         store = self._calls.service.store
         for name, value, meaning in (
             ("healthy", int(not store.problem()), "1 if /health answers 200, otherwise 0."),
+            ("feature_level", FEATURE_LEVEL, "The newest feature level that the gateway knows."),
             ("revision", store.mirror.revision, "The revision of the gateway's copy of the store."),
             ("keys", len(store.mirror.keys), "The keys in the gateway's copy."),
             ("leases", store.lease_count, "The leases in the store."),

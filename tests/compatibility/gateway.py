@@ -5,7 +5,7 @@ import subprocess
 import sys
 import time
 from base64 import b64encode
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from http.client import HTTPConnection
 from typing import Any
@@ -34,11 +34,10 @@ def contents(address: str) -> dict[str, Any]:
 
 
 @contextmanager
-def running_gateway(node: str, address: str) -> Iterator[None]:
-    """Run a gateway at this address until the end of the block."""
-    with subprocess.Popen(
-        [sys.executable, "-m", "raftnode", "gateway", "--node", node, "--listen", address]
-    ) as gateway:
+def running_gateway(node: str, address: str, program: Sequence[str] = (), **options: Any) -> Iterator[None]:
+    """Run a gateway at this address until the end of the block; by default that of this Python."""
+    program = program or [sys.executable, "-m", "raftnode"]
+    with subprocess.Popen([*program, "gateway", "--node", node, "--listen", address], **options) as gateway:
         try:
             while gateway.poll() is None:
                 with suppress(ConnectionError):

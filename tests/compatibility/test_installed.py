@@ -13,7 +13,8 @@ import pytest
 
 from raftnode.testing.cluster import running_node
 from tests.compatibility.fields import fields
-from tests.compatibility.installed import MixedCluster, environment
+from tests.compatibility.gateway import call, contents, running_gateway
+from tests.compatibility.installed import MixedCluster, environment, program
 from tests.compatibility.releases import BREAKS, HERE, RELEASES
 from tests.support.load import load
 from tests.support.processes import free_ports
@@ -228,6 +229,29 @@ def test_locks_need_every_member_upgraded_and_then_there_is_no_way_back(release:
     cluster.run("n3", release)
     cluster.wait_for("n3 is told to upgrade", lambda _: "upgrade it" in cluster.log_text("n3"))
     cluster.must(None, LOCK)
+
+
+def test_a_new_gateway_takes_the_leases_over_and_fences_the_old_one(release: Path, cluster: MixedCluster) -> None:
+    if release.parent.name != "0.3.0":
+        pytest.skip("only 0.3.0 kept leases as keys")
+    for name in cluster.names:
+        cluster.run(name, release)
+    cluster.lead("n1")
+    old, new = (f"127.0.0.1:{port}" for port in free_ports(2))
+    with running_gateway(cluster.endpoints[0], old, program(release, "raftnode"), env=environment(release)):
+        call(old, "lease/grant", ID=7, TTL=600)
+        call(old, "kv/put", key=b"a", lease=7)
+        for name in cluster.names:
+            cluster.replace(name, None)
+        before = contents(old)
+        with running_gateway(cluster.endpoints[1], new):
+            for path in ("lease/timetolive", "lease/revoke", "kv/range", "kv/put"):
+                with pytest.raises(ConnectionError, match="no leader"):
+                    call(old, path, ID=7, key=b"a")
+            assert contents(new) == before
+            assert "too old for feature level 4" in cluster.raftctl_of(None, "doctor").stdout
+    cluster.must(None, "cluster verify")
+    cluster.must(release, "cluster verify")
 
 
 def test_scripts_get_what_they_got(release: Path, cluster: MixedCluster) -> None:
