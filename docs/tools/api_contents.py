@@ -35,10 +35,12 @@ PACKAGES: Final = (
         "Keys, transactions, watches and locks",
         "python-client.md",
         "Client AsyncClient KeyValue PutResult Listing AsyncListing Watcher AsyncWatcher Change Gap Mirror AsyncMirror "
-        "Lock AsyncLock Kept AsyncKept Value Absent Unchanged Put Delete Increment Get Transacted",
-        internal="Condition Duration HeldLock KeptKey Members Operation Reading Request Statuses Text Written",
+        "Lock AsyncLock Lease AsyncLease Kept AsyncKept Value Absent Unchanged Put Delete Increment Get Transacted",
+        internal="Condition Duration HeldLease HeldLock KeptKey Members Operation Reading Request Statuses Text "
+        "Written",
         aliases="`Text` is `bytes` or `str`, and `Duration` is seconds or a `timedelta`. `HeldLock` is a `Lock` or an "
-        "`AsyncLock`. `Members` and `Statuses` are lists of `MemberStatus` and `NodeStatus`.",
+        "`AsyncLock`, and `HeldLease` a `Lease` or an `AsyncLease`. "
+        "`Members` and `Statuses` are lists of `MemberStatus` and `NodeStatus`.",
         elsewhere=("[The protocol](protocol.md)", "ErrorCode MemberStatus NodeStatus"),
     ),
     Package(

@@ -10,6 +10,7 @@
     list(), delete_prefix()                 all keys with a prefix
     watch(), mirror(), history()            changes: as they happen, in a local copy, or the recent ones of a key
     lock()                                  a lock that one client holds at a time
+    lease()                                 many keys that end together, and need one renewal
     keep()                                  a key that exists while a `with` block runs
     members(), status(), call()             the cluster itself
 
@@ -17,7 +18,7 @@ A call goes down this list, and so do the imports. Begin with client.py.
 
     client.py       Client; async_client.py has AsyncClient
     operations.py   put, get and the other operations that both share
-    locks/          locks and ephemeral keys, and their leases
+    locks/          locks, leases and ephemeral keys
     watches/        watches and mirrors
     store.py        runs commands and queries within their timeouts
     keys/           transactions, listings and histories
@@ -51,6 +52,7 @@ if TYPE_CHECKING:
     from raftnode.client.errors import Conflict as Conflict
     from raftnode.client.errors import ConnectionDenied as ConnectionDenied
     from raftnode.client.errors import ConnectionFailed as ConnectionFailed
+    from raftnode.client.errors import LeaseLost as LeaseLost
     from raftnode.client.errors import LockLost as LockLost
     from raftnode.client.errors import LockTaken as LockTaken
     from raftnode.client.errors import NoLeader as NoLeader
@@ -75,9 +77,12 @@ if TYPE_CHECKING:
     from raftnode.client.keys.transactions import Unchanged as Unchanged
     from raftnode.client.keys.transactions import Value as Value
     from raftnode.client.locks.async_locks import AsyncKept as AsyncKept
+    from raftnode.client.locks.async_locks import AsyncLease as AsyncLease
     from raftnode.client.locks.async_locks import AsyncLock as AsyncLock
     from raftnode.client.locks.ephemeral import Kept as Kept
     from raftnode.client.locks.ephemeral import KeptKey as KeptKey
+    from raftnode.client.locks.granting import HeldLease as HeldLease
+    from raftnode.client.locks.granting import Lease as Lease
     from raftnode.client.locks.lock import HeldLock as HeldLock
     from raftnode.client.locks.lock import Lock as Lock
     from raftnode.client.operations import Members as Members
@@ -104,7 +109,8 @@ if TYPE_CHECKING:
 
 # Each name is loaded at its first use (PEP 562), so that the blocking client does not load asyncio.
 _MODULES = {
-    "raftnode.client.locks.async_locks": ("AsyncKept", "AsyncLock"),
+    "raftnode.client.locks.async_locks": ("AsyncKept", "AsyncLease", "AsyncLock"),
+    "raftnode.client.locks.granting": ("HeldLease", "Lease"),
     "raftnode.client.locks.lock": ("HeldLock", "Lock"),
     "raftnode.client.locks.ephemeral": ("Kept", "KeptKey"),
     "raftnode.client.keys.transactions": (
@@ -128,6 +134,7 @@ _MODULES = {
         "Conflict",
         "ConnectionDenied",
         "ConnectionFailed",
+        "LeaseLost",
         "LockLost",
         "LockTaken",
         "NoLeader",

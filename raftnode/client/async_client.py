@@ -11,9 +11,9 @@ from raftnode.client.arguments import Duration, Text, check_text, parse_endpoint
 from raftnode.client.connections.guard import ClusterGuard, load_tls_config
 from raftnode.client.deadline import TIMEOUT_S
 from raftnode.client.dispatch.async_network import AsyncioNetwork, LoopEvent
-from raftnode.client.errors import ClientClosed, LockLost
+from raftnode.client.errors import ClientClosed, LeaseLost, LockLost
 from raftnode.client.keys.reading import SILENCE_S
-from raftnode.client.locks.async_locks import AsyncKept, AsyncLock
+from raftnode.client.locks.async_locks import AsyncKept, AsyncLease, AsyncLock
 from raftnode.client.locks.async_renewer import AsyncRenewer
 from raftnode.client.locks.lease import TTL_S
 from raftnode.client.operations import Operations
@@ -116,6 +116,19 @@ class AsyncClient(Operations):
         """
         return AsyncLock(self._store, key, value, ttl=ttl, wait=wait, slots=slots, on_lost=on_lost)
 
+    def lease(self, ttl: Duration = TTL_S, *, on_lost: Callable[[LeaseLost], object] | None = None) -> AsyncLease:
+        """Return a lease for an `async with` block or `grant()`. One renewal keeps all keys that are put with it.
+
+        The end of the block deletes these keys. If this process dies, they expire after `ttl` seconds, at most 600. The
+        first lease raises the cluster's feature level; it raises Refused if a member is too old for that.
+
+        `on_lost` is called once with a LeaseLost if the lease is lost or the client is closed. By default, a warning is
+        logged.
+
+        `on_lost` runs in the event loop, so it must not block; it may be async.
+        """
+        return AsyncLease(self._store, ttl, on_lost)
+
     def keep(self, key: Text, value: Text, *, ttl: Duration = TTL_S) -> AsyncKept:
         """Return an `async with` block in which a key exists, to register a service.
 
@@ -130,6 +143,7 @@ class AsyncClient(Operations):
         start: Text = b"",
         limit: int | None = None,
         keys_only: bool = False,
+        revision: int | None = None,
         timeout: Duration | None = None,
     ) -> AsyncListing:
         """Iterate over the keys that begin with `prefix`, in byte order: at most `limit`, starting at the key `start`.
@@ -137,8 +151,13 @@ class AsyncClient(Operations):
         The keys are a snapshot at the iterator's `revision`, from which a watch can continue. A step raises Compacted
         if that revision is no longer available. `timeout` applies to each page of 1,000 keys. With `keys_only`, the
         values are empty.
+
+        With `revision`, it shows the keys as they were then. The first step raises Compacted if the history no longer
+        has that revision, and Refused if it is in the future.
         """
-        return AsyncListing(self._store.pages(prefix, start=start, limit=limit, keys_only=keys_only, timeout=timeout))
+        return AsyncListing(
+            self._store.pages(prefix, start=start, limit=limit, keys_only=keys_only, revision=revision, timeout=timeout)
+        )
 
     def watch(
         self,

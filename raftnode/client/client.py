@@ -18,11 +18,12 @@ from raftnode.client.arguments import Duration, Reading, Text, check_text, parse
 from raftnode.client.connections.guard import ClusterGuard, load_tls_config
 from raftnode.client.deadline import TIMEOUT_S
 from raftnode.client.dispatch.blocking import BlockingNetwork, ThreadEvent, run
-from raftnode.client.errors import LockLost
+from raftnode.client.errors import LeaseLost, LockLost
 from raftnode.client.keys.history import History
 from raftnode.client.keys.reading import SILENCE_S
 from raftnode.client.keys.transactions import Condition, Operation
 from raftnode.client.locks.ephemeral import Kept
+from raftnode.client.locks.granting import HeldLease, Lease
 from raftnode.client.locks.lease import TTL_S
 from raftnode.client.locks.lock import HeldLock, Lock
 from raftnode.client.operations import Members, Operations, Statuses
@@ -115,6 +116,7 @@ class Client:
         *,
         expected_revision: int | None = None,
         ttl: Duration | None = None,
+        lease: HeldLease | int | None = None,
         locked: HeldLock | None = None,
         timeout: Duration | None = None,
     ) -> PutResult:
@@ -124,10 +126,13 @@ class Client:
 
         With `ttl`, the key expires that many seconds after its last write, or a little later; 0 means never. Without
         it, a write keeps the key's TTL. With `locked`, write only while this client holds that lock. Raises LockLost.
+
+        With `lease`, the key is deleted when that lease ends. Raises LeaseLost. As in etcd, any later write without the
+        lease detaches the key, which then stays.
         """
         return run(
             self._operations.put(
-                key, value, expected_revision=expected_revision, ttl=ttl, locked=locked, timeout=timeout
+                key, value, expected_revision=expected_revision, ttl=ttl, lease=lease, locked=locked, timeout=timeout
             )
         )
 
@@ -184,6 +189,7 @@ class Client:
         start: Text = b"",
         limit: int | None = None,
         keys_only: bool = False,
+        revision: int | None = None,
         timeout: Duration | None = None,
     ) -> Listing:
         """Iterate over the keys that begin with `prefix`, in byte order: at most `limit`, starting at the key `start`.
@@ -191,8 +197,13 @@ class Client:
         The keys are a snapshot at the iterator's `revision`, from which a watch can continue. A step raises Compacted
         if that revision is no longer available. `timeout` applies to each page of 1,000 keys. With `keys_only`, the
         values are empty.
+
+        With `revision`, it shows the keys as they were then. The first step raises Compacted if the history no longer
+        has that revision, and Refused if it is in the future.
         """
-        return Listing(self._store.pages(prefix, start=start, limit=limit, keys_only=keys_only, timeout=timeout))
+        return Listing(
+            self._store.pages(prefix, start=start, limit=limit, keys_only=keys_only, revision=revision, timeout=timeout)
+        )
 
     def cas(
         self,
@@ -276,7 +287,8 @@ class Client:
         written once. `done.held` says whether the conditions were true, and `done.results` has a result for each
         operation. If an operation fails, nothing changes and the call raises Refused.
 
-        `locked` is as in `put()`. With it, `otherwise` may only read.
+        `locked` is as in `put()`. With it, `otherwise` may only read. If a Put has a lease, the transaction cannot have
+        a Get, an Increment or a `ttl`.
         """
         return run(self._operations.txn(when, then, otherwise, locked=locked, timeout=timeout))
 
@@ -306,6 +318,19 @@ class Client:
         `on_lost` runs in a new thread.
         """
         return Lock(self._store, key, value, ttl=ttl, wait=wait, slots=slots, on_lost=on_lost)
+
+    def lease(self, ttl: Duration = TTL_S, *, on_lost: Callable[[LeaseLost], object] | None = None) -> Lease:
+        """Return a lease for a `with` block or `grant()`. One renewal keeps all keys that are put with it.
+
+        The end of the block deletes these keys. If this process dies, they expire after `ttl` seconds, at most 600. The
+        first lease raises the cluster's feature level; it raises Refused if a member is too old for that.
+
+        `on_lost` is called once with a LeaseLost if the lease is lost or the client is closed. By default, a warning is
+        logged.
+
+        `on_lost` runs in a new thread.
+        """
+        return Lease(self._store, ttl, on_lost)
 
     def keep(self, key: Text, value: Text, *, ttl: Duration = TTL_S) -> Kept:
         """Return a `with` block in which a key exists, to register a service.

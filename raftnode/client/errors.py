@@ -10,7 +10,8 @@ ClientError
   Refused             nothing happened, and repeating it does not help
     Conflict          a condition of the write does not hold
       LockTaken       another client has the lock
-    CommandAborted    the store aborted a command that uses a lease, for example because the lease has ended
+    CommandAborted    the store aborted a command; the clients raise LeaseLost or NotAllowed instead, if one fits
+    LeaseLost         the lease has ended, or was not renewed in time
     LockLost          this client no longer has the lock
     VersionMismatch   the node runs another version, which does not know the request
     NotAllowed        this client does not have the right to do that
@@ -163,12 +164,13 @@ class NoLeader(NotDone):
 
 
 class Compacted(NotDone):
-    """A list cannot continue, because the node no longer has the remaining keys at its `revision`. List again."""
+    """The node no longer has the keys of a list at its `revision`. List again, at a later revision."""
 
-    def __init__(self, revision: int) -> None:
+    def __init__(self, revision: int, reason: str = "") -> None:
         self.revision = revision
         super().__init__(
-            f"the list is incomplete: its revision {revision} is no longer available, because too much was written "
+            reason
+            or f"the list is incomplete: its revision {revision} is no longer available, because too much was written "
             "or the leader changed; list the keys again"
         )
 
@@ -227,6 +229,13 @@ class LockLost(Refused):
 
     def __init__(self, reason: str, holder: KeyValue | None = None) -> None:
         self.holder = holder
+        super().__init__(reason, ErrorCode.REFUSED)
+
+
+class LeaseLost(Refused):
+    """The lease has ended, or was not renewed in time. Its keys are deleted, or soon will be. Get a new lease."""
+
+    def __init__(self, reason: str) -> None:
         super().__init__(reason, ErrorCode.REFUSED)
 
 

@@ -19,8 +19,10 @@ from raftnode.client.arguments import (
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import ClientError, Conflict, LockLost, NoNodeAnswers, OutcomeUnknown
 from raftnode.client.keys.history import History, read_history
-from raftnode.client.keys.transactions import Condition, Operation, transaction
+from raftnode.client.keys.transactions import Attachments, Condition, Operation, transaction
+from raftnode.client.locks.attaching import write_attached
 from raftnode.client.locks.fencing import KeyWrite, as_transaction, conflict_reason, fenced, only_result
+from raftnode.client.locks.granting import HeldLease
 from raftnode.client.locks.lock import HeldLock
 from raftnode.client.store import Store
 from raftnode.wire import kv
@@ -52,6 +54,7 @@ class Operations:
         *,
         expected_revision: int | None = None,
         ttl: Duration | None = None,
+        lease: HeldLease | int | None = None,
         locked: HeldLock | None = None,
         timeout: Duration | None = None,
     ) -> PutResult:
@@ -61,31 +64,51 @@ class Operations:
 
         With `ttl`, the key expires that many seconds after its last write, or a little later; 0 means never. Without
         it, a write keeps the key's TTL. With `locked`, write only while this client holds that lock. Raises LockLost.
+
+        With `lease`, the key is deleted when that lease ends. Raises LeaseLost. As in etcd, any later write without the
+        lease detaches the key, which then stays.
         """
         check_integer("expected_revision", expected_revision, least=0)
         name, content = as_bytes("key", key), as_bytes("value", value)
         command: kv.Put | kv.PutExpiring = kv.Put(name, content, expected_revision)
         if ttl is not None:
             command = kv.PutExpiring(name, content, as_ttl_ms(ttl), expected_revision)
-        if locked is None:
+        if locked is None and lease is None:
             return await self._store.write(command, PutResult, timeout)
-        return await self._write_locked(command, PutResult, locked, timeout)
+        leases = None if lease is None else Attachments({0: lease}, {})
+        return await self._write_guarded(command, PutResult, locked, timeout, leases)
 
-    async def _write_locked(self, change: KeyWrite, expected: type[T], locked: HeldLock, timeout: Duration | None) -> T:
-        """Change one key only while the lock is held. Raises LockLost, Conflict."""
+    async def _write_guarded(
+        self,
+        change: KeyWrite,
+        expected: type[T],
+        locked: HeldLock | None,
+        timeout: Duration | None,
+        leases: Attachments | None = None,
+    ) -> T:
+        """Change one key only while its lock and its lease are held. Raises LockLost, LeaseLost, Conflict."""
         deadline = self._store.deadline(timeout)
-        done = await self._transact_locked(as_transaction(change), locked, deadline)
+        done = await self._transact_locked(as_transaction(change), locked, deadline, leases)
         if not done.held:
             current = await self.get(change.key, timeout=deadline.remaining())
             raise Conflict(conflict_reason(change, current), current)
         return only_result(done, expected)
 
-    async def _transact_locked(self, command: kv.Transact, locked: HeldLock, deadline: Deadline) -> Transacted:
-        """Run a transaction only while the lock is held. Raises LockLost."""
+    async def _transact(self, command: kv.Transact, deadline: Deadline, leases: Attachments | None) -> Transacted:
+        if leases is None:
+            return await self._store.write(command, Transacted, deadline.seconds)
+        return await write_attached(self._store, command, leases, deadline)
+
+    async def _transact_locked(
+        self, command: kv.Transact, locked: HeldLock | None, deadline: Deadline, leases: Attachments | None = None
+    ) -> Transacted:
+        """Run a transaction; with a lock, only while that is held. Raises LockLost."""
+        if locked is None:
+            return await self._transact(command, deadline, leases)
         if not isinstance(locked, HeldLock):
             raise TypeError(f"locked must be the result of lock(), not {type(locked).__name__}")
         held = locked._checked()
-        done = await self._store.write(fenced(command, held.key, held.token), Transacted, deadline.seconds)
+        done = await self._transact(fenced(command, held.key, held.token), deadline, leases)
         if done.held:
             return done
         try:
@@ -137,7 +160,7 @@ class Operations:
         command = kv.Delete(as_bytes("key", key), expected_revision)
         if locked is None:
             return (await self._store.write(command, kv.DeleteResult, timeout)).deleted
-        return (await self._write_locked(command, kv.DeleteResult, locked, timeout)).deleted
+        return (await self._write_guarded(command, kv.DeleteResult, locked, timeout)).deleted
 
     async def delete_prefix(self, prefix: Text, *, timeout: Duration | None = None) -> int:
         """Remove all keys that begin with `prefix`, and return their number. The prefix must not be empty.
@@ -204,7 +227,7 @@ class Operations:
         command = kv.Increment(as_bytes("key", key), by)
         if locked is None:
             return (await self._store.write(command, kv.IncrementResult, timeout)).value
-        return (await self._write_locked(command, kv.IncrementResult, locked, timeout)).value
+        return (await self._write_guarded(command, kv.IncrementResult, locked, timeout)).value
 
     async def txn(
         self,
@@ -223,12 +246,11 @@ class Operations:
         written once. `done.held` says whether the conditions were true, and `done.results` has a result for each
         operation. If an operation fails, nothing changes and the call raises Refused.
 
-        `locked` is as in `put()`. With it, `otherwise` may only read.
+        `locked` is as in `put()`. With it, `otherwise` may only read. If a Put has a lease, the transaction cannot have
+        a Get, an Increment or a `ttl`.
         """
-        command = transaction(when, then, otherwise)
-        if locked is None:
-            return await self._store.write(command, kv.Transacted, timeout)
-        return await self._transact_locked(command, locked, self._store.deadline(timeout))
+        command, leases = transaction(when, then, otherwise)
+        return await self._transact_locked(command, locked, self._store.deadline(timeout), leases)
 
     async def members(self, *, timeout: Duration | None = None) -> Members:
         """Return the members as the leader sees them, in the order of their ids."""

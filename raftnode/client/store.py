@@ -16,7 +16,8 @@ from raftnode.client.keys.paging import Paginator
 from raftnode.client.keys.reading import expect
 from raftnode.client.stats import LOGGER
 from raftnode.wire import kv
-from raftnode.wire.client import Consistency, Read, Request
+from raftnode.wire.client import Consistency, GetCaller, Read, Request
+from raftnode.wire.identity import parse_identity
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -36,6 +37,7 @@ class Store:
         self.dispatcher = Dispatcher(endpoints, network, explain_s=0.0)
         self.stats = network.guard.stats
         self.stats.log_to(logging.getLogger(LOGGER).info)
+        self._caller_name: str | None = "" if network.guard.trust is None else None
 
     def deadline(self, timeout: Duration | None) -> Deadline:
         """Return the deadline of a call that begins now."""
@@ -69,14 +71,31 @@ class Store:
             # A request that waits at its node can take long, so it must not take a permit from other calls.
             return await (with_permit(self.dispatcher, send, deadline) if request.wait_s() == 0.0 else send())
 
+    async def caller_name(self, deadline: Deadline) -> str:
+        """Return the name under which this client owns leases; empty without TLS. Only a node knows that of a token."""
+        if self._caller_name is None:
+            uri = (await self.dispatcher.call(GetCaller(0), deadline)).uri
+            self._caller_name = str(parse_identity(uri)) if uri else ""
+        return self._caller_name
+
     def pages(
-        self, prefix: Text, *, start: Text, limit: int | None, keys_only: bool, timeout: Duration | None
+        self,
+        prefix: Text,
+        *,
+        start: Text,
+        limit: int | None,
+        keys_only: bool,
+        timeout: Duration | None,
+        revision: int | None = None,
     ) -> Paginator:
         """Return a reader for the keys that begin with `prefix`, from `start` on."""
         check_integer("limit", limit)
+        check_integer("revision", revision, least=1)
         if timeout is not None:
             check_seconds("timeout", timeout)
-        query = kv.List(as_bytes("prefix", prefix), as_bytes("start", start), keys_only=bool(keys_only))
+        query = kv.List(
+            as_bytes("prefix", prefix), as_bytes("start", start), keys_only=bool(keys_only), revision=revision
+        )
         return Paginator(partial(self.read, timeout=timeout), query, None if limit is None else max(limit, 0))
 
 

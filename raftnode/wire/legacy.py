@@ -17,8 +17,12 @@ _REFUSALS: Final = {
     "not-caught-up": r"(node )?\S+ (has not caught up|is not up): it has entry \d",
 }
 
-UNKNOWN_COMMAND: Final = tuple(f"not a key-value command: Invalid value {tag} - at `$[0]`" for tag in (5, 7, 8))
-"""How a node of feature level 1 refuses PutExpiring, DeletePrefix and Transact."""
+UNKNOWN_COMMAND: Final = {
+    f"not a key-value command: Invalid value {tag} - at `$[0]`": feature
+    for feature, tags in (("locks", (5, 7, 8)), ("leases", (11, 12, 13, 14)))
+    for tag in tags
+}
+"""How an older node refuses the commands of feature levels 2 and 4, and the feature that it lacks."""
 
 
 def refusal(message: str) -> str:

@@ -91,6 +91,7 @@ class Txn(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=11):
     then: list[Assign | RequireRevision | DeleteRange | Txn]
     otherwise: list[Assign | RequireRevision | DeleteRange | Txn] = []
     owner: str | None = None
+    with_previous: bool = False
 
 
 Step = Assign | RequireRevision | DeleteRange | Txn
@@ -101,11 +102,14 @@ class Decided(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=12):
 
     `path` says for each transaction that ran, outermost first, whether its comparisons held. `counts` says for each
     Assign and DeleteRange that ran how many keys it changed. The history has these changes in the same order.
+
+    If the outermost Txn says `with_previous`, `previous` has the former mod_revision for each Assign that ran.
     """
 
     revision: int
     path: list[bool]
     counts: list[int]
+    previous: list[int] = []
 
 
 class Cause(IntEnum):

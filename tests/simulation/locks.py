@@ -1,6 +1,6 @@
 """Clients that take locks and make transactions, while nodes fail, stand still, and change their version and clocks.
 
-A holder measures its time with the library's `Lease`. Requests and answers are late or lost, and are repeated in
+A holder measures its time with the library's `LeaseTime`. Requests and answers are late or lost, and are repeated in
 sessions. `lock_rules.py` checks every event. In the end, the history of all clients must be linearizable.
 """
 
@@ -11,7 +11,7 @@ from itertools import count
 
 import msgspec
 
-from raftnode.client.locks.lease import Lease
+from raftnode.client.locks.lease import LeaseTime
 from raftnode.core.types import NodeRole
 from raftnode.storage.data_dir import DataDirError
 from raftnode.wire import client as wire
@@ -142,7 +142,7 @@ class Contender(Caller):
     """Takes the lock, renews it, writes under it, and releases it or dies. It also writes when it has lost it."""
 
     token = 0
-    time: Lease | None = None
+    time: LeaseTime | None = None
     """None: it does not work under the lock."""
     _value = ""
 
@@ -188,7 +188,7 @@ class Contender(Caller):
 
     def _start(self) -> None:
         """Begin to work, unless the answer came so late that a renewal must come first."""
-        time = Lease(TTL, 1.0, self.first_sent)
+        time = LeaseTime(TTL, 1.0, self.first_sent)
         if time.may_start(self.clock.now):
             self.time = time
             self.world.acquired(self.token)

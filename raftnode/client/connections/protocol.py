@@ -44,6 +44,7 @@ from raftnode.wire.client import (
 from raftnode.wire.codes import Refusal
 from raftnode.wire.frame import FrameDecoder, FrameError, beginning_of, encode_frame
 from raftnode.wire.hello import RECEIVING, Welcome
+from raftnode.wire.leases import LEASE_LEVEL
 
 LARGE_BYTES: Final = 8 * 1024
 """An incomplete answer counts as a transfer from this size on. A status may arrive in pieces too, but is smaller."""
@@ -196,7 +197,7 @@ class ClientProtocol:
                     answer = self._take_unreadable(body, error)
                 if type(answer) is Failed and answer.version:
                     answer = with_own_version(answer)
-                elif type(answer) is Failed and self.welcome.level == 1:
+                elif type(answer) is Failed and self.welcome.level < LEASE_LEVEL:
                     answer = of_older_leader(answer, self.welcome.node_name)
                 elif type(answer) is StatusResult:
                     self._guard.learn(answer.status)
@@ -268,10 +269,10 @@ def unreadable_answer(request: type[Request[Any]], number: int, node: str, versi
 
 
 def of_older_leader(failed: Failed, node: str) -> Failed:
-    """Return the failure at a node of feature level 1, in the words of a newer leader if it lacks the command."""
+    """Return the failure at an older node, in the words of a newer leader if it lacks the command."""
     if failed.message not in legacy.UNKNOWN_COMMAND:
         return failed
-    message = f"{node} runs an older version without locks: upgrade it"
+    message = f"{node} runs an older version without {legacy.UNKNOWN_COMMAND[failed.message]}: upgrade it"
     return replace(failed, code=ErrorCode.REFUSED, message=message, reason_code=Refusal.OLD_MEMBER)
 
 

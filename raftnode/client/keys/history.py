@@ -34,7 +34,9 @@ class History(NamedTuple):
         if not self.lost_before:
             return None
         # Without changes the key is absent now. If the first change created it, it was absent until then.
-        is_absent = not self.changes or (self.current and self.current.create_revision == self.changes[0].revision)
+        # A transaction may also have deleted it and created it again, which are two changes of one revision.
+        created = self.current.create_revision if self.current else 0
+        is_absent = not self.changes or [c.revision for c in self.changes if c.revision <= created] == [created]
         if is_absent and revision >= self.lost_before:
             return None
         raise LookupError(f"the value at revision {revision} was compacted with the changes up to {self.lost_before}")

@@ -1,4 +1,4 @@
-"""Reads a list of keys page by page, all at one revision. The clients, the gateway and raftctl share this.
+"""Reads a list of keys page by page, all at one revision. The clients and raftctl share this.
 
 Each page asks for the revision of the first one. A node keeps that revision only while its history reaches back
 so far. But a later revision is just as good while none of the unread keys has changed:
@@ -16,8 +16,9 @@ from collections.abc import Awaitable
 from contextlib import suppress
 from typing import Final, Protocol, TypeVar
 
-from raftnode.client.errors import Compacted, NotDone
+from raftnode.client.errors import Compacted, NotDone, Refused
 from raftnode.wire import kv
+from raftnode.wire.client import ErrorCode
 
 PAGE_KEYS: Final = 1000
 """How many keys are read at once."""
@@ -32,6 +33,14 @@ class Reader(Protocol):
     """Sends a query to the store, and returns its result."""
 
     def __call__(self, query: kv.KvQuery, expected: type[R], /) -> Awaitable[R]: ...
+
+
+def require_revision(wanted: int, listed: int) -> None:
+    """Raise Refused or Compacted if a List has answered with the present keys instead of those at `wanted`."""
+    if listed < wanted:
+        raise Refused(f"there is no revision {wanted} yet: the newest is {listed}", ErrorCode.BAD_REQUEST)
+    if listed > wanted:
+        raise Compacted(wanted, f"revision {wanted} is no longer in the leader's history; the newest is {listed}")
 
 
 class ListPage:
@@ -63,7 +72,7 @@ class Paginator:
     """At most `limit` keys of a query, in byte order. Its methods raise Compacted, and the errors of `read`."""
 
     def __init__(self, read: Reader, query: kv.List, limit: int | None = None, page_keys: int | None = None) -> None:
-        self.page = ListPage([], None, query.start, limit, 0)
+        self.page = ListPage([], None, query.start, limit, query.revision or 0)
         """The current page. It is replaced in one step: an exception from a signal handler must not come between the
         keys and what follows them."""
         self._reader = read
@@ -129,11 +138,13 @@ class Paginator:
         prefix, read_at = self._query.prefix, page.read_at
         count = self._page_keys if page.left is None else min(self._page_keys, page.left)
         # With a limit of 0, one key is read for the revision. A list of one key needs no former values.
-        is_single = page.revision is None and page.left in (0, 1)
+        is_single = not read_at and page.left in (0, 1)
         query = kv.List(
             prefix, page.start, count or 1, self._query.keys_only or not count, None if is_single else read_at
         )
         found = await self._read(query, kv.ListResult)
+        if page.revision is None and read_at:
+            require_revision(read_at, found.revision)
         if page.revision is not None and not await self._is_unchanged(page.start, read_at, found.revision):
             raise Compacted(page.revision)
         items = found.items[:count]

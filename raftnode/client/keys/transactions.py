@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import TypeVar
+from typing import NamedTuple, SupportsInt, TypeVar
 
 from msgspec import Struct
 
@@ -63,11 +63,12 @@ class Unchanged(Condition, frozen=True):
 
 
 class Put(Operation, frozen=True):
-    """Set a key to a value. `ttl` is the same as in `put()`."""
+    """Set a key to a value. `ttl` and `lease` are the same as in `put()`."""
 
     key: Text
     value: Text
     ttl: Duration | None = None
+    lease: SupportsInt | None = None
 
     def encoded(self) -> kv.Operation:
         """Return the wire form. Raises TypeError, ValueError, Refused."""
@@ -107,14 +108,28 @@ class Get(Operation, frozen=True):
         return kv.GetKey(as_bytes("key", self.key))
 
 
-def transaction(when: Iterable[Condition], then: Iterable[Operation], otherwise: Iterable[Operation]) -> kv.Transact:
-    """Return the command of a transaction. Raises TypeError, ValueError, Refused."""
+class Attachments(NamedTuple):
+    """The leases of the puts in each branch of a transaction, by their positions."""
+
+    then: dict[int, SupportsInt]
+    otherwise: dict[int, SupportsInt]
+
+
+def transaction(
+    when: Iterable[Condition], then: Iterable[Operation], otherwise: Iterable[Operation]
+) -> tuple[kv.Transact, Attachments | None]:
+    """Return the command of a transaction, and its leases if it has any. Raises TypeError, ValueError, Refused."""
     conditions = [each.encoded() for each in _checked("when", when, Condition, "Value or Absent")]
-    operations = [
-        [each.encoded() for each in _checked(name, given, Operation, "Put or Get")]
+    branches = [
+        list(_checked(name, given, Operation, "Put or Get"))
         for name, given in (("then", then), ("otherwise", otherwise))
     ]
-    return kv.Transact(conditions, *operations)
+    leases = [
+        {at: each.lease for at, each in enumerate(branch) if isinstance(each, Put) and each.lease is not None}
+        for branch in branches
+    ]
+    command = kv.Transact(conditions, *([each.encoded() for each in branch] for branch in branches))
+    return command, Attachments(*leases) if any(leases) else None
 
 
 def _checked(name: str, items: Iterable[T], kind: type[T], examples: str) -> Iterator[T]:

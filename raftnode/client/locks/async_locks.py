@@ -1,4 +1,4 @@
-"""The results of `lock()` and `keep()` of the asyncio client."""
+"""The results of `lock()`, `lease()` and `keep()` of the asyncio client."""
 
 from __future__ import annotations
 
@@ -11,7 +11,9 @@ from raftnode.client.arguments import Duration
 from raftnode.client.errors import LockLost
 from raftnode.client.locks.async_renewer import AsyncRenewer
 from raftnode.client.locks.ephemeral import EphemeralKey, KeptKey
-from raftnode.client.locks.lock import HeldLock, end_block
+from raftnode.client.locks.granting import HeldLease
+from raftnode.client.locks.holder import end_block
+from raftnode.client.locks.lock import HeldLock
 from raftnode.client.locks.renewer import HeldKey
 
 
@@ -73,6 +75,32 @@ class AsyncLock(HeldLock):
         if cause is not None and is_only_cause and kind is asyncio.CancelledError:
             raise cause from error
         end_block(cause or lost, error)
+
+
+class AsyncLease(HeldLease):
+    """A lease, which this client holds within an `async with` block, or from `grant()` to `revoke()`.
+
+    A task renews it. Unlike a lock, a lost lease does not cancel the block, which raises LeaseLost at its end.
+    """
+
+    async def grant(self) -> Self:
+        """Create the lease and begin to renew it. Call `revoke()` even if it is lost."""
+        await self._hold(AsyncRenewer.of(self._store), self._create)
+        return self
+
+    async def revoke(self) -> None:
+        """End the lease, if it is granted, and delete its keys. Raises LeaseLost if it was lost before.
+
+        If no node answers, it logs a warning, and the lease expires after its TTL.
+        """
+        await self.__aexit__(None, None, None)
+
+    async def __aenter__(self) -> Self:
+        return await self.grant()
+
+    async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: object) -> None:
+        if self._held is not None:
+            end_block(await self._release(""), error)
 
 
 class AsyncKept(KeptKey):

@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any, Final, TypeVar
 
 from raftnode.client.dispatch.async_network import AsyncioNetwork
-from raftnode.client.errors import ClientClosed, LockLost
+from raftnode.client.errors import ClientClosed
 from raftnode.client.locks.background_renewer import BackgroundRenewer, Work
 from raftnode.client.locks.renewer import LAST_TRY_S, HeldKey
 from raftnode.client.store import Store
@@ -92,7 +92,7 @@ class AsyncRenewer(BackgroundRenewer):
     def _call_later(self, seconds: float, function: Callable[[], None]) -> None:
         asyncio.get_running_loop().call_later(seconds, function)
 
-    async def _call_back(self, callback: Callable[[LockLost], object], error: LockLost) -> None:
+    async def _call_back(self, callback: Callable[[T], object], error: T) -> None:
         if isinstance(result := callback(error), Awaitable):
             await result
 

@@ -1,4 +1,4 @@
-"""The background work for a client's locks and kept keys: renewals, the timer that stops holders, and releases."""
+"""The background work for a client's locks, leases and kept keys: renewals, the stop timer, and releases."""
 
 from __future__ import annotations
 
@@ -13,12 +13,11 @@ from typing import TYPE_CHECKING, Any, Final, Self, TypeAlias, TypeVar
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.blocking import BlockingNetwork, run
 from raftnode.client.dispatch.dispatcher import Dispatcher
-from raftnode.client.errors import ClientClosed, ClientError, LockLost
+from raftnode.client.errors import ClientClosed, ClientError
 from raftnode.client.locks.lease import now
-from raftnode.client.locks.renewer import LAST_TRY_S, HeldKey, LeaseRenewer, write_as_holder
+from raftnode.client.locks.renewer import LAST_TRY_S, GrantedLease, HeldKey, LeaseRenewer
 from raftnode.client.stats import log_warning
 from raftnode.client.store import Store
-from raftnode.wire import kv
 
 if TYPE_CHECKING:
     from raftnode.client.dispatch.async_network import AsyncioNetwork
@@ -82,7 +81,7 @@ class BackgroundRenewer(LeaseRenewer):
 
         self.start(wait_and_call)
 
-    async def _call_back(self, callback: Callable[[LockLost], object], error: LockLost) -> None:
+    async def _call_back(self, callback: Callable[[T], object], error: T) -> None:
         callback(error)
 
     # Holding.
@@ -111,7 +110,7 @@ class BackgroundRenewer(LeaseRenewer):
             self._stops.pop(held, None)
             self._stopped_by_close.discard(held)
 
-    def report(self, callback: Callable[[LockLost], object], error: LockLost) -> None:
+    def report(self, callback: Callable[[T], object], error: T) -> None:
         """Pass a loss to a program's callback in the background, and log the callback's exception."""
 
         async def call() -> None:
@@ -164,7 +163,7 @@ class BackgroundRenewer(LeaseRenewer):
             min(self._store.timeout, LAST_TRY_S if is_lost else max(LAST_TRY_S, held.lease.until - moment))
         )
         try:
-            if not await _delete(self._dispatcher, held, limit) and not is_lost:
+            if not await held.delete(self._dispatcher, limit) and not is_lost:
                 held.lose()
                 return False
         except ClientError as error:
@@ -185,16 +184,13 @@ class BackgroundRenewer(LeaseRenewer):
         endpoints = [*dict.fromkeys(filter(None, [store.stats.leader, *store.dispatcher.endpoints]))]
         with closing(self.network_type(store.dispatcher.network.guard)) as network:
             try:
-                await _delete(
-                    Dispatcher(endpoints, network, explain_s=0.0), held, Deadline(min(store.timeout, LAST_TRY_S))
+                await held.delete(
+                    Dispatcher(endpoints, network, explain_s=0.0), Deadline(min(store.timeout, LAST_TRY_S))
                 )
             except ClientError as error:
                 _warn_of_leftover(held, error)
 
 
-async def _delete(dispatcher: Dispatcher, held: HeldKey, deadline: Deadline) -> bool:
-    return (await write_as_holder(dispatcher, held, [kv.Delete(held.key)], deadline)).held
-
-
 def _warn_of_leftover(held: HeldKey, error: ClientError) -> None:
-    log_warning(f"the key {kv.printable(held.key)} could not be released, and may still exist: {error}")
+    noun = "lease" if isinstance(held, GrantedLease) else "key"
+    log_warning(f"the {noun} {held.name} could not be released, and may still exist: {error}")

@@ -15,6 +15,7 @@ from raftnode.client.errors import ClientClosed, ClientError, Conflict, LockLost
 from raftnode.client.forks import this_process
 from raftnode.client.locks.background_renewer import BackgroundRenewer
 from raftnode.client.locks.fencing import as_transaction, fenced
+from raftnode.client.locks.holder import BlockGuard
 from raftnode.client.locks.key_contender import KeyContender
 from raftnode.client.locks.lease import now
 from raftnode.client.locks.lock import LockOptions, why_not_acquired
@@ -27,7 +28,7 @@ class EphemeralKey:
     """Keeps a key for one `with` block, and creates it again if it is lost."""
 
     def __init__(self, store: Store, renewer: BackgroundRenewer, options: LockOptions) -> None:
-        self._contender = options.begin()
+        self._contender = options.contender()
         self.restoring: object = None
         """The thread or task that has last created the key again, or still tries to."""
         self.process = this_process()
@@ -155,6 +156,7 @@ class KeptKey:
     def __init__(self, store: Store, key: Text, value: Text, *, ttl: Duration) -> None:
         self._store = store
         self._options = LockOptions(store, key, value, ttl, 1, is_lock=False)
+        self._block = BlockGuard("keep")
         self._ephemeral: EphemeralKey | None = None
 
     @property
@@ -163,8 +165,10 @@ class KeptKey:
         return None if self._ephemeral is None else self._ephemeral.failure
 
     async def _begin(self, renewer: BackgroundRenewer) -> None:
-        ephemeral = self._ephemeral = EphemeralKey(self._store, renewer, self._options)
+        ephemeral = EphemeralKey(self._store, renewer, self._options)
+        self._block.begin()
         try:
+            self._ephemeral = ephemeral
             await ephemeral.begin()
         except GeneratorExit:
             raise
@@ -176,7 +180,7 @@ class KeptKey:
     def _let_go(self) -> EphemeralKey | None:
         """End the block, and return what has to be ended. A fork leaves the key to its parent."""
         ephemeral, self._ephemeral = self._ephemeral, None
-        self._options.end()
+        self._block.end()
         return ephemeral if ephemeral is not None and ephemeral.process == this_process() else None
 
 

@@ -15,7 +15,7 @@ from raftnode.client.dispatch.dispatcher import Dispatcher
 from raftnode.client.errors import ClientError, Conflict, NotDone, OutcomeUnknown, Refused
 from raftnode.client.keys.reading import LONG_POLL_S, SILENCE_S, ChangeReader, expect
 from raftnode.client.locks.fencing import fenced
-from raftnode.client.locks.lease import Lease, now
+from raftnode.client.locks.lease import LeaseTime, now
 from raftnode.client.locks.renewer import LAST_TRY_S, LOCK_RETRY_S, HeldKey, renew
 from raftnode.wire import kv
 from raftnode.wire.client import ErrorCode, Read
@@ -120,7 +120,7 @@ class KeyContender:
             if self.own is None:
                 return None
             # The answer to a repeated write may be old: the key may have expired since then.
-            lease = None if applied.was_retried else Lease(self._ttl, self._grace, sent)
+            lease = None if applied.was_retried else LeaseTime(self._ttl, self._grace, sent)
             if (held := await self._confirm(*self.own, lease, deadline)) is not None:
                 return held
 
@@ -137,7 +137,7 @@ class KeyContender:
                 raise OutcomeUnknown("the store refuses to create a key that is absent", ErrorCode.INTERNAL) from None
             self.taken[key] = conflict.current
 
-    async def _confirm(self, key: bytes, token: int, lease: Lease | None, deadline: Deadline) -> HeldKey | None:
+    async def _confirm(self, key: bytes, token: int, lease: LeaseTime | None, deadline: Deadline) -> HeldKey | None:
         """Return the `own` key once enough of its lease is certain, or None if the key has expired."""
         while lease is None or not lease.may_start(now()):
             sent = now()
@@ -145,7 +145,7 @@ class KeyContender:
             if not ttl:
                 self.own = None
                 return None
-            lease = Lease(min(ttl, self._ttl), self._grace, sent)
+            lease = LeaseTime(min(ttl, self._ttl), self._grace, sent)
         held, self.own = HeldKey(key, token, lease), None
         return held
 

@@ -38,7 +38,7 @@ def grace_max(ttl: float) -> float:
     return round(0.6 * ttl - min(ELECTION_S, ttl / 3), 3)
 
 
-class Lease:
+class LeaseTime:
     """The time for which a lock is held.
 
     Make it when a request is sent that acquires or renews the key, and use it if that succeeds. `grace` is how long the
@@ -68,7 +68,7 @@ class Lease:
         return self.ttl / 12
 
     def may_start(self, moment: float) -> bool:
-        """Return whether enough time is left to begin the work. If not, renew first, and use the `Lease` of that."""
+        """Return whether enough time is left to begin the work. If not, renew first, and use that `LeaseTime`."""
         return moment <= self.stop_at - self.ttl / 3
 
     def is_lost(self, moment: float) -> bool:

@@ -1,4 +1,4 @@
-"""Renews the keys that a client holds, over any network."""
+"""Renews the keys and leases that a client holds, over any network."""
 
 from __future__ import annotations
 
@@ -13,12 +13,13 @@ from typing import Final
 
 from raftnode.client.deadline import RETRY_DELAY_S, Deadline
 from raftnode.client.dispatch.dispatcher import Dispatcher
-from raftnode.client.errors import ClientClosed, ClientError
+from raftnode.client.errors import ClientClosed, ClientError, CommandAborted
 from raftnode.client.keys.reading import SILENCE_S, ChangeReader, expect
 from raftnode.client.locks.fencing import fenced
-from raftnode.client.locks.lease import Lease, now
+from raftnode.client.locks.lease import LeaseTime, now
 from raftnode.wire import kv
 from raftnode.wire.client import KEPT_KEYS_MAX, KeepAlive, Read
+from raftnode.wire.leases import Revoke, lease_key
 
 LOCK_RETRY_S: Final = 1.0
 """How long to wait after a failure before the next attempt."""
@@ -46,7 +47,10 @@ def _nothing() -> None:
 class HeldKey:
     """A key that this client holds."""
 
-    def __init__(self, key: bytes, token: int, lease: Lease) -> None:
+    gone = DELETED
+    """The reason of a loss if it no longer exists."""
+
+    def __init__(self, key: bytes, token: int, lease: LeaseTime) -> None:
         self.key = key
         self.token = token
         self.lease = lease
@@ -64,8 +68,41 @@ class HeldKey:
     def lose(self) -> None:
         """Record that the key is gone. If its time was over before, that remains the reason."""
         if not self.lease.is_lost(now()):
-            self.refusal = DELETED
+            self.refusal = self.gone
             self.lease.lose()
+
+    @property
+    def name(self) -> str:
+        """Its name in messages."""
+        return kv.printable(self.key)
+
+    async def delete(self, dispatcher: Dispatcher, deadline: Deadline) -> bool:
+        """Delete it, and return False if it was gone before. Raises as `Dispatcher.write` does."""
+        return (await write_as_holder(dispatcher, self, [kv.Delete(self.key)], deadline)).held
+
+
+class GrantedLease(HeldKey):
+    """A lease of the store, with its id as the token. It is renewed like a key, but no watch shows its end."""
+
+    gone = "it was revoked, or has expired"
+
+    def __init__(self, lease_id: int, owner: str, time: LeaseTime) -> None:
+        super().__init__(lease_key(lease_id), lease_id, time)
+        self.owner = owner
+        self.refusal = self.gone
+
+    @property
+    def name(self) -> str:
+        """Its id in hexadecimal, as the log and etcdctl show it."""
+        return f"{self.token:x}"
+
+    async def delete(self, dispatcher: Dispatcher, deadline: Deadline) -> bool:
+        """Revoke it, and return False if it had ended before. Raises as `Dispatcher.write` does."""
+        try:
+            expect((await dispatcher.write(kv.encode(Revoke(self.token, self.owner)), deadline)).result, kv.Deleted)
+        except CommandAborted:
+            return False
+        return True
 
 
 class LeaseRenewer:
@@ -152,7 +189,7 @@ class LeaseRenewer:
                 self._is_running = False
                 return None
             moment = now()
-            watch_at = first.watch_at if len(self._held) == 1 else math.inf
+            watch_at = first.watch_at if len(self._held) == 1 and not isinstance(first, GrantedLease) else math.inf
             renew_at = first.lease.renew_at if watch_at <= moment else min(first.lease.renew_at, self._check_at)
             if renew_at <= moment:
                 return self._renew
@@ -195,14 +232,16 @@ class LeaseRenewer:
         if not (batch := self._take_batch()):
             return
         deadline = Deadline(min(held.lease.renewal_timeout for held in batch))
+        keys = [held for held in batch if not isinstance(held, GrantedLease)]
+        leases = [held for held in batch if isinstance(held, GrantedLease)]
         sent = now()
         try:
-            ttls = await renew(self._dispatcher, [(held.key, held.token) for held in batch], deadline)
+            ttls = await renew(self._dispatcher, [(held.key, held.token) for held in keys], deadline, leases)
             self.failure, self._check_at = None, sent + EXISTENCE_CHECK_S
             lookup = Deadline(LOSS_REASON_WAIT_S)
             # The renewed keys come first, so that no lookup delays them.
-            for held, ttl in sorted(zip(batch, ttls, strict=True), key=lambda answer: not answer[1]):
-                if not ttl and held in self._held and not lookup.passed:
+            for held, ttl in sorted(zip([*keys, *leases], ttls, strict=True), key=lambda answer: not answer[1]):
+                if not ttl and held in self._held and not lookup.passed and not isinstance(held, GrantedLease):
                     await self._explain_refusal(held, lookup)
                 held.lease.take_answer(sent, ttl, now())
                 held.watch_at = min(held.watch_at, sent)
@@ -258,7 +297,9 @@ async def write_as_holder(
     return expect((await dispatcher.write(kv.encode(command), deadline)).result, kv.Transacted)
 
 
-async def renew(dispatcher: Dispatcher, keys: Sequence[tuple[bytes, int]], deadline: Deadline) -> list[float]:
-    """Renew keys with these tokens, and return their TTLs in seconds; 0 for a key that is lost."""
-    answer = await dispatcher.call(KeepAlive(0, [*keys]), deadline)
-    return [ttl_ms / 1000 for ttl_ms in answer.ttls_ms]
+async def renew(
+    dispatcher: Dispatcher, keys: Sequence[tuple[bytes, int]], deadline: Deadline, leases: Sequence[GrantedLease] = ()
+) -> list[float]:
+    """Renew keys with these tokens, and then leases. Return their TTLs in seconds; 0 for each that is lost."""
+    answer = await dispatcher.call(KeepAlive(0, [*keys], [(each.token, each.owner) for each in leases]), deadline)
+    return [max(ttl_ms, 0) / 1000 for ttl_ms in answer.ttls_ms]

@@ -7,7 +7,7 @@ from typing import Final
 
 from raftnode.machine.kv.effects import key_over_limit, value_over_limit
 from raftnode.machine.kv.pages import Pages
-from raftnode.machine.kv.record import NAME_END, NUMBERS_AT, all_numbers_at, key_of, lease_of, unpack
+from raftnode.machine.kv.record import NAME_END, NUMBERS_AT, all_numbers_at, key_of, lease_of, mod_revision, unpack
 from raftnode.machine.kv.state import KeyChange, Plan, State, deletion_plan, first_deletions
 from raftnode.machine.protocol import CommandRefused
 from raftnode.wire.gateway import COMPACTED, OWN, compacted_revision
@@ -79,7 +79,11 @@ def plan_txn(txn: Txn, state: State, index: int) -> Plan:
         run.run(txn)
     except _Abort as abort:
         return Plan([], Aborted(*abort.args))
-    return Plan(run.changes, Decided(index if run.changes else state.revision, run.path, run.counts))
+    previous: list[int] = []
+    if txn.with_previous:
+        replaced = (state.records.get(change.key) for change in run.changes if change.value is not None)
+        previous = [mod_revision(packed) if packed else 0 for packed in replaced]
+    return Plan(run.changes, Decided(index if run.changes else state.revision, run.path, run.counts, previous))
 
 
 class _Abort(Exception):

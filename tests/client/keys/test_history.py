@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from raftnode.client import AsyncClient, Client, OutcomeUnknown
+from raftnode.client import AsyncClient, Client, History, OutcomeUnknown
 from raftnode.client.dispatch.blocking import run
 from raftnode.client.keys.history import read_history
 from raftnode.client.keys.reading import expect
@@ -92,3 +92,10 @@ def test_a_deletion_that_stops_halfway_does_not_claim_that_nothing_happened() ->
         with pytest.raises(OutcomeUnknown, match="1000 keys"):
             client.delete_prefix("tmp/")
         assert client.delete_prefix("tmp/") == 1
+
+
+def test_a_key_that_one_revision_deleted_and_created_may_have_existed_before() -> None:
+    found = History([kv.Change(5, b"k", None), kv.Change(5, b"k", b"new")], 3, 5, kv.KeyValue(b"k", b"new", 5, 5, 1))
+    assert found.value_at(5) == b"new"
+    with pytest.raises(LookupError):
+        found.value_at(4)

@@ -7,14 +7,14 @@ from typing import Any
 
 import pytest
 
-from raftnode.client import AsyncClient, Client, Compacted, KeyValue, NotDone
+from raftnode.client import AsyncClient, Client, Compacted, KeyValue, NotDone, Refused
 from raftnode.client.dispatch.blocking import run
 from raftnode.client.keys import paging
 from raftnode.client.keys.reading import expect
 from raftnode.client.watches.iterators import Listing
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.wire import kv
-from tests.client.helpers import put
+from tests.client.helpers import asynchronously, put
 from tests.support.fake_node import FakeCluster
 
 CHANGES_MAX = 100
@@ -136,3 +136,24 @@ def test_an_outage_fails_only_the_step_that_needs_a_page(slow: None) -> None:
         next(nodes.listing)
     nodes.is_down = False
     assert values([*found, *nodes.listing]) == OLD
+
+
+@pytest.mark.parametrize("limit", [None, 1])
+def test_both_clients_list_a_past_revision_or_fail(nodes: FakeCluster, client: Client, limit: int | None) -> None:
+    for key, value in [*OLD.items(), *dict.fromkeys(OLD).items()]:
+        put(nodes, key, value)
+    expected = dict(list(OLD.items())[:limit])
+
+    async def story(other: AsyncClient) -> None:
+        assert values([item async for item in other.list(revision=7, limit=limit)]) == expected
+
+    asynchronously(nodes, story)
+    listing = client.list(revision=7, limit=limit)
+    assert (values(listing), listing.revision) == (expected, 7)
+    with pytest.raises(Refused):
+        next(client.list(revision=15, limit=limit))
+    with pytest.raises(ValueError, match="revision"):
+        client.list(revision=0)
+    nodes.machine.restore(list(nodes.machine.snapshot()))
+    with pytest.raises(Compacted):
+        next(client.list(revision=7, limit=limit))

@@ -14,7 +14,7 @@ from raftnode.client.dispatch.dispatcher import Dispatcher
 from raftnode.client.errors import NotAllowed
 from raftnode.client.locks.contender import Contender
 from raftnode.client.locks.key_contender import KeyContender
-from raftnode.client.locks.lease import Lease, now
+from raftnode.client.locks.lease import LeaseTime, now
 from raftnode.client.locks.renewer import HeldKey, LeaseRenewer, write_as_holder
 from raftnode.wire import client as wire
 from raftnode.wire import kv
@@ -455,11 +455,11 @@ def test_a_keeper_can_run_again_after_any_exception(
 ) -> None:
     """And a caller that was interrupted before it started `run()` does not keep the next one from it."""
     monkeypatch.setattr(dispatcher, "call", lambda *_: 1 / 0)
-    assert renewer.add(HeldKey(b"a", 1, Lease(30, 5, now() - 10)))
-    assert renewer.add(HeldKey(b"b", 2, Lease(30, 5, now())))
+    assert renewer.add(HeldKey(b"a", 1, LeaseTime(30, 5, now() - 10)))
+    assert renewer.add(HeldKey(b"b", 2, LeaseTime(30, 5, now())))
     with pytest.raises(ZeroDivisionError):
         run(renewer.run())
-    assert renewer.add(HeldKey(b"c", 3, Lease(30, 5, now())))
+    assert renewer.add(HeldKey(b"c", 3, LeaseTime(30, 5, now())))
 
 
 @pytest.mark.parametrize(("keys", "key_bytes", "requests"), [(3000, 8, 3), (48, 65536, 3)])
@@ -475,7 +475,7 @@ def test_many_keys_need_few_requests_and_little_work(
     looks = itertools.count()
     monkeypatch.setattr("raftnode.client.locks.renewer.now", lambda: 100.0 + 0 * next(looks))
     for number in range(keys):
-        renewer.add(HeldKey(b"%0*d" % (key_bytes, number), 1, Lease(600, 5, -101.0)))
+        renewer.add(HeldKey(b"%0*d" % (key_bytes, number), 1, LeaseTime(600, 5, -101.0)))
     run(renewer.run())
     assert nodes.count(wire.KeepAlive) == requests
     assert next(looks) < 5 * keys
