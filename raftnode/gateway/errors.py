@@ -42,6 +42,7 @@ no_leader: Final = partial(EtcdError, Code.UNAVAILABLE, "no leader")
 """Clients take it as the final end of a stream, so only a stream that has sent `hasleader` may get it."""
 unavailable: Final = partial(EtcdError, Code.UNAVAILABLE, "the cluster is unavailable through this gateway")
 """After any other text with this code, clients resume a stream, at the next endpoint."""
+gateway_refused: Final = partial(EtcdError, Code.UNAVAILABLE, "the cluster refuses this gateway")
 election_error: Final = partial(EtcdError, Code.UNKNOWN, prefix="")
 
 
@@ -51,7 +52,7 @@ def etcd_error(error: ClientError) -> EtcdError:
         return EtcdError(Code.UNAVAILABLE, "request timed out")
     if isinstance(error, NotAllowed):
         # The nodes see only the gateway's certificate, so the client is not at fault.
-        return EtcdError(Code.UNAVAILABLE, "the cluster refuses this gateway")
+        return gateway_refused()
     # After a restore, the gateway soon connects to the new cluster.
     if not isinstance(error, Refused) or isinstance(error, WrongCluster):
         return no_leader()

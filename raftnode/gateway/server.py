@@ -52,6 +52,7 @@ class Server:
         self._log = RepeatedLog(log, time.monotonic)
         self._connections: dict[Connection, asyncio.Task[None]] = {}
         self._memory = Memory()
+        self._grpc: set[Connection] = set()
         self._refused = 0
         self._connections_max = min(CONNECTIONS_MAX, connections_possible())
 
@@ -81,6 +82,8 @@ class Server:
             if reason := connection.reason_to_close():
                 self._log_closed(connection, "ended", reason)
                 task.cancel()
+            elif connection in self._grpc and self._calls.service.is_refused:
+                task.cancel()
 
     def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         connection = Connection(reader, writer, self._tls, self._memory, self._log)
@@ -101,6 +104,7 @@ class Server:
         if connection.is_evicted:
             self._log_closed(connection, "slow", "the client does not read its responses, and others need the memory")
         connection.close()
+        self._grpc.discard(connection)
         del self._connections[connection]
 
     async def _serve_connection(self, connection: Connection) -> None:
@@ -124,7 +128,11 @@ class Server:
             received += data
         if not received.startswith(PREFACE):
             await Http1(connection, self._calls, lambda: generate_latest(self)).serve(received)
+        elif self._calls.service.is_refused:
+            # gRPC clients use all endpoints that are connected, and do not repeat a write that has failed.
+            self._log_closed(connection, "ended", "the cluster refuses this gateway")
         elif HAS_GRPC:
+            self._grpc.add(connection)
             await Http2(connection, self._calls).serve(received)
         else:
             self._log.line("warn", "gateway.no_grpc", connection.remote, ("reason", NO_GRPC))

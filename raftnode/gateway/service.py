@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from typing import Final
 
 from raftnode.client import AsyncClient, ClientError, NodeStatus, NotAllowed
-from raftnode.gateway.errors import etcd_error, no_leader
+from raftnode.gateway.errors import etcd_error, gateway_refused, no_leader
 from raftnode.gateway.outage import Outage
 from raftnode.gateway.store import TIMEOUT_S, Store
 from raftnode.wire.client import GetStatus
@@ -35,8 +35,7 @@ class Service:
         self._connect, self._node, self._url, self._log = connect, node, url, log
         self.outage = Outage()
         self._is_healthy = True
-        self._refusal: NotAllowed | None = None
-        """Why the nodes have refused the last check, if they have."""
+        self._was_denied = False
         self._checked_at = self._recovers_until = 0.0
 
     async def open(self, unless: str = "") -> bool:
@@ -66,9 +65,17 @@ class Service:
         finally:
             await self.store.close()
 
+    @property
+    def is_refused(self) -> bool:
+        """Whether the gateway is unhealthy because the nodes refuse its certificate."""
+        return self._was_denied and bool(self.store.problem())
+
     @contextmanager
     def serving(self, needs_leader: bool = False) -> Iterator[Store]:
         """Give the store for one whole call, and translate the errors of its client."""
+        if self.outage.has_begun:
+            # A client that has seen /health succeed must not wait for the next check.
+            self.outage.update(bool(self.store.problem()))
         try:
             if self.store.is_replaced or (needs_leader and self.outage.has_begun):
                 raise no_leader()
@@ -98,11 +105,11 @@ class Service:
         old = self.store
         try:
             await old.sync()
-            old.failure, self._refusal = "", None
+            old.failure, self._was_denied = "", False
             status = (await old.call(GetStatus(0))).status
             old.status = status if status.term >= old.status.term else old.status
         except ClientError as error:
-            self._refusal = error if isinstance(error, NotAllowed) else None
+            self._was_denied = isinstance(error, NotAllowed)
             if not await self.open(unless="" if old.is_replaced else old.status.cluster_id):
                 raise
         else:
@@ -123,9 +130,9 @@ class Service:
         if now - self._checked_at > CHECK_S / 4 + PAUSE_S and not self.outage.has_begun:
             self._recovers_until = now + RECOVERY_S
         self._checked_at = now
-        if reason and self._refusal is not None:
-            self.store.watches.fail_all(etcd_error(self._refusal))
-        self.outage.update(bool(reason) and self._refusal is None and now >= self._recovers_until)
+        if self.is_refused:
+            self.store.watches.fail_all(gateway_refused())
+        self.outage.update(bool(reason) and not self._was_denied and now >= self._recovers_until)
         if reason and self._is_healthy:
             self._log("warn", "gateway.unhealthy", reason=reason)
         elif not reason and not self._is_healthy:

@@ -26,6 +26,7 @@ from raftnode.gateway.as_json import to_json
 from raftnode.gateway.calls import Call
 from raftnode.gateway.errors import no_leader
 from raftnode.gateway.mirror import Mirror
+from raftnode.gateway.outage import Outage
 from raftnode.gateway.server import Server
 from tests.fuzz.target import Target
 from tests.gateway.frames import Frames, prefixed
@@ -67,7 +68,7 @@ def _without_cluster(calls: dict[str, Call]) -> AbstractContextManager[object]:
 
 
 _STORE = SimpleNamespace(problem=str, mirror=Mirror([], 0), watches=SimpleNamespace(count=0))
-_SERVICE = SimpleNamespace(store=_STORE, serving=nullcontext)
+_SERVICE = SimpleNamespace(store=_STORE, serving=nullcontext, outage=Outage(), is_refused=False)
 
 
 class _Transport(asyncio.Transport):

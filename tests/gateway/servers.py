@@ -33,6 +33,7 @@ class Rig:
         self.task: asyncio.Task[None]
         self.memory: Memory
         self.puts = 0
+        self.is_refused = False
         self._stack = stack
 
     def problem(self) -> str:

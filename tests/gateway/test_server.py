@@ -62,6 +62,18 @@ def test_a_grpc_call_counts_while_its_request_is_missing(monkeypatch: pytest.Mon
     play(story)
 
 
+def test_a_gateway_that_the_nodes_refuse_disconnects_its_grpc_clients_and_answers_probes() -> None:
+    async def story(rig: Rig) -> None:
+        earlier = await rig.send(Frames().data_to_send())
+        assert await earlier.read(1)
+        rig.is_refused = True
+        await earlier.read()
+        assert await (await rig.send(Frames().data_to_send())).read() == b""
+        assert b"200" in await (await rig.send(VERSION)).readline()
+
+    play(story)
+
+
 def test_large_headers_are_refused_also_if_they_arrive_at_once() -> None:
     async def story(rig: Rig) -> None:
         reader = await rig.send(b"GET /version HTTP/1.1\r\nHost: %s\r\n\r\n" % (b"a" * HEADER_BYTES_MAX))
