@@ -56,8 +56,10 @@ class Contents:
     revision: int = 0
     level: int = 1
     expiring: int = 0
-    """How many keys and leases have a time to live."""
+    """How many keys have a time to live or a lease."""
     leases: int = 0
+    leased: int = 0
+    """How many keys have a lease."""
     total: Weight = field(default_factory=Weight)
     prefixes: dict[bytes, Weight] = field(default_factory=dict)
     machine: MachineHeader | None = None
@@ -132,12 +134,28 @@ def keys_needed(file: str, machine: MachineHeader, advice: str) -> RefusedError:
 
 
 def read_ttls(chunks: Iterable[bytes]) -> Iterator[tuple[bytes, int]]:
-    """Give the keys of a snapshot that have a time to live, with its milliseconds. Raises FrameError."""
+    """Give the names of the keys and leases that have a time to live, with its milliseconds. Raises FrameError."""
     for part in store_parts(chunks):
         if isinstance(part, KvHeader) and not part.expiring:
             return
         if isinstance(part, KvTimes):
             yield from ((key, ttl_ms) for key, ttl_ms, _ in part.times)
+
+
+def read_records(chunks: Iterable[bytes]) -> Iterator[replay.Record]:
+    """Give the keys of a snapshot, in order. Raises FrameError."""
+    return (record for part in store_parts(chunks) if isinstance(part, KvBatch) for record in part.records)
+
+
+def read_expiring(chunks: Iterable[bytes]) -> Iterator[bytes]:
+    """Give the names of all that can expire: leases, their keys, and keys with a time to live. Raises FrameError."""
+    for part in store_parts(chunks):
+        if isinstance(part, KvHeader) and not part.expiring:
+            return
+        if isinstance(part, KvBatch):
+            yield from (record.key for record in part.records if record.lease)
+        elif isinstance(part, KvTimes):
+            yield from (key for key, _, _ in part.times)
 
 
 def store_parts(chunks: Iterable[bytes]) -> Iterator[KvPart]:
@@ -214,7 +232,7 @@ class _StoreReader:
         self._separator = separator
         self._decoder = FrameDecoder()
         self._count = -1
-        self._expiring = 0
+        self._expiring = self._times = 0
 
     def feed(self, data: bytes) -> None:
         for body in self._decoder.feed(data):
@@ -229,13 +247,14 @@ class _StoreReader:
                 case KvLeases(records=leases) if self._count >= 0:
                     self._contents.leases += len(leases)
                 case KvTimes(times=times) if self._count >= 0:
-                    self._contents.expiring += len(times)
+                    self._times += len(times)
                 case part:
                     raise FrameError(f"a {type(part).__name__} appears in the wrong place")
 
     def _add(self, record: replay.Record) -> None:
         weight = Weight(1, len(record.key), len(record.value))
         self._contents.total.add(weight)
+        self._contents.leased += bool(record.lease)
         prefix = prefix_of(record.key, self._depth, self._separator)
         known = self._contents.prefixes.get(prefix)
         if known is None:
@@ -246,5 +265,6 @@ class _StoreReader:
     def finish(self) -> None:
         if self._decoder.pending_bytes or self._count != self._contents.total.keys:
             raise FrameError(f"{self._contents.total.keys} keys, expected {max(self._count, 0)}")
-        if self._contents.expiring != self._expiring:
-            raise FrameError(f"{self._contents.expiring} keys with a TTL, expected {self._expiring}")
+        if self._times != self._expiring:
+            raise FrameError(f"{self._times} keys with a TTL, expected {self._expiring}")
+        self._contents.expiring = self._times - self._contents.leases + self._contents.leased

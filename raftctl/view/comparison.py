@@ -50,6 +50,7 @@ from raftnode.wire.counted import counted
 from raftnode.wire.digests import keys_digest_input, log_digest_input
 from raftnode.wire.entries import FEATURE_LEVEL, WriteEntry, decode_entry
 from raftnode.wire.frame import FrameError
+from raftnode.wire.gateway import GATEWAY
 
 LOG_PAGE: Final = 1000
 KEYS_PAGE: Final = 1000
@@ -334,7 +335,7 @@ class Comparison:
         return False
 
     def _compare_times(self, digests: Answers[KeysDigest]) -> None:
-        """Note the members that have the same keys as the others, but other times to live. Only digests show that."""
+        """Note the members that have the same keys as the others, but other TTLs or leases. Only digests show that."""
         known = {s.name: digests.answers[s.address] for s in self.active if s.address in digests.answers}
         groups = group_by_content({name: digest.times_sha256 for name, digest in known.items()})
         if len(groups) > 1 and len(known) == len(self.active) and len({d.sha256 for d in known.values()}) == 1:
@@ -342,7 +343,7 @@ class Comparison:
             text = "; ".join(f"{', '.join(group.names)}: sha256 {shown[group.names[0]]}" for group in groups)
             wrong = wrong_members(groups)
             members = tuple(sorted(wrong or known))
-            self._note(Difference("keys", members, f"the TTLs of the keys: {text}", undecided=not wrong))
+            self._note(Difference("keys", members, f"the TTLs of the keys, or the leases: {text}", undecided=not wrong))
 
     def _compare_page(self, found: KeysFound, start: bytes) -> bytes | None:
         """Compare the keys from `start` on, and return where the next page begins; None after the last."""
@@ -541,7 +542,8 @@ def wrong_members(groups: Sequence[Group]) -> tuple[str, ...]:
 def is_written_by(item: kv.KeyValue, view: LogEntryView) -> bool:
     """Return whether the log entry at the revision of `item` can have written it. True if its data is not a command."""
     if not view.entry.is_command:
-        return False
+        # The entry that raises the feature level to 4 moves the URLs of the gateways.
+        return view.entry.kind.name == "LEVEL" and item.key.startswith(GATEWAY)
     try:
         data = decode_entry(view.entry.data)
         command = kv.decode_command(data.command) if isinstance(data, WriteEntry) else None
@@ -549,6 +551,4 @@ def is_written_by(item: kv.KeyValue, view: LogEntryView) -> bool:
         return True
     if command is None:
         return True
-    values = kv.values_written(command)
-    # Only an Increment writes a value that is not in the command.
-    return (item.key, item.value) in values or kv.increments(command, item.key)
+    return (item.key, item.value) in kv.values_written(command) or kv.derives_value(command, item.key)

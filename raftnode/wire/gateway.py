@@ -5,7 +5,7 @@ from typing import Final
 
 from raftnode.wire.identity import CLIENT, Identity
 from raftnode.wire.leases import LEASE as LEASE
-from raftnode.wire.leases import LEASE_LEVEL
+from raftnode.wire.leases import LEASE_LEVEL, lease_named
 
 OWN: Final = b"\0etcd/"
 """The prefix of the gateways' own keys, which no client of etcd sees."""
@@ -16,6 +16,7 @@ COMPACTED: Final = OWN + b"compacted"
 # Below feature level 4: see `raftnode.machine.kv.upgrade`.
 MARK: Final = OWN + b"of/"
 MEMBER: Final = OWN + b"member/"
+TRANSIENT: Final = OWN + b"transient"
 
 GATEWAY_SUFFIX: Final = "-gateway"
 """A gateway's name is that of its node with this suffix."""
@@ -47,6 +48,12 @@ def url_prefix(level: int) -> bytes:
 def member_key(member: int, level: int = LEASE_LEVEL) -> bytes:
     """Return the key with the URL of a member's gateway."""
     return url_prefix(level) + b"%d" % member
+
+
+def marked_key(mark: bytes) -> tuple[int, bytes]:
+    """Return the lease and the key in the name of a mark. The lease is 0 if this is not such a name."""
+    number, _, key = mark.removeprefix(MARK).partition(b"/")
+    return lease_named(LEASE + number) if mark.startswith(MARK) else 0, key
 
 
 def registered_gateways(items: Iterable[tuple[bytes, bytes]]) -> dict[int, str]:

@@ -391,15 +391,16 @@ class Transacted(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=10)
 
 
 class TtlsResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=11):
-    """A result, and for each of its items or changes the key's time to live at `revision`, the machine's latest.
+    """A result, and the time to live and the lease of each item or change. `revision` is the machine's latest.
 
-    It is in milliseconds; 0: the key has none, or does not exist. A leased key has that of its lease. From 0.4.0 on, an
-    item of a past revision has the time to live that it had then.
+    A time is in milliseconds; 0: the key had none, or did not exist. A leased key has that of its lease. A node before
+    0.4.0 sends no `leases`, and its times are those at `revision`, also for a change or an item of a past revision.
     """
 
     result: ListResult | ChangesResult
     ttls_ms: list[int]
     revision: int
+    leases: list[int] | None = None
 
 
 KvResult = (
@@ -492,9 +493,13 @@ def operations_of(command: KvCommand) -> tuple[KvCommand | GetKey | Assign, ...]
     return (*command.then, *command.otherwise) if isinstance(command, Transact) else (command,)
 
 
-def increments(command: KvCommand, key: bytes) -> bool:
-    """Return whether `command` may add to the number at `key`."""
-    return any(isinstance(operation, Increment) and operation.key == key for operation in operations_of(command))
+def derives_value(command: KvCommand, key: bytes) -> bool:
+    """Return whether `command` may give `key` a value that it does not contain: a sum, or the present value."""
+    return any(
+        each.key == key
+        for each in operations_of(command)
+        if isinstance(each, Increment) or (isinstance(each, Assign) and each.value is None)
+    )
 
 
 def describe_command(command: bytes, show_key: Callable[[bytes], str] | None = None) -> str:

@@ -8,7 +8,11 @@ from pathlib import Path
 import pytest
 
 from raftctl.commands.kv.export_file import ExportWriter, Item
+from raftnode.machine.kv.machine import KvMachine
+from raftnode.machine.sessions.machine import SessionMachine
+from raftnode.storage.snapshots import SnapshotStore
 from raftnode.wire import kv
+from tests.raftctl.data_dirs import configuration
 from tests.support.fake_node import FakeCluster
 
 FIVE = [Item(b"k%d" % n, "é".encode()) for n in range(5)]
@@ -23,6 +27,14 @@ def export_of(path: Path, items: Iterable[Item]) -> Path:
     writer.end(9)
     path.write_bytes(b"".join(pieces))
     return path
+
+
+def snapshot_of(machine: KvMachine, directory: Path) -> Path:
+    """Write a snapshot of a store."""
+    writer = SnapshotStore(directory, cluster_id="old").writer(machine.revision, 1, configuration())
+    for chunk in SessionMachine(machine).snapshot():
+        writer.write(chunk)
+    return Path(writer.finish().path)
 
 
 def apply(cluster: FakeCluster, *commands: kv.KvCommand) -> None:

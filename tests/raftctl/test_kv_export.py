@@ -13,16 +13,13 @@ from zlib import crc32
 import pytest
 from msgspec.structs import replace
 
-from raftctl.commands.kv import export, import_, import_selection
+from raftctl.commands.kv import export_sources, import_, import_selection
 from raftctl.commands.kv.export_file import Item
 from raftnode.machine.kv.machine import KvMachine
-from raftnode.machine.sessions.machine import SessionMachine
-from raftnode.storage.snapshots import SnapshotStore
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from tests.raftctl.conftest import Cli
-from tests.raftctl.data_dirs import configuration
-from tests.raftctl.keys import FIVE, apply, commands, contents, export_of, feed
+from tests.raftctl.keys import FIVE, apply, commands, contents, export_of, feed, snapshot_of
 from tests.support.fake_node import HANG_UP, FakeCluster, Reply
 from tests.support.shared_machine import SharedMachine
 
@@ -82,7 +79,7 @@ def test_an_export_is_of_one_revision_while_others_write(
     def state(prefix: bytes) -> dict[bytes, tuple[bytes, int]]:
         return {key: (value, cluster.ttl_ms(prefix + key)) for key, value in contents(cluster, prefix).items()}
 
-    monkeypatch.setattr(export, "PART_KEYS", 3)
+    monkeypatch.setattr(export_sources, "PART_KEYS", 3)
     random, states = Random(seed), {}
     apply(cluster, *(kv.Put(b"a/%02d" % n, b"old") for n in range(0, 20, 2)))
 
@@ -120,7 +117,7 @@ def test_the_times_to_live_need_the_right_to_read_their_prefix() -> None:
 def test_an_export_fails_if_changes_are_forgotten(
     cluster: FakeCluster, cli: Cli, file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(export, "PART_KEYS", 1)
+    monkeypatch.setattr(export_sources, "PART_KEYS", 1)
     cluster.machine = SharedMachine(changes_max=2)
     cluster.interfere = lambda _node, _request: apply(cluster, *(kv.Put(b"%d" % n, b"") for n in range(5)))
     got = cli("kv export")
@@ -135,10 +132,7 @@ def test_a_snapshot_has_the_times_to_live(
     source.raise_level(2)
     for index, (key, ttl_ms) in enumerate([(b"0", 8000), (b"a/1", 0), (b"a/2", 9000), (b"a/3", 0)], start=1):
         source.apply(index, kv.encode(kv.PutExpiring(key, b"v", ttl_ms)))
-    writer = SnapshotStore(tmp_path, cluster_id="old").writer(4, 1, configuration())
-    for chunk in SessionMachine(source).snapshot():
-        writer.write(chunk)
-    snapshot = Path(writer.finish().path)
+    snapshot = snapshot_of(source, tmp_path)
     got = cli(f"kv export a/ --snapshot {snapshot}")
     assert [(line["key"], line.get("ttl_ms")) for line in got.lines[1:-1]] == [
         ("a/1", None),

@@ -29,7 +29,7 @@ def test_a_key_has_its_changes_and_its_earlier_values(cluster: FakeCluster, cli:
     found = [cli(f"kv get k --revision {revision} --raw") for revision in range(7)]
     assert [got.out or got.code for got in found] == [3, "one", "one", 3, "two", "two", 3]
     earlier = cli("kv get k --revision 2 -o json").json
-    assert (earlier["revision"], earlier["create_revision"], earlier["version"]) == (1, None, None)
+    assert (earlier["revision"], earlier["create_revision"], earlier["version"]) == (1, 1, 1)
     assert cli("kv get k --revision 5 -o json").json == cli("kv get k -o json").json
 
 
@@ -61,6 +61,7 @@ def test_keys_are_counted_and_deleted_by_prefix(cluster: FakeCluster, cli: Cli) 
         "changed": True,
         "count": 1002,
         "revision": 1005,
+        "undo": "raftctl kv export t/ --revision 1003 --skip-leased | raftctl kv import - --if-absent",
     }
     assert cli("kv delete --prefix t/ --yes").out.startswith("changed: false  0 keys")
     assert (contents(cluster), len(cluster.log)) == ({b"u": b""}, 1005)

@@ -66,6 +66,21 @@ def test_a_list_comes_back(cluster: FakeCluster, cli: Cli, file: Path, form: str
     assert contents(cluster, b"b/") == keys
 
 
+RANGE = (
+    b'{"header":{"cluster_id":"14841639068965178418","revision":"3"},"kvs":[{"key":"YQ==","create_revision":"2",'
+    b'"mod_revision":"2","version":"1","value":"MQ=="},{"key":"Yg==","mod_revision":"3"}],"count":"2"}'
+)
+
+
+@pytest.mark.parametrize("saved", [bytes, pretty])
+def test_a_response_of_etcds_http_api_has_its_numbers_as_strings(
+    cluster: FakeCluster, cli: Cli, file: Path, saved: Callable[[bytes], bytes]
+) -> None:
+    file.write_bytes(saved(RANGE))
+    assert cli(cli(f"kv import {file}").advice[-1]).code == 0
+    assert contents(cluster) == {b"a": b"1", b"b": b""}
+
+
 def test_numbers_stay_as_they_are_written(cluster: FakeCluster, cli: Cli, file: Path) -> None:
     file.write_text('{"a": 1.10, "b": -12345678901234567890123, "c": true, "schema": "1e3", "items": 1E3}')
     assert cli(f"kv import {file} --format json").code == 0
@@ -113,6 +128,7 @@ def test_a_time_to_live_in_a_line_is_kept(cluster: FakeCluster, cli: Cli, file: 
     ("form", "text"),
     [
         ("etcd", '{"kvs":[{"key":"YQ==","value":"MQ=="},{"key":"Yg==","lease":3566466846910851592}]}'),
+        ("etcd", '{"kvs":[{"key":"YQ==","value":"MQ==","lease":"0"},{"key":"Yg==","lease":"-35"}],"more":false}'),
         ("consul", '[{"key":"a","flags":0,"value":"MQ=="},{"key":"b","flags":3304740253564472344,"value":""}]'),
         ("consul", '[{"Key":"a","Flags":0,"Value":"MQ=="},{"Key":"b","Flags":0,"Value":null,"Session":"5f"}]'),
     ],
@@ -171,6 +187,10 @@ REFUSED = [
     ("consul", b'[{"key":"a","flags":0}]', "`value`"),
     ("etcd", SAMPLES["etcd"].replace(b'"count"', b'"more":true,"count"'), "--limit"),
     ("etcd", re.sub(rb',"value":"[^"]*"', b"", SAMPLES["etcd"]), "--keys-only"),
+    ("etcd", RANGE.replace(b'"count"', b'"more":true,"count"'), '"limit"'),
+    ("etcd", RANGE.replace(b'"version":"1"', b'"lease":"x"'), "`lease`"),
+    ("etcd", b'{"header":{},"count":"4"}', "only the number"),
+    ("etcd", b'{"error":"etcdserver: key is not provided","code":3}', "an error response"),
     ("etcd", b'{"header":{},"count":4}', "--count-only"),
     ("etcd", b'{"header":{},"members":[]}', "'members' is not expected"),
 ]

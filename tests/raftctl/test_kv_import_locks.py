@@ -10,9 +10,9 @@ from msgspec.structs import replace
 
 from raftctl.commands.kv import import_selection
 from raftctl.commands.kv.export_file import Item
-from raftnode.gateway.keys import lease_key
 from raftnode.wire import client as wire
 from raftnode.wire import kv
+from raftnode.wire.leases import lease_key
 from tests.raftctl.conftest import Cli
 from tests.raftctl.keys import apply, commands, contents, export_of
 from tests.support.fake_node import FakeCluster
@@ -98,14 +98,14 @@ def test_the_exit_code_says_that_a_possible_lock_was_not_made_permanent(
     assert (cli(*got.advice).code, cluster.ttl_ms(b"job")) == (0, 0)
 
 
-@pytest.mark.parametrize(("value", "code"), [(b"60 app", 0), (b"60 other", 8)])
+@pytest.mark.parametrize("value", [b"60 app", b"60 other"])
 def test_a_running_lease_of_a_gateway_keeps_its_revision(
-    cluster: FakeCluster, cli: Cli, file: Path, value: bytes, code: int
+    cluster: FakeCluster, cli: Cli, file: Path, value: bytes
 ) -> None:
     cluster.machine.raise_level(2)
     apply(cluster, kv.PutExpiring(lease_key(7), b"60 app", 60_000))
     before = cluster.machine.record(lease_key(7))
-    assert cli(f"kv import {export_of(file, [Item(lease_key(7), value, 60_000)])}").code == code
+    assert cli(f"kv import {export_of(file, [Item(lease_key(7), value, 60_000)])} -o json").json["skipped"] == 1
     assert cluster.machine.record(lease_key(7)) == before
 
 

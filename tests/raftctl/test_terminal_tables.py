@@ -27,6 +27,8 @@ from raftnode.wire import client as wire
 from raftnode.wire import kv
 from raftnode.wire.entries import describe_data
 from raftnode.wire.identity import Identity
+from raftnode.wire.leases import LEASE_LEVEL, Grant, Revoke, lease_key
+from raftnode.wire.txn import Assign, Compare, DeleteRange, Relation, Target, Txn
 from tests.raftctl.conftest import Cli
 from tests.support.fake_node import FakeCluster
 
@@ -169,7 +171,7 @@ def test_a_pipe_gets_every_event_with_its_fields(cluster: FakeCluster, cli: Cli)
 
 def write(cluster: FakeCluster, *commands: kv.KvCommand) -> None:
     """Append commands to the log, as a session does, and apply them."""
-    cluster.machine.raise_level(kv.LATER_LEVEL)
+    cluster.machine.raise_level(LEASE_LEVEL)
     for command in map(kv.encode, commands):
         index, data = len(cluster.log) + 1, encode_write(LONG, 1, 0, command)
         cluster.log.append(wire.LogEntryView(LogEntry(1, index, data), describe_data(data, kv.describe_command)))
@@ -183,6 +185,7 @@ def results(lines: list[str]) -> list[str]:
 
 
 TRUE, FALSE = [kv.ValueIs(b"none", None)], [kv.ValueIs(b"none", b"1")]
+NEVER = [Compare(b"none", None, Target.VERSION, Relation.GREATER, 0)]
 
 WRITES: list[tuple[kv.KvCommand, str]] = [
     (kv.Put(b"a", b"1"), ""),
@@ -198,6 +201,14 @@ WRITES: list[tuple[kv.KvCommand, str]] = [
     (kv.Transact(TRUE, [kv.Delete(b"none")]), outcomes.NO_CHANGE),
     (kv.Expire([(b"a", 10), (b"b", 3)]), outcomes.PARTLY_APPLIED),
     (kv.Transact(FALSE, [kv.Put(b"a", b"1")], [kv.GetKey(b"a")]), outcomes.NOT_APPLIED),
+    (Txn([], [Assign(b"a", b"1", 7)]), outcomes.NOT_APPLIED),
+    (Grant(7, 9000), ""),
+    (Txn([], [Assign(b"a", b"1", 7)]), outcomes.APPLIED),
+    (Txn(NEVER, [Assign(b"a", b"2")], [Txn([], [Assign(b"a", None, None)])]), outcomes.ELSE_APPLIED),
+    (Txn([], [Assign(b"c", b""), DeleteRange(b"c", b"d")]), outcomes.APPLIED),
+    (Revoke(7, "another"), outcomes.NO_KEY),
+    (Grant(8, 9000), ""),
+    (kv.Expire([(lease_key(7), 15), (lease_key(8), 20)]), outcomes.APPLIED),
 ]
 
 

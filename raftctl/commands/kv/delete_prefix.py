@@ -3,16 +3,20 @@
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import confirm, require_yes
 from raftctl.cluster import Cluster
-from raftctl.commands.kv.paging import count_keys
+from raftctl.commands.kv.paging import count_keys, read_past
+from raftctl.commands.kv.revisions import FROM_BACKUP
 from raftctl.commands.kv.store import resolve_prefix, stopped_halfway
 from raftctl.commands.kv.values import decode_key, kv_result
 from raftctl.output.report import Report
 from raftctl.output.text import bytes_field, escape_key
-from raftnode.cli_common.errors import CommandError, UsageError
+from raftnode.cli_common.advice import raftctl
+from raftnode.cli_common.errors import CommandError, NotFound, UsageError
 from raftnode.cli_common.interrupts import tell_if_interrupted
 from raftnode.client.deadline import Deadline
 from raftnode.wire import kv
 from raftnode.wire.counted import counted
+
+UNDO = "to undo this, while the history has the keys: "
 
 
 def delete_prefix(ctx: CommandContext, word: str, *, all_: bool, yes: bool, hex_: bool, dry_run: bool) -> None:
@@ -27,42 +31,81 @@ def delete_prefix(ctx: CommandContext, word: str, *, all_: bool, yes: bool, hex_
     require_yes(
         yes or dry_run, "deleting by prefix needs --yes", "see how many keys: " + ctx.command_line(dry_run=True)
     )
+    undo = None
     with ctx.cluster() as cluster:
         prefix = resolve_prefix(cluster, prefix, "linearizable", hex_=hex_)
         # Without a question, it is enough to know that there is a key.
         count, revision = count_keys(
-            ctx, cluster, prefix, b"", "linearizable", limit=1 if yes and not dry_run else None
+            ctx, cluster, kv.List(prefix), "linearizable", limit=1 if yes and not dry_run else None
         )
         if count and not dry_run:
             if not yes:
                 which = f"with the prefix '{escape_key(prefix)}'" if prefix else "(all keys)"
                 name = cluster.leader_status(ctx.timeout).cluster_name
-                confirm(f"Delete {counted(count, 'key')} {which} from cluster {name}? This cannot be undone.")
-            count, revision = _delete(ctx, cluster, prefix)
+                confirm(f"Delete {counted(count, 'key')} {which} from cluster {name}? An undo may not be possible.")
+            count, revision, batches = _delete(ctx, cluster, prefix)
+            if batches and _is_in_history(ctx, cluster, prefix, batches[0] - 1):
+                undo = _undo_line(prefix, batches)
     text = f"{counted(count, 'key')} {'to delete' if dry_run else 'deleted'}  revision {revision}"
-    record, title = ctx.changed(count > 0, text, count=count, revision=revision)
+    record, title = ctx.changed(count > 0, text, count=count, revision=revision, undo=undo and ctx.render(undo))
     names = [escape_key(prefix)]
     ctx.output.emit(Report("kv.delete.prefix", {**bytes_field("prefix", prefix), **record}, title, names=names))
+    if undo:
+        ctx.note(UNDO + undo)
+    elif count and not dry_run:
+        ctx.note("warning: this cannot be undone, because the leader's history does not hold the keys", FROM_BACKUP)
 
 
-def _delete(ctx: CommandContext, cluster: Cluster, prefix: bytes) -> tuple[int, int]:
-    """Return how many keys were deleted, and the last revision. Raises CommandError."""
+def _undo_line(prefix: bytes, batches: list[int]) -> str:
+    """Return the commands that bring back what these revisions have deleted.
+
+    Leased keys stay deleted: a client of etcd would take such a key for its lock, but its lease would not renew it.
+    """
+    options = ["--revision", batches[0] - 1]
+    if batches[-1] - batches[0] >= len(batches):
+        # Other entries lie between the batches, and a later batch may have deleted what they wrote.
+        options += ["--through", batches[-1] - 1]
+    text = escape_key(prefix)
+    words = [text] if text.encode() == prefix and not text.startswith("-") else ["--hex", prefix.hex()]
+    return raftctl("kv export", *words, *options, "--skip-leased") + " | " + raftctl("kv import - --if-absent")
+
+
+def _is_in_history(ctx: CommandContext, cluster: Cluster, prefix: bytes, revision: int) -> bool:
+    cluster.deadline = Deadline(ctx.timeout)
+    try:
+        read_past(cluster, kv.List(prefix, b"", 1, True, revision))
+    except CommandError as error:
+        # The deletion has succeeded. If no leader answers now, the undo is still worth a try.
+        return not isinstance(error, NotFound)
+    return True
+
+
+def _delete(ctx: CommandContext, cluster: Cluster, prefix: bytes) -> tuple[int, int, list[int]]:
+    """Return how many keys were deleted, the last revision, and those of the batches. Raises CommandError."""
     progress, again = ctx.progress(), "run it again for the rest: " + ctx.command_line()
     count = 0
+    batches: list[int] = []
 
     def done() -> str:
         return f"after at least {counted(count, 'key')}"
 
-    with tell_if_interrupted(lambda: (f"the deletion was interrupted {done()}", "some keys may remain", again)):
+    def advice() -> str:
+        return again + "; or " + UNDO + _undo_line(prefix, batches) if batches else again
+
+    with tell_if_interrupted(
+        lambda: (f"the deletion was interrupted {done()}", "some keys may remain", ctx.render(advice()))
+    ):
         while True:
             cluster.deadline = Deadline(ctx.timeout)
             try:
                 deleted = kv_result(cluster.write(kv.encode(kv.DeletePrefix(prefix))).result, kv.Deleted)
             except CommandError as error:
                 if count:
-                    raise stopped_halfway(f"the deletion stopped {done()}", error, again) from error
+                    raise stopped_halfway(f"the deletion stopped {done()}", error, advice()) from error
                 raise
             count += deleted.count
+            if deleted.count:
+                batches.append(deleted.revision)
             if not deleted.more:
-                return count, deleted.revision
+                return count, deleted.revision, batches
             progress(f"deleting: {counted(count, 'key')}")

@@ -31,7 +31,7 @@ def get(
 
     -o wide and -o json add the key's time to live (TTL):
 
-    - ttl_ms: The full TTL in milliseconds; 0 if the key has none.
+    - ttl_ms: The full TTL in milliseconds; 0 if the key has none. A leased key has the TTL of its lease.
     - ttl_remaining_ms: The time until the key expires; null if it has no TTL.
 
     Both are null with --consistency local, for a value that was replaced, and if the leader is too old.

@@ -60,8 +60,8 @@ def import_(
 
     - consul: The output of `consul kv export`. A folder is a key with an empty value. Flags are dropped, with a
       warning. If the file has locks, pass --expiring skip or permanent.
-    - etcd: The output of `etcdctl get --prefix PREFIX -w json`. Output of --keys-only, or output that --limit has
-      truncated, is refused. If a key has a lease, pass --expiring skip or permanent.
+    - etcd: The output of `etcdctl get --prefix PREFIX -w json`, or a response of /v3/kv/range. It is refused if it has
+      only keys, or if a limit has truncated it. If a key has a lease, pass --expiring skip or permanent.
     - json: One object, such as {"a/1": "x", "a/2": 5}. Numbers, true and false are stored as they are written. Null,
       arrays and objects are refused. The output of `kv list -o json` is also read.
     - jsonl: An object for each key, with the fields of an export: key or key_b64, value or value_b64, and optionally
@@ -73,10 +73,14 @@ def import_(
 
     A key that has a TTL in the cluster may be a lock. It gets the file's value, and the longer of the two TTLs. If the
     file has no TTL, the key keeps its own. --expiring permanent does not remove a TTL of 10 minutes or less from the
-    cluster, and a running lease of an etcd gateway is never written. If that leaves a key stale, the exit code is 8.
+    cluster, and a key that has a lease there is never written. If that leaves a key stale, the exit code is 8.
     In JSON, unchanged_expiring counts the unchanged keys that have a TTL.
 
-    --overwrite-expiring also shortens and removes TTLs, and writes leases. A held lock can then get a second holder.
+    --overwrite-expiring also shortens and removes TTLs, and detaches leased keys. A held lock can then get a second
+    holder.
+
+    An import creates no leases: a key that was exported with a lease gets that lease's TTL. The gateways' own keys are
+    skipped.
 
     Only keys with a TTL raise the cluster's feature level. Older versions refuse them: to move data to such a cluster,
     pass --expiring skip, or --expiring permanent if none of these keys is a lock.
@@ -97,6 +101,12 @@ def import_(
             chosen.check(ctx)
         if isinstance(reader, FormatReader) and reader.warning:
             ctx.note(f"warning: {reader.warning}")
+        if chosen.marked and expiring == "keep":
+            first = escape_key(min(chosen.marked))
+            ctx.note(
+                f"warning: the file marks {counted(len(chosen.marked), 'key')} as leased; first: '{first}'",
+                "such a key gets the TTL of its lease, or is skipped if the lease had ended",
+            )
         with ctx.cluster() as cluster, closing(Pipeline(ctx, cluster)) as pipeline:
             run = Importer(
                 ctx,
@@ -125,7 +135,7 @@ def import_(
     if (keys := run.stale).count:
         raise ConflictError(
             f"the import leaves {counted(keys.count, 'key')} with an old TTL or value",
-            f"a possible lock keeps its TTL, and a gateway's lease its value; first: '{escape_key(keys.first)}'",
+            f"a possible lock keeps its TTL, and a leased key its value; first: '{escape_key(keys.first)}'",
             "if none of them is a lock, overwrite them: " + ctx.command_line(overwrite_expiring=True),
         )
 

@@ -25,6 +25,9 @@ CONSUL_LOCK_FLAGS: Final = (0x2DDCCBC058A50C18, 0xE0F69A2BAA414DE0)
 
 T = TypeVar("T")
 
+_Digits = Annotated[str, msgspec.Meta(pattern=r"^-?[0-9]+$")]
+"""The JSON of etcd's HTTP API has 64-bit numbers as strings."""
+
 
 class _Record(msgspec.Struct, forbid_unknown_fields=True, gc=False):
     """A line of an export, or an item of `kv list`."""
@@ -53,10 +56,10 @@ class _ConsulEntry(msgspec.Struct, gc=False):
 class _EtcdPair(msgspec.Struct, forbid_unknown_fields=True, gc=False):
     key: bytes
     value: bytes | None = None
-    lease: float = 0
-    create_revision: int = 0
-    mod_revision: int = 0
-    version: int = 0
+    lease: float | _Digits = 0
+    create_revision: int | _Digits = 0
+    mod_revision: int | _Digits = 0
+    version: int | _Digits = 0
 
 
 class FormatReader(ABC):
@@ -211,7 +214,7 @@ class ConsulReader(FormatReader):
 
 
 class EtcdReader(FormatReader):
-    """`etcdctl get -w json`. It leaves out every field that is empty, 0 or false."""
+    """`etcdctl get -w json`, or a response of /v3/kv/range. Both leave out every field that is empty, 0 or false."""
 
     def _items(self) -> Iterator[Item]:
         stream = self._stream
@@ -219,8 +222,11 @@ class EtcdReader(FormatReader):
         keys = values = 0
         has_count = False
         for name in stream.members():
+            if name in ("error", "code", "message"):
+                raise stream.error("it is an error response of etcd, and has no keys", "correct the request")
             if name in names or name not in ("header", "kvs", "more", "count"):
-                raise stream.error(f"the field {name[:40]!r} is not expected", "use the output of etcdctl get -w json")
+                advice = "use the output of etcdctl get -w json, or a response of /v3/kv/range"
+                raise stream.error(f"the field {name[:40]!r} is not expected", advice)
             names.add(name)
             if name == "header":
                 stream.record()
@@ -228,11 +234,12 @@ class EtcdReader(FormatReader):
                 for _ in stream.elements():
                     pair = self._converted(stream.record(), _EtcdPair)
                     keys, values = keys + 1, values + (pair.value is not None)
-                    yield Item(pair.key, pair.value or b"", UNKNOWN_TTL if pair.lease else 0)
+                    yield Item(pair.key, pair.value or b"", UNKNOWN_TTL if float(pair.lease) else 0)
             elif name == "count":
                 has_count = stream.scalar() != "0"
             elif stream.scalar() != "false":
-                raise stream.error('it has only some of the keys: "more" is true', "get them again without --limit")
+                advice = 'get them again without --limit or "limit"'
+                raise stream.error('it has only some of the keys: "more" is true', advice)
         if has_count and "kvs" not in names:
             raise stream.error("it has only the number of keys", "get them again without --count-only")
         if keys and not values:
@@ -249,7 +256,11 @@ READERS: Final[dict[str, type[FormatReader]]] = {
 
 _SIGNS: Final = (
     ("consul", "the output of consul kv export", rb'\[\s*(\]|\{[^{}]*"[Ff]lags"\s*:)'),
-    ("etcd", "the output of etcdctl", rb'\{[^{]*("header"\s*:\s*\{\s*"cluster_id"|"kvs"\s*:\s*\[\s*\{)'),
+    (
+        "etcd",
+        "the output of etcdctl or /v3/kv/range",
+        rb'\{[^{]*("header"\s*:\s*\{\s*"cluster_id"|"kvs"\s*:\s*\[\s*\{)',
+    ),
     ("json", "the output of kv list -o json", rb'\{\s*"schema"\s*:\s*"raftctl\.kv\.list/'),
     ("export", "an export", rb'\{[^\n{]*"crc"\s*:\s*"\w{8}"|\{[^{]*"schema"\s*:\s*"raftctl\.kv\.export'),
     ("jsonl", "the output of kv list -o jsonl", rb'\{[^{]*"schema"\s*:\s*"raftctl\.kv\.item/'),

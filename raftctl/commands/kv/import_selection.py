@@ -6,6 +6,7 @@ from typing import Final
 from raftctl.cli.context import CommandContext
 from raftctl.commands.kv.export_file import ExportReader, Item
 from raftctl.commands.kv.import_formats import UNKNOWN_TTL, FormatReader
+from raftctl.commands.kv.import_leases import GATEWAY_KEYS, MarkedLeases
 from raftctl.output.text import escape_key
 from raftnode.cli_common.errors import NotFound, UsageError
 from raftnode.wire import kv
@@ -31,6 +32,8 @@ class Selection:
         """The keys that changed during an export, each with the position of the item that counts."""
         self._position = self._count = 0
         self.skipped = 0
+        self.marked: dict[bytes, int] = {}
+        """The keys that a gateway of 0.3.0 has marked, under their new names, with the TTLs of their leases."""
         self.shortest: kv.PutExpiring | None = None
         """A write with the shortest time to live; None: no write has one."""
 
@@ -42,9 +45,10 @@ class Selection:
     def check(self, ctx: CommandContext) -> None:
         """Read all of the file. Raises CommandError if it cannot be imported."""
         progress, reader = ctx.progress(), self.reader
-        matches = False
+        matches, leases = False, MarkedLeases()
         for item in reader.items():
             self._count += 1
+            leases.add(item)
             if not self._count % BATCH_KEYS:
                 progress(f"checking {reader.name}: {counted(self._count, 'key')}")
             if item.key.startswith(self._old):
@@ -56,6 +60,10 @@ class Selection:
                     f"--to replaces '{escape_key(self._old)}', and the key is '{escape_key(item.key)}'",
                     "pass the prefix to replace with --from",
                 )
+        for key, ttl_ms in leases.ttls_ms().items():
+            if key.startswith(self._old):
+                self._check_item(ctx, Item(key, b"", ttl_ms))
+                self.marked[self._renamed(key)] = ttl_ms
         if self._is_filtered and self._old and not matches:
             raise NotFound(
                 f"no key in {reader.name} begins with '{escape_key(self._old)}'",
@@ -75,7 +83,7 @@ class Selection:
                 f"a key has from 1 to {kv.KEY_BYTES_MAX} bytes",
                 "use a different --to",
             )
-        if not item.ttl_ms or self._expiring != "keep":
+        if not item.ttl_ms or self._expiring != "keep" or key.startswith(GATEWAY_KEYS):
             return
         if item.ttl_ms == UNKNOWN_TTL:
             raise UsageError(
@@ -97,10 +105,20 @@ class Selection:
             is_last = self._last_change.get(key, position) == position
             if value is None or not is_last or not key.startswith(self._old):
                 continue
-            if ttl_ms and self._expiring == "skip":
+            name = self._renamed(key)
+            item = Item(name, value, ttl_ms or self.marked.get(name, 0))
+            if self._is_skipped(item):
                 self.skipped += 1
             else:
-                yield Item(self._renamed(key), value, ttl_ms)
+                yield item
+
+    def _is_skipped(self, item: Item) -> bool:
+        if item.key.startswith(GATEWAY_KEYS):
+            return True
+        if item.ttl_ms:
+            return self._expiring == "skip"
+        # Its lease has ended, so a gateway was about to delete it.
+        return item.key in self.marked and self._expiring != "permanent"
 
     def batches(self) -> Iterator[list[Item]]:
         """Give the same as `items()`, some at a time."""

@@ -7,9 +7,11 @@ key's revision, and writes only if the key still has that revision. After a conf
 A busy key, such as a counter, may have a new revision at every try. The later tries therefore require only that the key
 was not created again. That still protects locks, because acquiring a lock always creates its key. Feature level 1 has
 no such condition, and no locks either: there, a busy key gets a plain Put, which cannot shorten a time to live.
+
+A key with a lease is not written, because a write would detach it from that lease.
 """
 
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from dataclasses import dataclass
 from itertools import groupby
 from os.path import commonprefix
@@ -32,7 +34,7 @@ from raftnode.cli_common.interrupts import tell_if_interrupted
 from raftnode.client.deadline import Deadline
 from raftnode.wire import kv
 from raftnode.wire.counted import counted
-from raftnode.wire.gateway import LEASE
+from raftnode.wire.leases import LEASE_LEVEL
 
 ENTRY_KEYS: Final = 100
 """How many keys one transaction writes."""
@@ -87,6 +89,8 @@ class Importer:
         self._dry_run = dry_run
         self._prefixes = readable_prefixes(cluster.call_any, named=ctx.trust is not None)
         self._in_transactions = False
+        self._marked: Container[bytes] = ()
+        """The keys that may have a lease of a gateway of 0.3.0. The nodes do not know such leases."""
         self._conflicts = KeyCount()
         """The keys that had a conflict at every try."""
         self.seen = self.written = 0
@@ -95,7 +99,7 @@ class Importer:
         self.not_shortened = KeyCount()
         """The keys that keep a longer time to live than the file has."""
         self.stale = KeyCount()
-        """The possible locks that are not made permanent, and the gateways' leases that keep another value."""
+        """The possible locks that are not made permanent, and the leased keys that keep another value."""
         self.still_expiring = KeyCount()
         """The keys that have a time to live in the cluster, but not in the file."""
 
@@ -105,6 +109,8 @@ class Importer:
         self._check_access(chosen)
         # If the level must rise, the first write does that. So a refusal comes before anything is written.
         self._in_transactions = self._has_transactions() or chosen.shortest is not None
+        if chosen.marked and not self._permanent and self._level() < LEASE_LEVEL:
+            self._marked = chosen.marked
         if chosen.shortest is not None:
             self._check_ttl(chosen.shortest)
 
@@ -132,8 +138,11 @@ class Importer:
 
     def _has_transactions(self) -> bool:
         """Return whether the cluster's feature level allows transactions now."""
+        return self._level() >= kv.LATER_LEVEL
+
+    def _level(self) -> int:
         self._cluster.deadline = Deadline(self._ctx.timeout)
-        return self._cluster.leader_status(self._ctx.timeout).level >= kv.LATER_LEVEL
+        return self._cluster.leader_status(self._ctx.timeout).level
 
     def _check_access(self, chosen: Selection) -> None:
         """If a key is outside the caller's prefixes, let a node refuse it before anything is written."""
@@ -193,15 +202,21 @@ class Importer:
     def _needed(self, items: dict[bytes, Item]) -> list[_Write]:
         """Return the writes that these keys need now, and count the keys that need none."""
         writes = {key: _Write(self._put_of(item, 0)) for key, item in items.items()}
-        for found, ttl_ms in self._present(sorted(items)):
+        for found, ttl_ms, lease in self._present(sorted(items)):
             if (item := items.get(found.key)) is None:
                 continue
-            if ttl_ms and item.key.startswith(LEASE) and not (self._overwrite_expiring or self._if_absent):
-                # A gateway identifies a lease by its mod_revision, so any write would take it from its holder.
+            if lease and self._overwrite_expiring:
+                # The write detaches the key, so it gets the file's TTL, as a new key does.
+                continue
+            if (lease or (item.key in self._marked and not ttl_ms)) and not (
+                self._overwrite_expiring or self._if_absent
+            ):
                 del writes[item.key]
                 self.unchanged_expiring += 1
                 if item.value != found.value or self._permanent:
                     self.stale.add(item.key)
+                elif not item.ttl_ms:
+                    self.still_expiring.add(item.key)
                 continue
             put = self._put_of(item, ttl_ms)
             writes[item.key] = _Write(put, found.create_revision, found.mod_revision, ttl_ms)
@@ -222,19 +237,19 @@ class Importer:
             return kv.PutExpiring(item.key, value, item.ttl_ms)
         return kv.Put(item.key, value)
 
-    def _present(self, keys: list[bytes]) -> Iterator[tuple[kv.KeyValue, int]]:
-        """Give those of these sorted keys that the cluster has, and perhaps others, each with its TTL or 0."""
+    def _present(self, keys: list[bytes]) -> Iterator[tuple[kv.KeyValue, int, int]]:
+        """Give those of these sorted keys that the cluster has, and perhaps others, each with its TTL and lease."""
         # The caller may have the right to read only some prefixes, so no read may span two of them.
         for _, group in groupby(keys, lambda key: next(filter(key.startswith, self._prefixes), b"")):
             yield from self._present_in_range(list(group))
 
-    def _present_in_range(self, keys: list[bytes]) -> Iterator[tuple[kv.KeyValue, int]]:
+    def _present_in_range(self, keys: list[bytes]) -> Iterator[tuple[kv.KeyValue, int, int]]:
         prefix = commonprefix([keys[0], keys[-1]]) or b""  # noqa: RUF071
         while keys:
             self._cluster.deadline = Deadline(self._ctx.timeout)
             query = kv.List(prefix, keys[0], len(keys), self._if_absent)
-            part, ttls_ms, _ = read_with_ttls(self._cluster, query, kv.ListResult)
-            yield from zip(part.items, ttls_ms, strict=True)
+            part, ttls_ms, leases, *_ = read_with_ttls(self._cluster, query, kv.ListResult)
+            yield from zip(part.items, ttls_ms, leases, strict=True)
             keys = [key for key in keys if part.more and key > part.items[-1].key]
 
     # Writing.

@@ -3,9 +3,13 @@
 from collections.abc import Iterator
 from typing import Annotated, Any
 
+from msgspec.structs import replace
+
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
+from raftctl.cluster import Cluster
 from raftctl.commands.kv.paging import count_keys, read_parts
+from raftctl.commands.kv.revisions import REVISION, require_leader
 from raftctl.commands.kv.store import CONSISTENCY, resolve_prefix, same_looking_key, similar_key
 from raftctl.commands.kv.values import HEX, ValueCells, decode_key, pair_record
 from raftctl.output.report import Column, Report, StreamedList
@@ -22,6 +26,7 @@ def list_keys(
     limit: Annotated[int | None, Opt("--limit", "List at most N keys.", "N")] = None,
     keys_only: Annotated[bool, Opt("--keys-only", "List only the keys.")] = False,
     count: Annotated[bool, Opt("--count", "Print only the number of keys.")] = False,
+    revision: Annotated[int | None, REVISION] = None,
     hex_: Annotated[bool, HEX] = False,
     consistency: Annotated[str, CONSISTENCY] = "linearizable",
 ) -> None:
@@ -32,11 +37,17 @@ def list_keys(
     Keys are read in pages of 1,000, and --timeout applies to each page. All pages show one revision, or the command
     exits with 3: see READS in raft-operations(7).
 
+    With --revision, the exit code is 3 if that revision is in the future, or no longer in the history.
+
     Example: raftctl kv list users/ --limit 20
     """
     wanted, first = (decode_key(text, hex_=hex_) if text else b"" for text in (prefix, start))
+    if revision is not None:
+        require_leader(consistency)
+    # If only the names are printed, the values are not fetched.
+    query = kv.List(wanted, first, keys_only=keys_only or ctx.output.format == "name", revision=revision)
     if count:
-        _print_count(ctx, wanted, first, limit, consistency, hex_=hex_)
+        _print_count(ctx, query, limit, consistency, hex_=hex_)
         return
     show = bytes.hex if hex_ else escape_key
     columns = [
@@ -57,9 +68,7 @@ def list_keys(
         ],
         name=lambda item: show(item.key),
     )
-    # If only the names are printed, the values are not fetched.
-    bare = keys_only or ctx.output.format == "name"
-    parts = _listed(ctx, wanted, first, limit, consistency, bare=bare, hex_=hex_)
+    parts = _listed(ctx, query, limit, consistency, hex_=hex_)
     if ctx.output.emit_list(listing, parts):
         values.note()
 
@@ -70,30 +79,37 @@ def _record(item: kv.KeyValue, *, keys_only: bool) -> dict[str, Any]:
 
 
 def _listed(
-    ctx: CommandContext, prefix: bytes, start: bytes, limit: int | None, consistency: str, *, bare: bool, hex_: bool
+    ctx: CommandContext, query: kv.List, limit: int | None, consistency: str, *, hex_: bool
 ) -> Iterator[list[kv.KeyValue]]:
     """Give the keys part by part, and say if there are none. Raises CommandError."""
     if limit == 0:
         return
     is_empty = True
     with ctx.cluster() as cluster:
-        prefix, start = (resolve_prefix(cluster, word, consistency, hex_=hex_) for word in (prefix, start))
-        for part in read_parts(ctx, cluster, kv.List(prefix, start, keys_only=bare), limit, consistency):
+        query = _resolved(cluster, query, consistency, hex_=hex_)
+        for part in read_parts(ctx, cluster, query, limit, consistency):
             if part.items:
                 is_empty = False
                 yield part.items
             del part
-    if prefix and is_empty and not start:
-        _note_nothing_found(ctx, prefix)
+    if query.prefix and is_empty and not query.start:
+        if query.revision:
+            ctx.note(f"no key began with '{escape_key(query.prefix)}' at revision {query.revision}")
+        else:
+            _note_nothing_found(ctx, query.prefix)
 
 
-def _print_count(
-    ctx: CommandContext, prefix: bytes, start: bytes, limit: int | None, consistency: str, *, hex_: bool
-) -> None:
+def _resolved(cluster: Cluster, query: kv.List, consistency: str, *, hex_: bool) -> kv.List:
+    words = query.prefix, query.start
+    prefix, start = (resolve_prefix(cluster, word, consistency, hex_=hex_, revision=query.revision) for word in words)
+    return replace(query, prefix=prefix, start=start)
+
+
+def _print_count(ctx: CommandContext, query: kv.List, limit: int | None, consistency: str, *, hex_: bool) -> None:
     with ctx.cluster() as cluster:
-        prefix, start = (resolve_prefix(cluster, word, consistency, hex_=hex_) for word in (prefix, start))
-        count, revision = count_keys(ctx, cluster, prefix, start, consistency, limit=limit)
-    record = {**bytes_field("prefix", prefix), "count": count, "revision": revision}
+        query = _resolved(cluster, query, consistency, hex_=hex_)
+        count, revision = count_keys(ctx, cluster, query, consistency, limit=limit)
+    record = {**bytes_field("prefix", query.prefix), "count": count, "revision": revision}
     ctx.output.emit(Report("kv.count", record, str(count), names=[str(count)]))
 
 

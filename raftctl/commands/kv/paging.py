@@ -2,10 +2,13 @@
 
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import Final, TypeVar, cast
+from typing import Final, Generic, NamedTuple, TypeVar, cast
+
+from msgspec.structs import replace
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
+from raftctl.commands.kv.revisions import check_revision, compacted
 from raftctl.commands.kv.store import check_complete, read
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import ConditionFalse, UsageError
@@ -28,14 +31,14 @@ class _Incomplete(ConditionFalse):
 
 
 def count_keys(
-    ctx: CommandContext, cluster: Cluster, prefix: bytes, start: bytes, consistency: str, *, limit: int | None
+    ctx: CommandContext, cluster: Cluster, query: kv.List, consistency: str, *, limit: int | None
 ) -> tuple[int, int]:
-    """Return the number of keys with a prefix, at most `limit`, and the revision. Raises CommandError."""
+    """Return the number of keys of a query, at most `limit`, and the revision. Raises CommandError."""
     progress = ctx.progress()
 
     def count_once() -> tuple[int, int]:
         count = revision = 0
-        for part in read_parts(ctx, cluster, kv.List(prefix, start, keys_only=True), limit, consistency):
+        for part in read_parts(ctx, cluster, replace(query, keys_only=True), limit, consistency):
             count, revision = count + len(part.items), part.revision
             progress(f"counting: {counted(count, 'key')}")
         return count, revision
@@ -57,6 +60,8 @@ def read_parts(
         cluster.deadline = Deadline(ctx.timeout)
         result, lacks = read(cluster, asked, expected, consistency)
         unapplied = max(unapplied, lacks)
+        if query.revision and pages.page.revision is None and isinstance(result, kv.ListResult):
+            check_revision(query.revision, result.revision)
         return result
 
     pages = Paginator(ask, query, limit)
@@ -75,8 +80,19 @@ def read_parts(
     check_complete(ctx, unapplied, found=count > 0)
 
 
-def read_with_ttls(cluster: Cluster, query: kv.List | kv.Changes, expected: type[L]) -> tuple[L, list[int], int]:
-    """Return a result, each key's time to live in ms or 0, and a revision for these times. Raises CommandError."""
+class Timed(NamedTuple, Generic[L]):
+    """A `TtlsResult` from a leader of any version."""
+
+    result: L
+    ttls_ms: list[int]
+    leases: list[int]
+    revision: int
+    knows_past: bool
+    """Whether a replaced value comes with the TTL that it had. Otherwise all TTLs are those at `revision`."""
+
+
+def read_with_ttls(cluster: Cluster, query: kv.List | kv.Changes, expected: type[L]) -> Timed[L]:
+    """Return a result with the time to live and the lease of each key. Raises CommandError."""
     try:
         found, _ = read(cluster, kv.WithTtls(query), kv.TtlsResult, "linearizable")
     except UsageError as error:
@@ -85,6 +101,18 @@ def read_with_ttls(cluster: Cluster, query: kv.List | kv.Changes, expected: type
         # The leader runs an earlier version, so no key has a time to live.
         plain, _ = read(cluster, query, expected, "linearizable")
         if isinstance(plain, kv.ListResult):
-            return plain, [0] * len(plain.items), plain.revision
-        return plain, [0] * len(plain.changes), plain.through
-    return cast(L, found.result), found.ttls_ms, found.revision
+            found = kv.TtlsResult(plain, [0] * len(plain.items), plain.revision)
+        else:
+            found = kv.TtlsResult(plain, [0] * len(plain.changes), plain.through)
+    leases = found.leases or [0] * len(found.ttls_ms)
+    return Timed(cast(L, found.result), found.ttls_ms, leases, found.revision, found.leases is not None)
+
+
+def read_past(cluster: Cluster, query: kv.List) -> Timed[kv.ListResult]:
+    """Return keys as they were at the query's revision, with the TTLs of that time. Raises CommandError."""
+    assert query.revision, "0 would mean the present"
+    part = read_with_ttls(cluster, query, kv.ListResult)
+    check_revision(query.revision, part.result.revision)
+    if not part.knows_past and part.revision != query.revision:
+        raise compacted(query.revision)
+    return part

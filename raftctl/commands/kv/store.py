@@ -65,14 +65,16 @@ def check_complete(ctx: CommandContext, unapplied: int, *, found: bool) -> None:
     )
 
 
-def resolve_key(cluster: Cluster, key: bytes, consistency: str = "linearizable", *, hex_: bool) -> bytes:
+def resolve_key(
+    cluster: Cluster, key: bytes, consistency: str = "linearizable", *, hex_: bool, revision: int | None = None
+) -> bytes:
     """Return the key that was typed: the word itself, or the key that `kv list` prints as this word.
 
     Raises UsageError if there are both.
     """
     if hex_ or (shown := key_shown_as(key)) is None:
         return key
-    found = [name for name in (key, shown) if _exists(cluster, name, consistency)]
+    found = [name for name in (key, shown) if _exists(cluster, name, consistency, revision=revision)]
     if len(found) == 2:
         raise UsageError(
             "the key is ambiguous",
@@ -103,17 +105,21 @@ def key_to_write(ctx: CommandContext, key: bytes, *, hex_: bool, must_exist: boo
     return key
 
 
-def resolve_prefix(cluster: Cluster, prefix: bytes, consistency: str, *, hex_: bool) -> bytes:
+def resolve_prefix(
+    cluster: Cluster, prefix: bytes, consistency: str, *, hex_: bool, revision: int | None = None
+) -> bytes:
     """Return the prefix that was typed: this word, or if no key begins with it, what `kv list` prints as this word."""
     if hex_ or (shown := key_shown_as(prefix)) is None:
         return prefix
-    found = (name for name in (prefix, shown) if _exists(cluster, name, consistency, prefix=True))
+    found = (name for name in (prefix, shown) if _exists(cluster, name, consistency, prefix=True, revision=revision))
     return next(found, prefix)
 
 
-def _exists(cluster: Cluster, key: bytes, consistency: str, *, prefix: bool = False) -> bool:
+def _exists(
+    cluster: Cluster, key: bytes, consistency: str, *, prefix: bool = False, revision: int | None = None
+) -> bool:
     try:
-        result, _ = read(cluster, kv.List(key, limit=1, keys_only=True), kv.ListResult, consistency)
+        result, _ = read(cluster, kv.List(key, limit=1, keys_only=True, revision=revision), kv.ListResult, consistency)
     except NotAllowedError:
         # The key that was typed is read again, and then this is an error.
         return False

@@ -46,7 +46,7 @@ def put(
 
     If the condition is false, the exit code is 8. If the outcome is unknown at the timeout, it is 7.
 
-    A key keeps its time to live (TTL), and each write restarts it.
+    A key keeps its time to live (TTL), and each write restarts it. But a write detaches a key from its lease.
 
     Example: raftctl kv put greeting hello
     """
@@ -80,6 +80,9 @@ def delete(
     prefix, the exit code is 0. Keys are removed in byte order, in batches of 1,000 with one revision each; --timeout is
     for each batch. If the command stops, run it again. The first use of --prefix raises the feature level, which
     prevents a downgrade. --locked works only without --prefix.
+
+    After a deletion by prefix, it prints the line that brings the keys back. In JSON, that is `undo`, which is null if
+    the history does not hold them. See UNDO A DELETION in raft-operations(7).
 
     Example: raftctl kv delete greeting --if-exists
       raftctl kv delete --prefix tmp/ --yes

@@ -51,6 +51,6 @@ def _keys(cluster: Cluster, query: kv.List) -> dict[bytes, bool]:
     """Return the keys that a query finds, each with whether it expires."""
     cluster.deadline = Deadline(EXPLANATION_S)
     with suppress(CommandError):
-        part, ttls_ms, _ = read_with_ttls(cluster, query, kv.ListResult)
+        part, ttls_ms, *_ = read_with_ttls(cluster, query, kv.ListResult)
         return {item.key: ttl_ms > 0 for item, ttl_ms in zip(part.items, ttls_ms, strict=True)}
     return {}

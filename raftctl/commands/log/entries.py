@@ -80,6 +80,7 @@ def range_(
     - not applied: The entry changed nothing, because its condition was false or it was refused.
     - else branch applied: The conditions of a transaction were false, and its other operations were applied.
     - partly applied: Only some of the keys expired. The others had been written again.
+    - deleted no key: A lease had no keys, or did not end. The end of a lease names no keys, so --key omits it.
     - changed nothing: A transaction changed no key, which is also possible if its conditions were true.
     - outcome unknown: The leader no longer has the changes of that time, or cannot be asked.
 

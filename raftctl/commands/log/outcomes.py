@@ -14,12 +14,16 @@ from raftnode.client.deadline import Deadline
 from raftnode.wire import kv
 from raftnode.wire.client import GetCaller
 from raftnode.wire.identity import Right, parse_identity
+from raftnode.wire.leases import Revoke, lease_named
+from raftnode.wire.txn import Assign, DeleteRange, Step, Txn
 
 APPLIED: Final = "applied"
 NOT_APPLIED: Final = "not applied"
 ELSE_APPLIED: Final = "else branch applied"
 PARTLY_APPLIED: Final = "partly applied"
 NO_CHANGE: Final = "changed nothing"
+NO_KEY: Final = "deleted no key"
+"""The end of a lease without keys looks the same as one that was not applied."""
 UNKNOWN: Final = "outcome unknown"
 
 ASK_S: Final = 1.0
@@ -38,21 +42,55 @@ def is_conditional(command: kv.KvCommand | kv.GetKey) -> bool:
             return command.expected_revision is not None
         case kv.Transact():
             return bool(command.when) or any(map(is_conditional, command.then))
-    return isinstance(command, kv.CompareAndSet | kv.Increment | kv.Expire)
+        case Txn():
+            return bool(command.when) or any(map(_may_fail, command.then))
+    return isinstance(command, kv.CompareAndSet | kv.Increment | kv.Expire | Revoke)
+
+
+def _may_fail(step: Step) -> bool:
+    """Return whether a step needs a key, a lease, a revision, or a range within the limit."""
+    match step:
+        case Assign():
+            return step.value is None or step.lease != 0
+        case DeleteRange():
+            return step.end is not None
+    return not isinstance(step, Txn) or is_conditional(step)
 
 
 def outcome(command: kv.KvCommand, changed: Changed | None) -> str:
     """Return what became of a conditional command that made these changes; None: they are not known."""
     if changed is None:
         return UNKNOWN
-    if isinstance(command, kv.Expire) and 0 < len(changed) < len(command.keys):
-        return PARTLY_APPLIED
-    if not isinstance(command, kv.Transact):
-        return APPLIED if changed else NOT_APPLIED
-    then, otherwise = _can_cause(command.then, changed), _can_cause(command.otherwise, changed)
+    match command:
+        case kv.Transact():
+            then, otherwise = _can_cause(command.then, changed), _can_cause(command.otherwise, changed)
+        case Txn():
+            then, otherwise = _steps_can_cause(command.then, changed), _steps_can_cause(command.otherwise, changed)
+        case kv.Expire():
+            return _expiry_outcome(command, changed)
+        case _:
+            return APPLIED if changed else NO_KEY if isinstance(command, Revoke) else NOT_APPLIED
     if not changed:
         return NO_CHANGE if then else NOT_APPLIED
     return UNKNOWN if then == otherwise else APPLIED if then else ELSE_APPLIED
+
+
+def _expiry_outcome(command: kv.Expire, changed: Changed) -> str:
+    keys = [key for key, _ in command.keys if not lease_named(key)]
+    if not changed:
+        return NOT_APPLIED if len(keys) == len(command.keys) else NO_KEY
+    return APPLIED if all(key in changed for key in keys) else PARTLY_APPLIED
+
+
+def _steps_can_cause(steps: list[Step], changed: Changed) -> bool:
+    """Return whether a branch of a Txn can have made these changes, whichever of its nested branches ran."""
+    possible = kv.operations_of(Txn([], steps))
+    ranges = [each for each in possible if isinstance(each, DeleteRange)]
+    puts = {(each.key, each.value) for each in possible if isinstance(each, Assign)}
+    return all(step.key in changed for step in steps if isinstance(step, Assign)) and all(
+        any(each.has(key) for each in ranges) if value is None else (key, value) in puts or (key, None) in puts
+        for key, value in changed.items()
+    )
 
 
 def _can_cause(operations: Sequence[kv.Operation], changed: Changed) -> bool:

@@ -17,8 +17,10 @@ from raftnode.wire import kv, legacy
 from raftnode.wire.client import LogEntryView
 from raftnode.wire.entries import OpenEntry, decode_entry, describe_data
 from raftnode.wire.frame import FrameError
+from raftnode.wire.leases import Grant
+from raftnode.wire.txn import DeleteRange
 
-MAY_BE_CONDITIONAL: Final = frozenset(OPERATIONS.values()) - {OPERATIONS[kv.Renew], OPERATIONS[kv.Clock]}
+MAY_BE_CONDITIONAL: Final = frozenset(OPERATIONS.values()) - {OPERATIONS[each] for each in (kv.Renew, kv.Clock, Grant)}
 """The operations of which a bundle without values does not show whether they had a condition."""
 
 
@@ -92,7 +94,8 @@ def _command(view: LogEntryView) -> kv.KvCommand | None:
 
 def _has_ascii_keys(command: kv.KvCommand) -> bool:
     keys = (command.prefix,) if isinstance(command, kv.DeletePrefix) else kv.written_keys(command)
-    return all(key.isascii() for key in keys)
+    ends = (each.key + (each.end or b"") for each in kv.operations_of(command) if isinstance(each, DeleteRange))
+    return all(key.isascii() for key in (*keys, *ends))
 
 
 def _quoted(key: bytes) -> str:

@@ -265,6 +265,8 @@ def inspect(
         "key_bytes": contents.total.key_bytes,
         "value_bytes": contents.total.value_bytes,
         "expiring": contents.expiring,
+        "leases": contents.leases,
+        "leased": contents.leased,
         "level": contents.level,
         "sessions": contents.sessions,
         "results": contents.results,
@@ -280,6 +282,8 @@ def inspect(
     if heaviest[limit:]:
         rows.append([f"({len(heaviest[limit:])} others)", *_weight_row(others)])
     expiring = f" ({contents.expiring} with a TTL)" if contents.expiring else ""
+    if contents.leases:
+        expiring += f", {counted(contents.leases, 'lease')} with {counted(contents.leased, 'key')}"
     ctx.output.emit(
         Report(
             "snapshot.inspect",

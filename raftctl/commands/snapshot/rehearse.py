@@ -9,6 +9,7 @@ import os
 import shutil
 import signal
 import socket
+import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
@@ -27,7 +28,7 @@ from raftctl.local.atomic_write import whole_file
 from raftctl.local.cluster_files import local_credentials
 from raftctl.local.credentials import load_credentials
 from raftctl.local.processes import Child, raftnode_command, start_node, wait_for_answers, wait_for_leader
-from raftctl.offline.snapshot_contents import keys_needed, read_ttls
+from raftctl.offline.snapshot_contents import keys_needed, read_expiring
 from raftctl.output.progress import reported
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_key, escape_text, shown_time
@@ -56,6 +57,8 @@ from raftnode.wire.client import Consistency, Read
 from raftnode.wire.counted import counted
 from raftnode.wire.frame import FrameError
 from raftnode.wire.kv import CHANGED_KEYS_MAX
+from raftnode.wire.leases import LEASE_LEVEL
+from raftnode.wire.txn import DELETED_KEYS_MAX
 
 
 @dataclass
@@ -65,7 +68,7 @@ class Rehearsal:
     index: int
     """The last entry that the backup includes."""
     expiring: frozenset[bytes] = frozenset()
-    """The keys of the backup that have a time to live. They may end in the restored cluster while it is read."""
+    """The keys of the backup that have a TTL or a lease. They may end in the restored cluster while it is read."""
     keys_per_entry: int = 1
     """How many keys one entry of the live cluster can change."""
     backup: KeysFound = field(default_factory=KeysFound)
@@ -98,6 +101,14 @@ class Rehearsal:
         if self.changed > written * self.keys_per_entry and not self.difference:
             differ = "1 key differs" if self.changed == 1 else f"{self.changed} keys differ"
             self.difference = f"{differ}, though the live cluster has only {counted(written, 'entry')} after the backup"
+
+
+def keys_per_entry(backup_level: int, live_level: int) -> int:
+    """Return how many keys one entry after the backup can have changed, from the two feature levels."""
+    if live_level < LEASE_LEVEL:
+        return CHANGED_KEYS_MAX if live_level > 1 else 1
+    # The entry that raises the level converts all keys of old gateways. An Expire ends keys, and then a whole lease.
+    return sys.maxsize if backup_level < LEASE_LEVEL else CHANGED_KEYS_MAX + DELETED_KEYS_MAX
 
 
 def read_both(
@@ -190,13 +201,13 @@ def rehearse(
         # A linearizable read, because the commit index in a new leader's status may lag.
         behind = None if live is None else read_keys(live, b"", ctx.timeout).applied - stored.index
         found = Rehearsal(stored.index)
-        if view is not None and view.leader is not None and view.leader.level > 1:
-            found.keys_per_entry = CHANGED_KEYS_MAX
+        if view is not None and view.leader is not None:
+            found.keys_per_entry = keys_per_entry(level_of(stored), view.leader.level)
         begun = time.monotonic()
         with _restored(ctx, stored) as restored:
             restore_s = time.monotonic() - begun
             if live is not None and level_of(stored) > 1:
-                found.expiring = frozenset(key for key, _ in read_ttls(chunks))
+                found.expiring = frozenset(read_expiring(chunks))
             read_both(restored, live, found, ctx.timeout, ctx.progress())
             read_s = time.monotonic() - begun - restore_s
     if behind is not None and behind < 0:

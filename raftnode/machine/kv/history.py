@@ -106,7 +106,7 @@ class ChangeHistory:
         self._former_ttls[id(former)] = ttl_ms
 
     def former_ttl(self, former: bytes) -> int:
-        """Return the TTL of a former record from `records_at()`."""
+        """Return the TTL of a former record from `records_at()` or `records_of()`."""
         return self._former_ttls.get(id(former), 0)
 
     def restart(self, revision: int) -> None:
@@ -155,6 +155,15 @@ class ChangeHistory:
                 return found[:earlier], revision - 1
             found.append(Change(revision, record.key, record.value if record.version else None))
         return found, None if end == len(records) else mod_revision(records[end - 1])
+
+    def records_of(self, changes: Sequence[Change], prefix: bytes) -> list[bytes]:
+        """Return the record of each change from `since()`. If a revision changed a key twice, both get the last."""
+        if not changes:
+            return []
+        start, end = self._position_after(changes[0].revision - 1), self._position_after(changes[-1].revision)
+        name = name_of(prefix)
+        found = {(key_of(each), mod_revision(each)): each for each in self._records[start:end] if each.startswith(name)}
+        return [found[change.key, change.revision] for change in changes]
 
     def records_at(self, revision: int, start: bytes, end: bytes, present: Iterable[bytes]) -> Iterator[bytes]:
         """Return the records of a range at a revision from `readable_from` on, given its `present` ones.

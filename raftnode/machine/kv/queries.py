@@ -4,13 +4,23 @@ from collections.abc import Iterable
 from itertools import islice
 
 from raftnode.machine.kv.history import ChangeHistory
-from raftnode.machine.kv.record import NUMBERS_AT, key_of, lease_of, numbers_at, unpack, value_bytes, whole_record
+from raftnode.machine.kv.record import (
+    NUMBERS_AT,
+    key_of,
+    lease_of,
+    mod_revision,
+    numbers_at,
+    unpack,
+    value_bytes,
+    whole_record,
+)
 from raftnode.machine.kv.snapshot import RECORD_OVERHEAD_BYTES
 from raftnode.machine.kv.state import State
 from raftnode.wire.kv import (
     ANSWER_BYTES_MAX,
     LIST_ITEMS_MAX,
     Changes,
+    ChangesResult,
     KeyValue,
     KvResult,
     List,
@@ -49,18 +59,22 @@ def ttl_name(key: bytes, packed: bytes | None) -> bytes:
 
 
 def _with_ttls(query: List | Changes, state: State, history: ChangeHistory) -> TtlsResult:
-    def ttl_ms(key: bytes, packed: bytes | None) -> int:
-        if packed is None:
-            return 0
-        if packed is not state.records.get(key):
-            return history.former_ttl(packed)
-        return state.times.find(ttl_name(key, packed))[0]
-
+    result: ListResult | ChangesResult
     if isinstance(query, List):
-        listed, page = _list(query, state, history)
-        return TtlsResult(listed, [ttl_ms(key_of(packed), packed) for packed in page], state.revision)
-    found = history.changes(query)
-    return TtlsResult(found, [ttl_ms(each.key, state.records.get(each.key)) for each in found.changes], state.revision)
+        result, page = _list(query, state, history)
+    else:
+        result = history.changes(query)
+        page = history.records_of(result.changes, query.prefix)
+    times = [_ttl_and_lease(packed, state, history) for packed in page]
+    return TtlsResult(result, [ttl_ms for ttl_ms, _ in times], state.revision, [lease for _, lease in times])
+
+
+def _ttl_and_lease(packed: bytes, state: State, history: ChangeHistory) -> tuple[int, int]:
+    present = state.records.get(key := key_of(packed))
+    # The upgrade attaches a key without a new revision, so the present record may be another object.
+    if present is not None and (present is packed or mod_revision(present) == mod_revision(packed)):
+        return state.times.find(ttl_name(key, present))[0], lease_of(present)
+    return history.former_ttl(packed), lease_of(packed)
 
 
 def _list(query: List, state: State, history: ChangeHistory) -> tuple[ListResult, list[bytes]]:

@@ -17,9 +17,9 @@ from typing import Final
 
 from raftnode.machine.kv.record import lease_of, mod_revision, pack, unpack, with_lease
 from raftnode.machine.kv.state import KeyChange, State
-from raftnode.wire.gateway import GATEWAY, MARK, MEMBER, OWN
+from raftnode.wire.gateway import GATEWAY, MARK, MEMBER, OWN, TRANSIENT, marked_key
 from raftnode.wire.kv import SHORT_TTL_MS_MAX, TTL_MS_MAX, KeyValue, prefix_end
-from raftnode.wire.leases import LEASE, lease_named
+from raftnode.wire.leases import LEASE, lease_key, lease_named
 
 RETIRED: Final = (LEASE, MARK, MEMBER)
 """From level 4 on, no key with one of these prefixes can be written."""
@@ -27,19 +27,17 @@ RETIRED_REASON: Final = (
     "this key is reserved since feature level 4; if a gateway of 0.3.0 writes it, upgrade that gateway"
 )
 
-_TRANSIENT: Final = OWN + b"transient"
-
 
 def convert_gateway_keys(state: State) -> list[KeyChange]:
     """Create the leases and attach their keys. Return the changes of keys that complete the conversion."""
     changes = [KeyChange(item.key, None) for item in _under(LEASE, state) if _convert_lease(item, state)]
     orphans: dict[bytes, None] = {}
     for mark in _under(MARK, state):
-        number, _, key = mark.key.removeprefix(MARK).partition(b"/")
-        if not (lease := lease_named(LEASE + number)):
+        lease, key = marked_key(mark.key)
+        if not lease:
             continue
         changes.append(KeyChange(mark.key, None))
-        packed, granted = state.records.get(key), state.leases.pages.get(LEASE + number)
+        packed, granted = state.records.get(key), state.leases.pages.get(lease_key(lease))
         if packed is None or mod_revision(packed) != mark.mod_revision or key.startswith(OWN) or lease_of(packed):
             continue
         if granted is None or mod_revision(granted) > mark.mod_revision:
@@ -51,8 +49,8 @@ def convert_gateway_keys(state: State) -> list[KeyChange]:
     for item in _under(MEMBER, state):
         if (number := item.key.removeprefix(MEMBER)).isdigit() and len(number) < 20:
             changes += KeyChange(item.key, None), KeyChange(GATEWAY + number, item.value)
-    if state.records.get(_TRANSIENT):
-        changes.append(KeyChange(_TRANSIENT, None))
+    if state.records.get(TRANSIENT):
+        changes.append(KeyChange(TRANSIENT, None))
     return changes + [KeyChange(key, None) for key in orphans]
 
 
