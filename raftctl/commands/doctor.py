@@ -51,8 +51,7 @@ def doctor(
     - note: Worth knowing. Nothing is wrong. Without other findings, notes are on standard error.
 
     It checks the members and their votes, the leader and the latest elections, disks, damaged files, clocks,
-    connections, certificates, versions, settings, backups and etcd gateways. With the right to read all keys, it also
-    finds keys whose etcd lease has ended while no gateway runs.
+    connections, certificates, versions, settings, backups and etcd gateways.
 
     With --data-dir, run it on a node's machine. It checks that node's data, settings, certificate, disk and
     connections, and asks no other machine. For a stopped node, it says why it exited and what prevents a restart.

@@ -44,7 +44,7 @@ FIXED: list[tuple[Request[Any], str]] = [
     (Watch(7, b"query", 10_000), "941707c4057175657279cd2710"),
     (EvaluateWrite(7, b"command"), "931807c407636f6d6d616e64"),
     (AwaitLock(7, b"k", 2, 9, (3, 4), 5, True, 6), "991a07c4016b020992030405c306"),
-    (KeepAlive(7, [(b"k", 9)]), "9319079192c4016b09"),
+    (KeepAlive(7, [(b"k", 9)]), "9419079192c4016b0990"),
     (GetTtl(7, b"k"), "941b07c4016bc2"),
     (GetStatus(7), "941e07c2c2"),
     (GetStatus(7, probe=True), "941e07c3c2"),
@@ -81,6 +81,11 @@ def test_a_request_has_the_bytes_that_it_always_had(request_: Request[Any], body
     """The wire format is fixed: an old node reads what a new client writes, and the other way round."""
     assert encode_frame(request_)[4:].hex() == body
     assert decode_request(bytes.fromhex(body)) == request_
+
+
+def test_a_renewal_of_an_earlier_client_has_no_leases() -> None:
+    """Earlier nodes skip the field, as they do with every field that they do not know."""
+    assert decode_request(bytes.fromhex("9319079192c4016b09")) == KeepAlive(7, [(b"k", 9)])
 
 
 def test_every_request_is_in_the_table_of_fixed_bytes_and_has_an_answer() -> None:

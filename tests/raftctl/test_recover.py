@@ -331,7 +331,10 @@ def test_the_printed_commands_make_the_new_cluster(
     for node in file.nodes:
         assert read_identity(node.data_path).cluster_id == file.id
         assert rebuild(node.data_path).index > 2**50
-        assert rebuild(node.data_path).machine.digest() == rebuild(str(data_dir), uncommitted=True).machine.digest()
+        new, old = rebuild(node.data_path), rebuild(str(data_dir), uncommitted=True)
+        # A restore raises the store's revision, and changes nothing else.
+        old.machine.inner._revision = new.index
+        assert new.machine.digest() == old.machine.digest()
 
 
 def test_each_machine_gets_what_its_node_needs(tmp_path: Path, cli: Cli, monkeypatch: pytest.MonkeyPatch) -> None:

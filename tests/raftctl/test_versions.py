@@ -126,7 +126,7 @@ def test_a_backup_of_a_later_version_is_not_called_damaged(
 ) -> None:
     """An operator might delete it."""
     with monkeypatch.context() as later:
-        later.setattr(constant, 3)
+        later.setattr(constant, 99)
         backup = make_snapshot(tmp_path, log_entries(6)).path
     for command in ("snapshot inspect", "snapshot verify"):
         check_later(cli, f"{command} {backup}")

@@ -53,9 +53,9 @@ def code(answer: Welcome | Rejected | None) -> str:
 def test_a_member_and_a_client_are_welcome() -> None:
     """A client need not know the cluster's id, and is not told the instance id: it could speak in the node's name."""
     memory = Memory()
-    assert memory.hello(PEER) == Welcome(PROTOCOL_VERSION, "ours", 1, "instance-1", "n1", level=3)
+    assert memory.hello(PEER) == Welcome(PROTOCOL_VERSION, "ours", 1, "instance-1", "n1", level=4)
     for hello in (Hello(PROTOCOL_VERSION), Hello(PROTOCOL_VERSION, "ours")):
-        assert memory.hello(hello) == Welcome(PROTOCOL_VERSION, "ours", 1, "", "n1", level=3)
+        assert memory.hello(hello) == Welcome(PROTOCOL_VERSION, "ours", 1, "", "n1", level=4)
 
 
 def test_no_client_learns_an_instance_id() -> None:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftnode.machine.kv.history import KvWatch
+from raftnode.machine.kv.watch import KvWatch
 from raftnode.replica.requests.polls import Polls
 from raftnode.replica.timers import NEVER
 from raftnode.wire import client as wire
