@@ -12,7 +12,6 @@ from typing import Final
 from prometheus_client import generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
-from raftnode.core.types import FEATURE_LEVEL
 from raftnode.daemon.log import LogWriter, RepeatedLog
 from raftnode.daemon.network.connection_limit import connections_possible
 from raftnode.daemon.network.listener import Listener
@@ -27,6 +26,7 @@ from raftnode.gateway.service import Service
 from raftnode.gateway.sizes import PIECE_BYTES
 from raftnode.gateway.tls import GatewayTls
 from raftnode.wire.gateway import CLIENT_END_METRIC, TLS_METRIC
+from raftnode.wire.leases import LEASE_LEVEL
 from raftnode.wire.tls import TlsError
 
 try:
@@ -147,7 +147,7 @@ class Server:
         store = self._calls.service.store
         for name, value, meaning in (
             ("healthy", int(not store.problem()), "1 if /health answers 200, otherwise 0."),
-            ("feature_level", FEATURE_LEVEL, "The newest feature level that the gateway knows."),
+            ("feature_level", LEASE_LEVEL, "The feature level that the gateway uses."),
             ("revision", store.mirror.revision, "The revision of the gateway's copy of the store."),
             ("keys", len(store.mirror.keys), "The keys in the gateway's copy."),
             ("leases", store.lease_count, "The leases in the store."),

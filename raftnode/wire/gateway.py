@@ -26,7 +26,7 @@ TLS_METRIC: Final = "raftnode_gateway_tls_info"
 
 HEALTHY_METRIC: Final = "raftnode_gateway_healthy"
 LEVEL_METRIC: Final = "raftnode_gateway_feature_level"
-"""The newest feature level that a gateway knows. One of 0.3.0 lacks it."""
+"""The feature level that a gateway uses. One of 0.3.0 lacks it."""
 
 CLIENT_END_METRIC: Final = "raftnode_gateway_client_end_time_seconds"
 """When the certificate or token (`kind`) of a `client` expires. It has only those that are due for renewal."""
