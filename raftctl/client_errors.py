@@ -178,6 +178,10 @@ def _refused(error: client.Refused) -> CommandError:
                 "send or read less at once",
                 code="E_TOO_LARGE",
             )
+        case ErrorCode.NO_SPACE if error.reason_code == Refusal.QUOTA:
+            what, remedy = legacy.what_and_why(message)
+            why = "writes that add data are refused; reads, deletions, renewals and locks still work"
+            return RefusedError(what, why, advise(f"{remedy}; see", "doctor"), code="E_QUOTA")
         case ErrorCode.NO_SPACE:
             return RefusedError(
                 message,

@@ -73,6 +73,21 @@ GAUGES: Final = (
     Gauge("raftnode_snapshot_failed", "1 if the latest snapshot failed.", lambda s, d: int(bool(s.snapshot_failure))),
     Gauge("raftnode_memory_bytes", "Resident memory of the node's process.", lambda s, d: d.memory_bytes),
     Gauge(
+        "raftnode_memory_limit_bytes",
+        "Memory that the node's machine, cgroups and rlimits allowed at its start.",
+        lambda s, d: s.quota.memory_limit_bytes if s.quota else None,
+    ),
+    Gauge(
+        "raftnode_data_bytes",
+        "Size of the keys, values and leases in memory.",
+        lambda s, d: s.quota.data_bytes if s.quota else None,
+    ),
+    Gauge(
+        "raftnode_quota_bytes",
+        "Size of the data from which writes that add data are refused.",
+        lambda s, d: s.quota.quota_bytes if s.quota else None,
+    ),
+    Gauge(
         "raftnode_certificate_end_time_seconds",
         "When the node's TLS certificate expires.",
         lambda s, d: _date(s.tls.until) if s.tls else None,

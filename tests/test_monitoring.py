@@ -58,6 +58,8 @@ TIMINGS = [
     ("RaftDiskFull", 60, [series("raftnode_storage_full", "0 1")]),
     ("RaftDamagedFiles", 60, [series("raftnode_damaged_files", "0 1")]),
     ("RaftSnapshotsFail", 120, [series("raftnode_snapshot_failed", "0 1x9")]),
+    ("RaftQuotaNearlyFull", 120, [series("raftnode_data_bytes", "79 80x9"), series("raftnode_quota_bytes", "100x9")]),
+    ("RaftQuotaExceeded", 60, [series("raftnode_data_bytes", "99 100"), series("raftnode_quota_bytes", "100x9")]),
     # rate() needs two samples.
     ("RaftSlowDisk", 360, [series("raftnode_fsync_seconds_bucket", "0+9x9", f'le="{le}"') for le in (1, "+Inf")]),
     ("RaftMemberLags", 300, [series("raftnode_member_lag_entries", "10001x9")]),

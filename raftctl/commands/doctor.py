@@ -50,7 +50,7 @@ def doctor(
     - warning: It works, but needs attention soon.
     - note: Worth knowing. Nothing is wrong. Without other findings, notes are on standard error.
 
-    It checks the members and their votes, the leader and the latest elections, disks, damaged files, clocks,
+    It checks the members and their votes, the leader and the latest elections, disks, the quota, damaged files, clocks,
     connections, certificates, versions, settings, backups and etcd gateways.
 
     With --data-dir, run it on a node's machine. It checks that node's data, settings, certificate, disk and

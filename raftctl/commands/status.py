@@ -11,6 +11,7 @@ from raftctl.output.report import Report
 from raftctl.output.text import positive_duration
 from raftctl.view.certificates import access_problem, client_problems, inherited_problem, present_access
 from raftctl.view.cluster_view import HEALTHY, View, status_report, view_of
+from raftctl.view.quota import quota_problems
 from raftnode.cli_common.advice import advise
 from raftnode.wire.counted import counted
 
@@ -76,6 +77,9 @@ def status(
     rejected new settings or TLS files, or has a certificate that expires within 14 days (30 for its CA). An expiring
     client certificate is only a warning.
 
+    Another warning appears once the data takes 80% of the quota. In JSON, `quota` has `data_bytes`, `quota_bytes`,
+    `exceeded`, and the `member` with the smallest quota.
+
     The headline counts the etcd gateways, if any have run. One that does not serve is only a warning. In JSON, each of
     `gateways` has a `state`: healthy, unhealthy (it reaches no leader), down, unreachable or unknown (not asked).
 
@@ -123,6 +127,8 @@ def show(ctx: CommandContext, fetched: tuple[View, list["Gateway"], Report], emi
     if ctx.output.format in ("table", "wide"):
         for reason in view.reasons:
             note(f"reason: {reason}")
+        for problem in quota_problems(view):
+            note(f"warning: {problem.text}")
         statuses = [member.status for member in view.members if member.status is not None]
         if warning := inherited_problem(statuses):
             note(f"warning: {warning}")

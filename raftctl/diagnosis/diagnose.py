@@ -45,6 +45,8 @@ CHECKS: Final[tuple[Check, ...]] = (
     *HEALTH,
     damage.find_recorded_damage,
     nodes.find_small_disks,
+    nodes.find_large_data,
+    nodes.find_large_quotas,
     nodes.find_slow_links,
     settings.find_different_settings,
     settings.find_long_times,

@@ -1,15 +1,17 @@
-"""Checks the nodes' machines, disks, networks and clocks."""
+"""Checks the nodes' machines, memory, disks, networks and clocks."""
 
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from raftctl.diagnosis.findings import Facts, Finding, Severity, find_large_files, usual_clock
+from raftctl.diagnosis.findings import MANUAL, MANUAL_PAGE, Facts, Finding, Severity, find_large_files, usual_clock
 from raftctl.output.text import format_bytes, human_duration
 from raftctl.view.cluster_view import FULL
+from raftctl.view.quota import EXCEEDED, quota_problems
 from raftnode.cli_common.advice import raftctl
 from raftnode.cli_common.text import quote
 from raftnode.config.values import parse_duration, rfc3339
 from raftnode.wire import legacy
+from raftnode.wire.client import QuotaStatus
 from raftnode.wire.details import Durations, NodeDetails
 
 ROOM_SHARE: Final = 0.1
@@ -62,6 +64,44 @@ def find_small_disks(facts: Facts) -> Iterator[Finding]:
             facts.machine_of(name),
             (f"log and snapshots take {format_bytes(data)} in {details.data_dir}",),
         )
+
+
+def find_large_data(facts: Facts) -> Iterator[Finding]:
+    """Data that has reached a quota, or nearly."""
+    for problem in quota_problems(facts.view):
+        severity = Severity.CRITICAL if problem.code == EXCEEDED else Severity.WARNING
+        evidence = (*_quota_sources(facts), problem.advice, f"see THE QUOTA IS REACHED in {MANUAL_PAGE}")
+        yield Finding(severity, problem.code, problem.subject, problem.fact, MANUAL, evidence=evidence)
+
+
+def _quota_sources(facts: Facts) -> Iterator[str]:
+    for name, details, quota in _quotas(facts):
+        is_auto = details.settings.get("limits.quota_bytes") == '"auto"'
+        memory, own = format_bytes(quota.memory_limit_bytes), format_bytes(quota.own_quota_bytes)
+        source = "so its quota is" if is_auto else f"and {details.settings_file} sets its quota to"
+        yield f"{name} may use {memory} of memory, {source} {own}"
+
+
+def find_large_quotas(facts: Facts) -> Iterator[Finding]:
+    """Quotas that were set too high to protect a node."""
+    for name, details, quota in _quotas(facts):
+        if 0 < quota.memory_limit_bytes < 2 * quota.own_quota_bytes:
+            yield Finding(
+                Severity.WARNING,
+                "quota.too-high",
+                name,
+                f"{name} has limits.quota_bytes = {format_bytes(quota.own_quota_bytes)}, but may use only "
+                f"{format_bytes(quota.memory_limit_bytes)} of memory",
+                f'"${{EDITOR:-vi}}" {quote(details.settings_file)}',
+                facts.machine_of(name),
+                ("a node holds the data twice while it receives a snapshot", "restart it after the change"),
+            )
+
+
+def _quotas(facts: Facts) -> Iterator[tuple[str, NodeDetails, QuotaStatus]]:
+    for member in facts.view.members:
+        if member.status and member.status.quota and member.name in facts.nodes:
+            yield member.name, facts.nodes[member.name].details, member.status.quota
 
 
 def find_slow_disks(facts: Facts) -> Iterator[Finding]:

@@ -19,7 +19,15 @@ from raftnode.wire.details import NodeDetails
 OWN: Final = frozenset({"node.listen", "raft.priority", "tls.mode"})
 """The settings that are not compared. `find_plain_connections()` checks the TLS mode that is in effect."""
 
-TUNING: Final = ("http.", "log.", "snapshot.send_rate", "storage.log_cache_bytes", "storage.scrub_rate")
+TUNING: Final = (
+    "http.",
+    "limits.history_bytes",
+    "limits.quota_bytes",
+    "log.",
+    "snapshot.send_rate",
+    "storage.log_cache_bytes",
+    "storage.scrub_rate",
+)
 """The settings that often differ on purpose. A difference is only a note."""
 
 LIVE: Final = frozenset(setting.key for setting in SETTINGS if setting.live)

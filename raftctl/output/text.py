@@ -10,6 +10,7 @@ from typing import Final
 from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.text import escape_character, escape_parts
 from raftnode.config.values import parse_duration, parse_positive_duration
+from raftnode.wire.counted import format_bytes as format_bytes
 
 _DATE: Final = r"(?:19|20)[0-9]{2}(?:0[1-9]|1[0-2])(?:0[1-9]|[12][0-9]|3[01])"
 
@@ -47,16 +48,6 @@ def human_duration(seconds: float) -> str:
     if whole < 86400:
         return f"{whole // 3600}h{whole % 3600 // 60}m"
     return f"{whole // 86400}d{whole % 86400 // 3600}h"
-
-
-def format_bytes(count: int) -> str:
-    """Return a size for people, in binary units."""
-    size = float(count)
-    for unit in ("B", "KiB", "MiB", "GiB"):
-        if size < 1024:
-            return f"{count} B" if unit == "B" else f"{size:.1f} {unit}"
-        size /= 1024
-    return f"{size:.1f} TiB"
 
 
 def escape_text(text: str) -> str:

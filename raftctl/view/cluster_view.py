@@ -22,7 +22,7 @@ from raftnode.cli_common.errors import NotFound, UsageError
 from raftnode.cli_common.text import did_you_mean, nearest
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.wire import legacy
-from raftnode.wire.client import MemberStatus, NodeStatus, StatusResult
+from raftnode.wire.client import MemberStatus, NodeStatus, QuotaStatus, StatusResult
 from raftnode.wire.counted import counted
 from raftnode.wire.tolerance import LAGGING_ENTRIES, MemberState
 
@@ -188,6 +188,13 @@ class View(NamedTuple):
         return {} if newest is None else newest.gateways
 
     @property
+    def quota(self) -> QuotaStatus | None:
+        """The size of the data and its quota, from the leader or else from the member with the newest state."""
+        statuses = (m.status for m in self.members if m.status is not None)
+        source = self.leader or max(statuses, key=lambda status: status.applied_index, default=None)
+        return None if source is None else source.quota
+
+    @property
     def reasons(self) -> tuple[str, ...]:
         """Why the cluster is not healthy, in sentences."""
         if not self.is_new:
@@ -229,7 +236,7 @@ class View(NamedTuple):
 
     def record(self) -> dict[str, Any]:
         """Return the view as JSON, without its schema."""
-        leader = self.leader
+        leader, quota = self.leader, self.quota
         return {
             "cluster": {"id": self.cluster_id, "name": self.name},
             "health": self.health,
@@ -247,6 +254,14 @@ class View(NamedTuple):
             "tolerates": self.tolerates,
             "joint": self.joint,
             "commit_index": self.commit_index,
+            "quota": None
+            if quota is None
+            else {
+                "data_bytes": quota.data_bytes,
+                "quota_bytes": quota.quota_bytes,
+                "member": quota.member,
+                "exceeded": quota.is_exceeded,
+            },
             "reasons": list(self.reasons),
             "members": [m.record() for m in self.members],
         }

@@ -48,6 +48,7 @@ EVENT_LEVELS: Final = {
     "storage.damaged": "error",
     "storage.healed": "info",
     "storage.scrubbed": "info",
+    "quota.exceeded": "error",
     "events.not_saved": "warn",
     "access.denied": "warn",
     "admin.request": "info",

@@ -121,6 +121,13 @@ class _Size:
         raise ValueError(f"must be from {self.least >> 10}KiB to {self.most >> 20}MiB")
 
 
+def _size_or_auto(value: object) -> int | None:
+    try:
+        return None if value == "auto" else _Size(1 << 20)(value)
+    except ValueError as error:
+        raise ValueError(f'{error}, or "auto"') from None
+
+
 def _priority(value: object) -> float:
     if isinstance(value, bool) or not isinstance(value, int | float) or not PRIORITY_MIN <= value <= 1:
         raise ValueError(f"must be a number from {PRIORITY_MIN} to 1")
@@ -171,17 +178,19 @@ class Setting:
     def show(self, value: Any) -> str:
         """Return `value` as it is written in the file."""
         if value is None:
-            return '""'
+            return '"auto"' if self.parse is _size_or_auto else '""'
         if self.parse in (parse_duration, parse_positive_duration):
             return f'"{format_duration(value)}"'
-        if isinstance(self.parse, _Size) and value and value % (1 << 20) == 0:
+        if (isinstance(self.parse, _Size) or self.parse is _size_or_auto) and value and value % (1 << 20) == 0:
             return f'"{value >> 20}MiB"'
         return _toml(value)
 
 
-def setting(key: str, parse: Callable[[object], Any], default: Any, text: str, *, live: bool = False) -> Any:
-    """Declare a field of NodeSettings that node.toml has under `key`."""
-    return field(default=default, metadata={"setting": Setting(key, parse, default, text, live)})
+def setting(
+    key: str, parse: Callable[[object], Any], default: Any, text: str, *, live: bool = False, kw_only: bool = False
+) -> Any:
+    """Declare a field of NodeSettings that node.toml has under `key`. `kw_only` keeps the others' positions."""
+    return field(default=default, kw_only=kw_only, metadata={"setting": Setting(key, parse, default, text, live)})
 
 
 @dataclass(frozen=True)
@@ -322,6 +331,20 @@ class NodeSettings:
         parse_positive_duration,
         3.0,
         "How long a request waits for a leader before it fails.",
+    )
+    quota_bytes: int | None = setting(
+        "limits.quota_bytes",
+        _size_or_auto,
+        None,
+        'From this size of the data on, writes that add data are refused. "auto" is up to a quarter of the memory.',
+        kw_only=True,
+    )
+    history_bytes: int | None = setting(
+        "limits.history_bytes",
+        _size_or_auto,
+        None,
+        'The size of the history for watches and past revisions. "auto" is 64MiB, or 1/16 of the memory if less.',
+        kw_only=True,
     )
     http_listen: str | None = setting(
         "http.listen",

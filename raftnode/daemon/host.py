@@ -29,6 +29,8 @@ class Host(Protocol):
     machine: SessionMachine
     machine_id: MachineId | None
     """None: the key-value store."""
+    memory_bytes: int
+    """The memory that the node may use; 0: unknown."""
     runtime_type: type[Runtime]
     tls_directory: Path | None
     """The directory with the node's files for TLS; None: `tls` in the data directory."""

@@ -19,10 +19,11 @@ from typing import Any, Final, Protocol
 
 from msgspec.structs import replace
 
+from raftnode.config.memory_budget import memory_budget
 from raftnode.config.settings import NodeSettings
 from raftnode.core.clock import BOOT_CLOCK
 from raftnode.daemon.log import LogWriter, RepeatedLog, log_failure
-from raftnode.daemon.network.buffer_budget import BufferBudget
+from raftnode.daemon.network.buffer_budget import BUDGET_BYTES, BUDGET_BYTES_MIN, BufferBudget
 from raftnode.daemon.network.connection_limit import InboundConnections
 from raftnode.daemon.network.connections import FramedConnection
 from raftnode.daemon.network.duplicate_nodes import DuplicateNodes
@@ -84,6 +85,7 @@ class Runtime:
         rng: random.Random,
         clock: Callable[[], float] = BOOT_CLOCK,
         security: Security | None = None,
+        memory_bytes: int = 0,
     ) -> None:
         """Create it before any file or socket is open. `hello` introduces it to peers. No `security` means no TLS."""
         self.log = log
@@ -103,7 +105,10 @@ class Runtime:
         # Connections note their last request on the clock of the event loop, which stops in suspend.
         self._inbound = InboundConnections(time.monotonic, settings)
         self.duplicate_nodes = DuplicateNodes(clock)
-        self.buffer_budget = BufferBudget(clock)
+        self._request_bytes_max = request_bytes = memory_budget(settings, memory_bytes).request_bytes
+        self._request_bytes = 0
+        """The size of the large requests that wait for the next turn."""
+        self.buffer_budget = BufferBudget(clock, min(BUDGET_BYTES, max(3 * request_bytes, BUDGET_BYTES_MIN)))
         self.handshakes = Handshakes(self._send_due_heartbeats)
         self.set_limits(settings)
         self.heartbeat_interval = settings.heartbeat_interval
@@ -244,6 +249,10 @@ class Runtime:
 
     def _turn(self) -> None:
         self._turn_soon = False
+        self._run_turn()
+
+    def _run_turn(self) -> None:
+        self._request_bytes = 0
         if self._stopped:
             return
         begun = self._clock()
@@ -454,6 +463,12 @@ class Runtime:
         replica.send_due_heartbeats()
         if not self._turn_soon:
             self._schedule_turn()
+
+    def large_requests_arrived(self, size: int) -> None:
+        """Run the turn now if too much waits for it. The event loop would first read from all other connections."""
+        self._request_bytes += size
+        if self._request_bytes >= self._request_bytes_max:
+            self._run_turn()
 
     def _may_ask(self, connection: InboundConnection, request: AnyRequest) -> bool:
         """Return whether to serve a client beyond the limit. If not, answer it."""

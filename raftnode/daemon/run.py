@@ -11,6 +11,8 @@ from raftnode.cli_common.errors import EXIT_INTERNAL, EXIT_REFUSED
 from raftnode.cli_common.journal import is_journal
 from raftnode.cli_common.streams import occupy_standard_descriptors
 from raftnode.config import data_files
+from raftnode.config.memory_budget import memory_budget
+from raftnode.config.memory_limit import memory_limit
 from raftnode.config.settings import NodeSettings
 from raftnode.daemon.controls import Controls
 from raftnode.daemon.host import SettingsSource
@@ -87,7 +89,9 @@ class Daemon:
     def __init__(
         self, data_dir: DataDir, config: Path, settings: NodeSettings, log: LogWriter, pause_monitor: PauseMonitor
     ) -> None:
-        self.machine = SessionMachine(KvMachine())
+        self.memory_bytes = memory_limit()
+        history_bytes = memory_budget(settings, self.memory_bytes).history_bytes
+        self.machine = SessionMachine(KvMachine(changes_bytes_max=history_bytes))
         self._config, self._settings, self._log, self._pause_monitor = config, settings, log, pause_monitor
         self._data_dir = Path(data_dir.path)
         self._missing_ok = is_default(config, self._data_dir)

@@ -30,6 +30,7 @@ from raftnode.daemon.log import LogWriter, failure_cause
 from raftnode.daemon.loop import Runtime
 from raftnode.daemon.network.listener import check_free, check_own_address, check_ports, listen_problem
 from raftnode.daemon.network.new_address import NewAddress
+from raftnode.daemon.quota_file import read_quotas, save_quotas
 from raftnode.daemon.reload import Reloaded, serve_reloads
 from raftnode.daemon.start_check import open_security, own_address
 from raftnode.daemon.startup import check_machine, keep_legacy_plaintext, log_start, open_events, open_storage
@@ -106,7 +107,13 @@ class Server(Process):
         security = await open_security(self._tls_files, settings, listen)
         rng = random.Random()
         self._runtime = self._host.runtime_type(
-            hello=self._hello(), listen=listen, settings=settings, log=log, rng=rng, security=security
+            hello=self._hello(),
+            listen=listen,
+            settings=settings,
+            log=log,
+            rng=rng,
+            security=security,
+            memory_bytes=self.memory_limit(),
         )
         if security.inherited:
             keep_legacy_plaintext(self._tls_files.legacy_plaintext, listen, log)
@@ -278,6 +285,15 @@ class Server(Process):
 
     def paused_seconds(self, since: float) -> float:
         return self._host.paused_seconds(since)
+
+    def memory_limit(self) -> int:
+        return self._host.memory_bytes
+
+    def saved_quotas(self) -> dict[int, int]:
+        return read_quotas(self._data_dir.path, self._log)
+
+    def save_quotas(self, quotas: dict[int, int]) -> None:
+        save_quotas(self._data_dir.path, quotas, self._log)
 
     def tls_status(self) -> TlsStatus:
         return self._runtime.tls_status()

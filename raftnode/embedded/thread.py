@@ -97,6 +97,7 @@ class NodeThread:
         self._program = asyncio.get_running_loop()
         self._loop: asyncio.AbstractEventLoop | None = None
         self.machine: SessionMachine = ProgramMachine(adapter, self._in_program)
+        self.memory_bytes = 0
         self.runtime_type: type[Runtime] = LocalRuntime
         self.tls_directory = options.credentials
         self.log = _ProgramLog(options.name, wall_clock=time.time)

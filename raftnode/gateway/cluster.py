@@ -7,7 +7,7 @@ from raftnode.gateway.caller import Caller
 from raftnode.gateway.errors import no_leader
 from raftnode.gateway.refusals import refusal
 from raftnode.gateway.store import TIMEOUT_S, Store
-from raftnode.wire.client import GetStatus
+from raftnode.wire.client import GetStatus, NodeStatus
 from raftnode.wire.identity import Right
 
 VERSION: Final = "3.5.21"
@@ -33,7 +33,9 @@ async def status(store: Store, caller: Caller, request: etcd.StatusRequest) -> e
     """Return the status of a node that answers. It needs no leader."""
     caller.require(Right.CONNECT)
     node = (await store.client.call(GetStatus(0), timeout=TIMEOUT_S)).status
-    size = max(store.mirror.size, 1)  # Clients divide by it.
+    size = max(node.quota.data_bytes if node.quota else 0, 1)  # Clients divide by it.
+    errors = [no_leader().text] if store.problem() or not node.leader_id else []
+    errors += [f"memberID:{each.memberID} alarm:{each.alarm.name} " for each in _alarms(node)]
     return etcd.StatusResponse(
         store.header(),
         version=VERSION,
@@ -43,17 +45,26 @@ async def status(store: Store, caller: Caller, request: etcd.StatusRequest) -> e
         raftIndex=node.commit_index,
         raftTerm=node.term,
         raftAppliedIndex=node.applied_index,
-        errors=[no_leader().text] if store.problem() or not node.leader_id else [],
+        errors=errors,
         isLearner=any(each.id == store.member and each.kind in _LEARNERS for each in node.members),
     )
 
 
-async def alarm(store: Store, caller: Caller, request: etcd.AlarmRequest) -> etcd.Response:
-    """List no alarms, because nodes have none."""
+async def alarm(store: Store, caller: Caller, request: etcd.AlarmRequest) -> etcd.AlarmResponse:
+    """List the alarm NOSPACE while the data has reached the quota. It ends without being cleared."""
     caller.require(Right.CONNECT)
     if request.action is not etcd.AlarmAction.GET:
         raise refusal("setting or clearing an alarm")
-    return etcd.Response(store.header())
+    node = (await store.client.call(GetStatus(0), timeout=TIMEOUT_S)).status
+    return etcd.AlarmResponse(store.header(), _alarms(node))
+
+
+def _alarms(node: NodeStatus) -> list[etcd.AlarmMember]:
+    if node.quota is None or not node.quota.is_exceeded:
+        return []
+    return [
+        etcd.AlarmMember(each.id, etcd.AlarmType.NOSPACE) for each in node.members if each.name == node.quota.member
+    ]
 
 
 async def defragment(store: Store, caller: Caller, request: etcd.DefragmentRequest) -> etcd.Response:

@@ -378,6 +378,20 @@ class AlarmRequest(Message):
     action: Annotated[AlarmAction, 1] = AlarmAction.GET
 
 
+class AlarmType(enum.IntEnum):
+    NONE = 0
+    NOSPACE = 1
+
+
+class AlarmMember(Message):
+    memberID: Annotated[int, 1, UNSIGNED] = 0
+    alarm: Annotated[AlarmType, 2] = AlarmType.NONE
+
+
+class AlarmResponse(Response):
+    alarms: Annotated[list[AlarmMember], 2] = []
+
+
 class DefragmentRequest(Message):
     pass
 

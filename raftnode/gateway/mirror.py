@@ -43,7 +43,6 @@ class Mirror:
         self.compacted = 0
         """The revision that the last Compact named."""
         self.keys: dict[bytes, KeyValue] = {}
-        self.size = 0
         self._urls: dict[bytes, bytes] = {}
         self._attached: dict[int, set[bytes]] = {}
         for record in records:
@@ -86,16 +85,13 @@ class Mirror:
             elif key == COMPACTED:
                 self.compacted = compacted_revision(record.value)
             return None
-        if (old := self.keys.pop(key, None)) is not None:
-            self.size -= len(key) + len(old.value)
-            if old.lease:
-                self._attached[old.lease].remove(key)
-                if not self._attached[old.lease]:
-                    del self._attached[old.lease]
+        if (old := self.keys.pop(key, None)) is not None and old.lease:
+            self._attached[old.lease].remove(key)
+            if not self._attached[old.lease]:
+                del self._attached[old.lease]
         new = KeyValue(key, record.create_revision, record.mod_revision, record.version, record.value, record.lease)
         if new.version:
             self.keys[key] = new
-            self.size += len(key) + len(new.value)
             if new.lease:
                 self._attached.setdefault(new.lease, set()).add(key)
         return new

@@ -14,7 +14,7 @@ _INSTEAD: Final = {
     "moveleader|transfer-leadership": "use raftctl member transfer",
     "snapshot": "use raftctl snapshot save",
     "hash": "use raftctl cluster verify",
-    "alarm": "a node recovers when it has free space; to find a full disk, use raftctl doctor",
+    "alarm": "NOSPACE ends as soon as the data is below the quota; for the next step, use raftctl doctor",
     "downgrade": "the feature level never decreases; to see it, use raftctl status -o wide",
     "auth/": "use raftctl tls client NAME, or raftctl tls token NAME",
 }

@@ -11,6 +11,17 @@ class Process:
         """Return for how many seconds this process did not run since a time of the replica's clock."""
         return 0.0
 
+    def memory_limit(self) -> int:
+        """Return how many bytes of memory the node may use; 0: unknown."""
+        return 0
+
+    def saved_quotas(self) -> dict[int, int]:
+        """Return the quotas that an earlier run has saved."""
+        return {}
+
+    def save_quotas(self, quotas: dict[int, int]) -> None:
+        """Keep the members' quotas, by their ids, for the next run."""
+
     def tls_status(self) -> TlsStatus | None:
         """Return how the node protects its connections."""
         return None

@@ -8,6 +8,9 @@ from operator import attrgetter
 from types import MappingProxyType
 from typing import Final
 
+from msgspec.structs import replace
+
+from raftnode.config.memory_budget import memory_budget
 from raftnode.config.settings import NodeSettings
 from raftnode.core.config import RaftConfig
 from raftnode.core.errors import StorageError
@@ -27,6 +30,7 @@ from raftnode.replica.levels import Levels
 from raftnode.replica.membership.address_book import AddressBook
 from raftnode.replica.membership.admission import Admission
 from raftnode.replica.membership.applied_config import AddressUpdater, AppliedMembers
+from raftnode.replica.membership.member_quotas import MemberQuotas
 from raftnode.replica.membership.removals import Removals
 from raftnode.replica.peers import Peers
 from raftnode.replica.process import Process
@@ -34,6 +38,7 @@ from raftnode.replica.reporting.audit import Refusals
 from raftnode.replica.reporting.events import EventLog
 from raftnode.replica.reporting.outages import FailoverTimer, QuorumWatch, WriteWatch
 from raftnode.replica.reporting.status import StatusReport
+from raftnode.replica.requests.quota import Quota
 from raftnode.replica.requests.router import Router
 from raftnode.replica.shutdown import Shutdown
 from raftnode.replica.snapshots.healing import Healer
@@ -185,8 +190,12 @@ class Replica:
 
     def _build_request_handling(self, context: ReplicaContext, process: Process, started_wall: float) -> None:
         """Build the components that answer clients."""
+        budget = memory_budget(self.settings, process.memory_limit())
+        self._quotas = MemberQuotas(context, process=process, own_bytes=budget.quota_bytes)
+        quota = Quota(context, machine=self.machine, members=self._quotas, budget=budget)
         self.status = StatusReport(
             context,
+            quota=quota,
             machine=self.machine,
             process=process,
             durability=self.durability,
@@ -203,6 +212,7 @@ class Replica:
             process=process,
             durability=self.durability,
             levels=self.levels,
+            quota=quota,
             status=self.status,
             snapshots=self.snapshots,
             snapshot_store=self.snapshot_store,
@@ -343,6 +353,8 @@ class Replica:
         self._failure_detector.note_admission(hello.node_id, answer)
         if not self._removals.is_expected(hello.node_id, answer):
             self._refusals.note_admission(hello.node_id, answer, host)
+        if hello.node_id and isinstance(answer, Welcome):
+            return replace(answer, quotas=self._quotas.of_members())
         return answer
 
     def check_welcome(self, peer: NodeId, welcome: Welcome) -> Rejected | None:
@@ -352,6 +364,7 @@ class Replica:
         self._refusals.note_admission(peer, refusal, self.address_book.address_of(peer))
         if refusal is None:
             self.levels.welcomed(peer, welcome)
+            self._quotas.welcomed(peer, welcome.quotas)
         return refusal
 
     def name_of(self, peer: NodeId) -> str:

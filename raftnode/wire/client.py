@@ -61,6 +61,7 @@ class ErrorCode(enum.Enum):
     COMPACTED = "compacted"
     """The entries were discarded; `detail` is the first available index."""
     NO_SPACE = "no_space"
+    """A disk is full. With the `reason_code` "quota", the data has reached the quota instead."""
     DENIED = "denied"
     """This caller may not do that; `message` says which right is missing."""
     SHUTTING_DOWN = "shutting_down"
@@ -584,6 +585,26 @@ class TlsStatus(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The serial numbers of the CAs that it trusts."""
 
 
+class QuotaStatus(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """The size of a node's data, and its limits."""
+
+    data_bytes: int
+    """The memory that the keys, values and leases take."""
+    quota_bytes: int
+    """The cluster's quota: the smallest quota of a voter."""
+    member: str
+    """The name of that voter."""
+    own_quota_bytes: int
+    """This node's quota."""
+    memory_limit_bytes: int
+    """The memory that this node may use; 0: unknown."""
+
+    @property
+    def is_exceeded(self) -> bool:
+        """Whether writes that add data are refused."""
+        return self.data_bytes >= self.quota_bytes
+
+
 class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     """The state of one node at one moment, for an operator. Indexes are log indexes."""
 
@@ -641,6 +662,8 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     """Why the node could not take its latest snapshot; empty once a snapshot has succeeded."""
     gateways: dict[int, str] = {}
     """The URL of each etcd gateway that has run, by the id of its node. That node may have been removed."""
+    quota: QuotaStatus | None = None
+    """None: the node is embedded, or its version has no quota."""
 
 
 class LogEntryView(msgspec.Struct, frozen=True, array_like=True, gc=False):

@@ -26,7 +26,7 @@ from raftnode.wire.hello import (
 
 
 class Refusal(StrEnum):
-    """Why a node refuses a request with `ErrorCode.REFUSED`."""
+    """Why a node refuses a request with `ErrorCode.REFUSED`, unless a member names another code."""
 
     QUORUM = "quorum"
     """The cluster would lose its quorum, or could lose it."""
@@ -56,6 +56,8 @@ class Refusal(StrEnum):
     """A member runs a version that does not know the command."""
     UNKNOWN_MEMBER = "unknown-member"
     """The command needs a newer version on all members, and one member's version is not known."""
+    QUOTA = "quota"
+    """The data has reached the quota, and the write would add to it. The code is `ErrorCode.NO_SPACE`."""
 
 
 def refusal_of(failed: Failed) -> str:

@@ -136,6 +136,7 @@ COUNTERS: Final = {
     "hellos_rejected": "Peers and clients that this node refused.",
     "memory_short": "Connections that were closed because memory was short.",
     "peer_messages_refused": "Messages from members that were refused as not allowed.",
+    "quota_refusals": "Writes that this node refused because the data had reached the quota.",
     "reads": "Reads that this node answered.",
     "welcomes_missing": "Connections to members that were closed because the member did not answer.",
 }

@@ -65,6 +65,8 @@ class Welcome(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=2):
     """Only for a node that knows feature level 3, because older nodes accept only a short Welcome."""
     has_snapshot: bool = False
     """Whether the node has a snapshot. Clients do not learn it."""
+    quotas: dict[Number, Number] = {}
+    """The quotas of the node and of the other members, in bytes by id. Clients do not learn them."""
 
 
 class Rejected(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=3):

@@ -1142,3 +1142,20 @@ def test_a_peer_is_told_that_its_frame_arrives_slowly_if_it_asks_for_that(run: R
             await wire.close()
 
     run(main())
+
+
+def test_large_requests_of_many_clients_do_not_pile_up_before_a_turn(run: Run) -> None:
+    async def main() -> None:
+        async with running() as node:
+            node.runtime._request_bytes_max = 2 * inflight.LARGE_REQUEST_BYTES
+            wires = [await client(node) for _ in range(8)]
+            batches: list[int] = []
+            node.replica.on_turn = lambda: batches.append(len(node.replica.requests) - sum(batches))
+            for wire in wires:
+                wire.writer.write(encode_frame(Write(1, 0, 1, 0, bytes(inflight.LARGE_REQUEST_BYTES))))
+            await until(lambda: sum(batches) == len(wires))
+            assert max(batches) <= 2
+            for wire in wires:
+                await wire.close()
+
+    run(main())

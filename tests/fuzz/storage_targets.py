@@ -12,6 +12,8 @@ import msgspec
 from raftnode.config.event_types import MEMBER_CHANGES
 from raftnode.core.errors import SerializationError, StorageError
 from raftnode.core.membership import decode_configuration
+from raftnode.daemon.log import LogWriter
+from raftnode.daemon.quota_file import read_quotas
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.reporting.events import EventLog
@@ -61,6 +63,7 @@ def storage_targets() -> list[Target]:
         Target(
             "moves of members", [msgspec.json.encode({2: AddressOverride("127.0.0.1:1", "127.0.0.1:2")})], _read_moves
         ),
+        Target("quotas of members", [msgspec.json.encode({1: 1 << 30, 2: 0})], _read_quotas),
         Target("a directory to be formatted", [files[segments[0]]], _format_over),
     ]
 
@@ -77,6 +80,12 @@ def _read_moves(data: bytes) -> None:
         Path(directory, FILE_NAME).write_bytes(data)
         with contextlib.suppress(DataDirError):
             read_overrides(directory)
+
+
+def _read_quotas(data: bytes) -> None:
+    with tempfile.TemporaryDirectory() as directory:
+        Path(directory, "quotas.json").write_bytes(data)
+        read_quotas(directory, LogWriter("n1", level="error", wall_clock=lambda: 0.0))
 
 
 def _file(name: str, path: str) -> Target:

@@ -15,6 +15,7 @@ from raftnode.gateway.caller import ANONYMOUS
 from raftnode.gateway.errors import Code, EtcdError
 from raftnode.gateway.messages import AlarmAction, AlarmRequest, MemberListRequest, StatusRequest
 from raftnode.wire import kv
+from raftnode.wire.client import QuotaStatus
 from raftnode.wire.gateway import member_key
 from raftnode.wire.leases import LEASE_LEVEL
 from tests.gateway.services import Gateways, Service, error_of, keys, put, until, with_gateways
@@ -32,6 +33,22 @@ async def test_members_have_the_urls_of_their_gateways(gateways: Gateways) -> No
     status = await service.status(ANONYMOUS, StatusRequest())
     assert (status.header.member_id, status.leader, status.raftTerm, status.errors) == (2, 1, 7, [])
     assert "raftctl doctor" in await error_of(service.alarm(ANONYMOUS, AlarmRequest(AlarmAction.ACTIVATE)))
+
+
+@with_gateways
+async def test_the_alarm_lasts_while_the_data_has_reached_the_quota(
+    gateways: Gateways, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    service, plain = await gateways.start(), gateways.cluster.status
+    for size, alarms in ((100, [(2, "NOSPACE")]), (99, [])):
+        quota = QuotaStatus(size, 100, "n2", 200, 1000)
+        monkeypatch.setattr(
+            gateways.cluster, "status", lambda *a, quota=quota, **k: replace(plain(*a, **k), quota=quota)
+        )
+        found = await service.alarm(ANONYMOUS, AlarmRequest())
+        assert [(each.memberID, each.alarm.name) for each in found.alarms] == alarms
+        status = await service.status(ANONYMOUS, StatusRequest())
+        assert (status.dbSize, status.errors) == (size, ["memberID:2 alarm:NOSPACE "] * len(alarms))
 
 
 @with_gateways

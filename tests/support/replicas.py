@@ -898,7 +898,7 @@ class Cluster:
 def failed(answer: Answer | None) -> Failed:
     """Return `answer`, which must be a failure. Every refusal has a code beside its text."""
     assert isinstance(answer, Failed), answer
-    assert (answer.code is ErrorCode.REFUSED) == (answer.reason_code in set(Refusal)), answer
+    assert (answer.code is ErrorCode.REFUSED) == (answer.reason_code in set(Refusal) - {Refusal.QUOTA}), answer
     return answer
 
 

@@ -64,6 +64,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node }} of {{ $labels.cluster }} has {{ $value | humanizePercentage }} of its disk left."
+      - alert: RaftQuotaNearlyFull
+        expr: max by (cluster) (raftnode_data_bytes / raftnode_quota_bytes) >= 0.8
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }} uses {{ $value | humanizePercentage }} of its quota: delete keys or add memory; run raftctl doctor."
+      - alert: RaftQuotaExceeded
+        expr: max by (cluster) (raftnode_data_bytes / raftnode_quota_bytes) >= 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }} refuses writes that add data: delete keys or add memory; run raftctl doctor."
       - alert: RaftSlowDisk
         expr: histogram_quantile(0.99, rate(raftnode_fsync_seconds_bucket[5m])) > 0.25
         for: 5m

@@ -59,6 +59,7 @@ TEMPLATES: Final[Mapping[str, str]] = {
     "storage.damaged": "found damaged data[: {reason}]",
     "storage.healed": "healed[ {kind}][ {file_name}]",
     "storage.scrubbed": "checked its files[ ({bytes})][ in {seconds}][; damaged: {damaged}]",
+    "quota.exceeded": "refuses writes above the quota[ of {quota_bytes}]",
     "events.not_saved": "could not save its events[: {reason}]",
     "access.denied": "denied {caller}[ the request {request}][, which needs the right {right}]",
     "admin.request": "{caller} asked to {request}[: {outcome}][ ({reason})]",

@@ -205,4 +205,6 @@ def _apply(command: bytes, found: kv.GetResult) -> bytes:
 def stopped_halfway(what: str, cause: CommandError, again: str) -> UnknownOutcomeError:
     """Return the error for work that failed after some writes. The cause's exit code means: nothing was done."""
     code = "" if isinstance(cause, UnknownOutcomeError) else cause.code
+    if code == "E_QUOTA":
+        again = cause.next_step + "; then " + again
     return UnknownOutcomeError(what, f"{cause.what}: {cause.why}", again, code=code)

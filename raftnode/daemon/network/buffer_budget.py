@@ -12,6 +12,8 @@ from dataclasses import dataclass
 from typing import Final, Protocol
 
 BUDGET_BYTES: Final = 96 * 1024 * 1024
+BUDGET_BYTES_MIN: Final = 16 * 1024 * 1024
+"""A node with little memory has a smaller budget, but the longest frame always fits."""
 
 FRAME_TIMEOUT: Final = 30.0
 """How long a frame may make no progress, and how long it may take while others wait for it."""

@@ -28,7 +28,7 @@ from raftnode.core.messages import (
 from raftnode.daemon.network.buffer_budget import BufferBudget
 from raftnode.daemon.network.connections import HELLO_TIMEOUT, PAUSE_BYTES, ConnectionHandler, FramedConnection
 from raftnode.daemon.network.flow_control import FlowControl, Pause
-from raftnode.daemon.network.inflight import InflightLimiter
+from raftnode.daemon.network.inflight import LARGE_REQUEST_BYTES, InflightLimiter
 from raftnode.daemon.tls.handshakes import Handshakes
 from raftnode.daemon.tls.security import REQUIRED
 from raftnode.wire.client import (
@@ -121,6 +121,7 @@ class InboundHandler(ConnectionHandler, Protocol):
 
     def accepted_closed(self, connection: "InboundConnection") -> None: ...
     def client_requests(self, connection: "InboundConnection", requests: list[AnyRequest]) -> None: ...
+    def large_requests_arrived(self, size: int) -> None: ...
     def on_writable(self) -> None:
         """Called when a client has read enough for the deferred answers."""
 
@@ -318,6 +319,8 @@ class InboundConnection(FramedConnection):
             self._take_peer(self.peer, bodies)
         else:
             self._take_requests(bodies)
+            if len(bodies[0]) >= LARGE_REQUEST_BYTES:
+                self.handler.large_requests_arrived(sum(map(len, bodies)))
 
     def _take_hello(self, body: bytes) -> None:
         hello = decode_hello(body)

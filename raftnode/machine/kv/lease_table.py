@@ -48,8 +48,7 @@ class LeaseTable:
 
     def attach(self, lease: int, key: bytes) -> None:
         """Note that the record of a key names this lease."""
-        entry = _prefix(lease) + key
-        self.attached.put(entry, name_of(entry) + NAME_END)
+        self.attached.put(_prefix(lease) + key, attachment(lease, key))
 
     def detach(self, lease: int, key: bytes) -> None:
         """Undo `attach()`."""
@@ -64,6 +63,11 @@ class LeaseTable:
         """Return how many keys a lease has, up to `most`."""
         prefix = _prefix(lease)
         return self.attached.count(prefix, prefix_end(prefix), most)
+
+
+def attachment(lease: int, key: bytes) -> bytes:
+    """Return a record of `LeaseTable.attached`."""
+    return name_of(_prefix(lease) + key) + NAME_END
 
 
 def _prefix(lease: int) -> bytes:

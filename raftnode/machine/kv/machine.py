@@ -10,6 +10,7 @@ import msgspec
 
 from raftnode.core.errors import SerializationError
 from raftnode.machine.kv.effects import effect_of, key_over_limit, over_limit
+from raftnode.machine.kv.growth import Priority, most_growth, priority_of
 from raftnode.machine.kv.history import CHANGES_BYTES_MAX, CHANGES_MAX, ChangeHistory, deletion
 from raftnode.machine.kv.lease_table import LeaseTable
 from raftnode.machine.kv.pages import Pages
@@ -131,6 +132,20 @@ class KvMachine:
 
     def __len__(self) -> int:
         return len(self._records)
+
+    @property
+    def size_bytes(self) -> int:
+        """About how much memory the keys, TTLs and leases take. Equal states have equal sizes."""
+        leases = self.leases.pages.size_bytes + self.leases.attached.size_bytes
+        return self._records.size_bytes + self.times.pages.size_bytes + leases
+
+    def growth(self, command: bytes) -> int:
+        """Return the most that a checked command can add to `size_bytes`."""
+        return most_growth(decode_command(command), self._state)
+
+    def priority(self, command: bytes) -> Priority:
+        """Return the priority of a checked command above the quota."""
+        return priority_of(decode_command(command), self._state)
 
     def raise_level(self, level: int, index: int = 0) -> None:
         """Switch on the commands of a higher feature level, as log entry `index`."""

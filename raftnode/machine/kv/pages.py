@@ -26,6 +26,9 @@ from raftnode.machine.kv.record import (
 
 PAGE_KEYS_MAX: Final = 256
 
+OVERHEAD_BYTES: Final = 126
+"""What a record counts beyond its length. It is an average: a node needs about half of it, and a gateway twice."""
+
 
 class PagesLeft:
     """The pages of a store that are still to be read, in the order of their keys. Each is given once."""
@@ -55,7 +58,7 @@ class PagesLeft:
 class Pages:
     """Packed records by key. Every read and every write comes through here: fewer calls count more than short lines."""
 
-    __slots__ = ("_pages", "_protected", "_starts")
+    __slots__ = ("_pages", "_protected", "_starts", "size_bytes")
 
     def __init__(self, records: Iterable[bytes] = ()) -> None:
         """`records` are in the order of their keys."""
@@ -64,6 +67,8 @@ class Pages:
         self._pages: list[list[bytes]] = [[]]
         self._protected: list[set[int]] = []
         """The ids of the pages that are copied before they change: a set for each reader, empty when that is done."""
+        self.size_bytes = 0
+        """The lengths of all records, with their overhead."""
         self.extend(records)
 
     def __len__(self) -> int:
@@ -91,8 +96,10 @@ class Pages:
         if end and (old := page[end - 1]) > name:
             created, previous, version = numbers_at(old, NUMBERS_AT)
             page[end - 1] = new = b"".join((name, NAME_END, value, pack_numbers(created, revision, version + 1)))
+            self.size_bytes += len(new) - len(old)
             return new, old, previous
         page.insert(end, new := b"".join((name, NAME_END, value, pack_numbers(revision, revision, 1))))
+        self.size_bytes += len(new) + OVERHEAD_BYTES
         if len(page) > PAGE_KEYS_MAX:
             self._split(number)
         return new, None, 0
@@ -102,7 +109,9 @@ class Pages:
         name = name_of(key)
         number = bisect_right(self._starts, name)
         page = self._own(number)
-        page[bisect_left(page, name) : bisect_left(page, name + ABOVE)] = (packed,)
+        start, end = bisect_left(page, name), bisect_left(page, name + ABOVE)
+        self.size_bytes += len(packed) + (-len(page[start]) if start < end else OVERHEAD_BYTES)
+        page[start:end] = (packed,)
         if len(page) > PAGE_KEYS_MAX:
             self._split(number)
 
@@ -116,6 +125,7 @@ class Pages:
             return None
         if len(page) == 1 and self._starts:
             del self._pages[number], self._starts[max(number - 1, 0)]
+        self.size_bytes -= len(page[end - 1]) + OVERHEAD_BYTES
         return page.pop(end - 1)
 
     def _own(self, number: int) -> list[bytes]:
@@ -145,6 +155,7 @@ class Pages:
                 self._pages.append(page)
                 self._starts.append(name_of(key_of(packed)))
             page.append(packed)
+            self.size_bytes += len(packed) + OVERHEAD_BYTES
 
     def between(self, start: bytes, end: bytes) -> Iterator[bytes]:
         """Give the records of the keys from `start` up to `end` (empty: no limit), in order. It copies no key."""

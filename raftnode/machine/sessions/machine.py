@@ -146,6 +146,13 @@ class SessionMachine:
         found = self._sessions.get(session)
         return "" if found is None else found.by
 
+    def is_settled(self, session: int, sequence: int) -> bool:
+        """Return whether another entry of this write would only get the first result, or `Expired`."""
+        found = self._sessions.get(session)
+        if found is None:
+            return session != NO_SESSION
+        return sequence <= found.acknowledged or sequence in found.results
+
     def check_write(self, session: int, sequence: int, acknowledged: int, command: bytes) -> int:
         """Return about how many bytes the write would make a session remember; 0 for a few; or SLOW_COMMAND.
 

@@ -14,6 +14,7 @@ from raftnode.replica.leadership.connectivity import Connectivity
 from raftnode.replica.leadership.failure_detector import HealthByMember, MemberHealth
 from raftnode.replica.membership.conf_change import NEVER_MS, member_statuses
 from raftnode.replica.process import Process
+from raftnode.replica.requests.quota import Quota
 from raftnode.replica.snapshots.healing import Healer
 from raftnode.replica.snapshots.scheduler import Snapshots
 from raftnode.storage.data_dir import public_instance
@@ -36,6 +37,7 @@ class StatusReport(Component):
         durability: Durability,
         snapshots: Snapshots,
         healer: Healer,
+        quota: Quota,
         connectivity: Connectivity,
         heard: Mapping[NodeId, float],
         instances: Mapping[NodeId, str],
@@ -47,6 +49,7 @@ class StatusReport(Component):
         self._durability = durability
         self._snapshots = snapshots
         self._healer = healer
+        self._quota = quota
         self._connectivity = connectivity
         self._heard = heard
         self._instances = instances
@@ -101,6 +104,7 @@ class StatusReport(Component):
             damaged_files=self._healer.damaged_files,
             snapshot_failure=self._snapshots.failure,
             gateways=store.gateways() if isinstance(store := self._machine.inner, KvMachine) else {},
+            quota=self._quota.status(),
         )
 
     def _with_snapshot(self, member: MemberStatus) -> MemberStatus:

@@ -134,12 +134,16 @@ class QueuedRequest(PendingRequest):
 class QueuedRequests(PendingRequests[QueuedRequest]):
     """The requests that wait for the same thing. They stay if their client disconnects, as writes do."""
 
-    size_bytes = 0
+    def __init__(self, context: ReplicaContext, replies: Replies, bytes_max: int = QUEUED_BYTES_MAX) -> None:
+        """`bytes_max` lowers the limit on a node with little memory."""
+        super().__init__(context, replies)
+        self._bytes_max = min(bytes_max, QUEUED_BYTES_MAX)
+        self.size_bytes = 0
 
     def enqueue(self, client: Hashable, request: AnyRequest, awaited: str, deadline: float = NEVER) -> None:
         """Keep a request until `take_all()`, or answer that too many requests wait for `awaited`."""
         size = _size_of(request)
-        if self.size_bytes + size > QUEUED_BYTES_MAX:
+        if self.size_bytes and self.size_bytes + size > self._bytes_max:
             message = f"{self.size_bytes} bytes of requests are already waiting for {awaited}"
             self._replies.fail(client, request.id, ErrorCode.BUSY, message)
             return

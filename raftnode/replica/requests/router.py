@@ -25,6 +25,7 @@ from raftnode.replica.requests.lock_queues import LockQueues
 from raftnode.replica.requests.members import MemberRequests
 from raftnode.replica.requests.polls import Polls
 from raftnode.replica.requests.queued import PendingAdminRequests, QueuedRequest, QueuedRequests
+from raftnode.replica.requests.quota import Quota
 from raftnode.replica.requests.reads import Reads
 from raftnode.replica.requests.replies import Replies
 from raftnode.replica.requests.snapshots import SnapshotFiles, SnapshotRequests
@@ -55,6 +56,7 @@ class Router(Component):
         process: Process,
         durability: Durability,
         levels: Levels,
+        quota: Quota,
         status: StatusReport,
         snapshots: Snapshots,
         snapshot_store: SnapshotStore,
@@ -70,7 +72,9 @@ class Router(Component):
         self._audit = audit = Audit(context)
         self._access = Access(context, machine=machine, replies=replies, audit=audit)
         self.statuses = Statuses(context, failure_detector=failure_detector, status=status, replies=replies)
-        self.writes = Writes(context, machine=machine, durability=durability, levels=levels, replies=replies)
+        self.writes = Writes(
+            context, machine=machine, durability=durability, levels=levels, quota=quota, replies=replies
+        )
         self.expiry = Expiry(context, machine=machine, durability=durability)
         self.reads = Reads(context, machine=machine, expiry=self.expiry, replies=replies)
         self.polls = Polls(context, machine=machine, replies=replies, shown=self._access.shown)
@@ -92,8 +96,8 @@ class Router(Component):
             on_saved=lambda client, snapshot: audit.saved(client, self._access.name_of(client), snapshot),
         )
         self._handlers = self._handler_table()
-        self._awaiting_leader = QueuedRequests(context, replies)
-        self._early = QueuedRequests(context, replies)
+        self._awaiting_leader = QueuedRequests(context, replies, quota.budget.request_bytes)
+        self._early = QueuedRequests(context, replies, quota.budget.request_bytes)
         """Requests about this node's own state that arrived before it was complete."""
         self._complete = True
         """Whether all entries are applied that were known to be committed when this node started."""

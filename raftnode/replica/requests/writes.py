@@ -9,6 +9,8 @@ answered BUSY if one of these limits is reached:
     bytes that are not committed        UNCOMMITTED_BYTES_MAX, because without a quorum the log would grow forever
     slow commands that are not applied  SLOW_COMMANDS_MAX
     results that sessions remember      7/8 of the machine's limit, at which every node discards whole sessions
+
+`quota.py` limits the size of the data.
 """
 
 from collections.abc import Hashable
@@ -35,6 +37,7 @@ from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.durability import Durability
 from raftnode.replica.levels import Levels
 from raftnode.replica.requests.inflight import Inflight
+from raftnode.replica.requests.quota import Quota
 from raftnode.replica.requests.replies import Replies, refusal
 from raftnode.replica.requests.retries import WRITE_BYTES_MIN, ProposedWrites, WriteId
 from raftnode.wire import client as wire
@@ -42,7 +45,7 @@ from raftnode.wire.client import UNKNOWN, ErrorCode, session_full
 from raftnode.wire.codes import Refusal
 
 UNCOMMITTED_BYTES_MAX: Final = 64 * 1024 * 1024
-"""The most bytes of commands on a leader that may wait for a quorum. Further writes are answered BUSY."""
+"""The most bytes of commands on a leader that may wait for a quorum. A node with little memory allows fewer."""
 
 LARGE_RESULT_BYTES: Final = 4 * 1024
 """A result of at least this size is counted before its write is proposed, because a session must remember it."""
@@ -136,11 +139,14 @@ class Writes(Component):
         machine: SessionMachine,
         durability: Durability,
         levels: Levels,
+        quota: Quota,
         replies: Replies,
     ) -> None:
         super().__init__(context)
         self._machine = machine
         self._levels = levels
+        self._quota = quota
+        self._uncommitted_bytes_max = min(UNCOMMITTED_BYTES_MAX, quota.budget.request_bytes)
         self._durability = durability
         self._replies = replies
         self._timer = context.timers.timer(self.expire)
@@ -184,11 +190,15 @@ class Writes(Component):
             return
         if result_bytes and not self._reserve(client, request.id, result_bytes):
             return
-        if self._admit_entry(client, request.id):
-            data = encode_write(request.session, request.sequence, request.acknowledged, request.command, by)
-            if write_id is not None:
-                self._batch_positions.setdefault(write_id, len(self._batch))
-            self._add_to_batch(client, request.id, data)
+        if not self._admit_entry(client, request.id):
+            return
+        if (failed := self._quota.admit(request)) is not None:
+            self._replies.answer(client, failed)
+            return
+        data = encode_write(request.session, request.sequence, request.acknowledged, request.command, by)
+        if write_id is not None:
+            self._batch_positions.setdefault(write_id, len(self._batch))
+        self._add_to_batch(client, request.id, data)
 
     def _wait_again(self, client: Hashable, request_id: int, index: int) -> None:
         """Let a retry wait for the entry of an earlier try, in that try's place."""
@@ -205,7 +215,7 @@ class Writes(Component):
             self._add_to_batch(client, request.id, encode_open_session(by))
 
     def may_evaluate(self, client: Hashable, request: wire.EvaluateWrite) -> bool:
-        """Return whether all members know the command. If not, answer the client as a write of it would be answered."""
+        """Return whether a write of the command would be proposed. If not, answer the client as for that write."""
         try:
             self._machine.inner.check(request.command)
         except LevelNeeded as error:
@@ -215,7 +225,9 @@ class Writes(Component):
         except CommandRefused as error:
             self._replies.answer(client, refusal(request.id, error))
             return False
-        return True
+        if (failed := self._quota.evaluate(request)) is not None:
+            self._replies.answer(client, failed)
+        return failed is None
 
     def _ensure_level(self, client: Hashable, request_id: int, needed: LevelNeeded, by: str) -> bool:
         """Raise the feature level if possible. Return whether the write may follow. If not, answer the client why."""
@@ -241,10 +253,10 @@ class Writes(Component):
         if self._durability.full:
             self._replies.fail_no_space(client, request_id)
             return False
-        if self._uncommitted_bytes.total + self._batch_bytes >= UNCOMMITTED_BYTES_MAX:
+        if self._uncommitted_bytes.total + self._batch_bytes >= self._uncommitted_bytes_max:
             self._uncommitted_bytes.release(self._node.commit_index)
             waiting = self._uncommitted_bytes.total + self._batch_bytes
-            if waiting >= UNCOMMITTED_BYTES_MAX:
+            if waiting >= self._uncommitted_bytes_max:
                 message = f"{waiting} bytes of writes are already waiting for a quorum"
                 self._replies.fail(client, request_id, ErrorCode.BUSY, message)
                 return False
@@ -294,6 +306,10 @@ class Writes(Component):
         """Propose this turn's batch."""
         if self._machine.result_bytes > self._machine.result_bytes_max // 2:
             self._forget_old_results()
+        self._propose_batch()
+        self._quota.end_batch()
+
+    def _propose_batch(self) -> None:
         batch, self._batch = self._batch, []
         result_bytes, self._batch_result_bytes = self._batch_result_bytes, 0
         slow, self._batch_slow_commands = self._batch_slow_commands, 0
@@ -370,6 +386,7 @@ class Writes(Component):
         """Shorten the deadlines of requests whose entries the next leader may overwrite."""
         self._uncommitted_bytes.clear()
         self._proposed.clear()
+        self._quota.leadership_lost()
         self._unapplied_result_bytes.clear()
         self._slow_commands.clear()
         self._forgotten_at = 0

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from typing import Any, cast
 
 from raftnode import MemStorage, RaftConfig, RaftNode
+from raftnode.config.memory_budget import memory_budget
 from raftnode.config.settings import NodeSettings
 from raftnode.core.membership import make_configuration
 from raftnode.core.types import EntryKind, NodeId
@@ -18,9 +19,12 @@ from raftnode.replica.leadership.leadership_transfer import TransfereePicker, Tr
 from raftnode.replica.levels import Levels
 from raftnode.replica.membership.address_book import AddressBook
 from raftnode.replica.membership.admission import Admission
+from raftnode.replica.membership.member_quotas import MemberQuotas
+from raftnode.replica.process import Process
 from raftnode.replica.reporting.events import EventLog
 from raftnode.replica.requests.expiry import Expiry
 from raftnode.replica.requests.queued import PendingAdminRequests
+from raftnode.replica.requests.quota import Quota
 from raftnode.replica.requests.replies import Replies
 from raftnode.replica.timers import Timers
 from raftnode.storage.data_dir import NodeIdentity
@@ -120,6 +124,8 @@ class Parts:
         admission = Admission(self.address_book.identity, {}, lambda node, instance: None)
         self.expiry = Expiry(**self.handed_in("machine", "durability"))
         self.levels = Levels(admission=admission, has_snapshot=lambda: False, **self.handed_in("machine", "durability"))
+        quotas = MemberQuotas(self.context, process=Process(), own_bytes=0)
+        self.quota = Quota(self.context, machine=self.machine, members=quotas, budget=memory_budget(SETTINGS, 0))
         self.connectivity = Connectivity(self.context)
         for peer in self.node.configuration.members():
             if peer != self.node.node_id:
@@ -142,6 +148,7 @@ class Parts:
         own = (
             "machine",
             "levels",
+            "quota",
             "expiry",
             "replies",
             "failure_detector",

@@ -5,14 +5,13 @@ from typing import Any
 from raftnode.core.types import EntryKind, LogEntry
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import Result, SessionMachine, encode_open_session
-from raftnode.replica.requests import writes as module
 from raftnode.replica.requests.writes import Writes
 from raftnode.wire import client as wire
 from raftnode.wire.client import NOT_DONE, UNKNOWN, ErrorCode
 from raftnode.wire.kv import CompareAndSet, Put, encode
 from tests.replica.requests.parts import SETTINGS, Parts
 
-HANDED_IN = ("machine", "durability", "levels", "replies")
+HANDED_IN = ("machine", "durability", "levels", "quota", "replies")
 
 
 def leading() -> tuple[Parts, Writes]:
@@ -96,7 +95,7 @@ def test_a_full_disk_and_a_full_window_are_told_before_anything_is_proposed(monk
     writes.write("c", put(1))
     parts.disk.full = False
     assert failures(parts) == [("c", ErrorCode.NO_SPACE, NOT_DONE)]
-    monkeypatch.setattr(module, "UNCOMMITTED_BYTES_MAX", 1000)
+    monkeypatch.setattr(writes, "_uncommitted_bytes_max", 1000)
     writes.write("c", put(2, 1000))
     writes.write("c", put(3))
     assert failures(parts) == [("c", ErrorCode.BUSY, NOT_DONE)]

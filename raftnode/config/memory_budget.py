@@ -1,0 +1,46 @@
+"""Divides the memory that a node may use.
+
+    | programs | log cache | history, twice | data | data, arriving | data in the gateway | requests and slack |
+
+A node keeps its data until a snapshot from the leader has arrived completely. A gateway has a copy of the data and of
+the history, and often shares the node's machine or cgroup.
+"""
+
+from typing import Final, NamedTuple
+
+from raftnode.config.settings import NodeSettings
+from raftnode.config.values import WHOLE_MAX
+
+_MIB: Final = 1 << 20
+
+PROGRAMS_BYTES: Final = 80 * _MIB
+"""The memory of an empty node and an empty gateway."""
+
+HISTORY_BYTES: Final = 64 * _MIB
+"""The default size of the history, if the node has enough memory."""
+
+
+class MemoryBudget(NamedTuple):
+    """The limits that follow from a node's memory and its settings."""
+
+    memory_bytes: int
+    """0: unknown."""
+    quota_bytes: int
+    """0: no quota."""
+    history_bytes: int
+    request_bytes: int
+    """The most for each queue of requests. A queue may have a lower limit."""
+
+
+def memory_budget(settings: NodeSettings, memory_bytes: int) -> MemoryBudget:
+    """Return the budget of a node that may use this much memory; 0: unknown."""
+    if not memory_bytes:
+        return MemoryBudget(0, settings.quota_bytes or 0, settings.history_bytes or HISTORY_BYTES, WHOLE_MAX)
+    history = settings.history_bytes or min(HISTORY_BYTES, _whole_mib(memory_bytes // 16))
+    rest = memory_bytes - PROGRAMS_BYTES - settings.log_cache_bytes - 2 * history
+    quota = settings.quota_bytes or _whole_mib(max(rest // 4, memory_bytes // 16))
+    return MemoryBudget(memory_bytes, quota, history, _whole_mib(memory_bytes // 32))
+
+
+def _whole_mib(size: int) -> int:
+    return max(size // _MIB, 1) * _MIB

@@ -1,0 +1,160 @@
+"""Refuses writes that grow the data, once the data has reached the quota.
+
+    0 ------------------------------ quota --------- + 1/3 --------- + 2/3 --------- + the reserve
+      all writes                           | leased keys   | leases        | locks         |
+
+The leader decides before it proposes, so nodes with different quotas still apply the same entries. The write that
+crosses the quota is admitted. Therefore the size alone shows, on every node, whether writes are refused.
+
+Writes in flight count with the most that they can add. If only they are in the way, the answer is BUSY.
+"""
+
+from typing import Final
+
+from raftnode.config.memory_budget import MemoryBudget
+from raftnode.config.values import WHOLE_MAX
+from raftnode.machine.kv.growth import GROWTH_PER_BYTE_MAX, Priority
+from raftnode.machine.kv.machine import KvMachine
+from raftnode.machine.sessions.machine import COMMAND_BYTES_MAX, SessionMachine
+from raftnode.replica.component import Component, ReplicaContext
+from raftnode.replica.membership.member_quotas import MemberQuotas
+from raftnode.replica.requests.inflight import Inflight
+from raftnode.wire.client import ErrorCode, EvaluateWrite, Failed, QuotaStatus, Write
+from raftnode.wire.codes import Refusal
+from raftnode.wire.counted import format_bytes
+
+RESERVE_SHARE: Final = 1 / 8
+"""How far above the quota the reserve ends."""
+
+RESERVE_BYTES_MIN: Final = 512 * 1024
+"""The reserve of a leader that finds the data beyond that end, for example because the quota was lowered."""
+
+EVENT_SECONDS: Final = 600.0
+"""The least time between two events about refused writes."""
+
+
+class Quota(Component):
+    """The quota of the key-value store. Other machines have none."""
+
+    def __init__(
+        self, context: ReplicaContext, *, machine: SessionMachine, members: MemberQuotas, budget: MemoryBudget
+    ) -> None:
+        super().__init__(context)
+        self.budget = budget
+        self._sessions = machine
+        self._store = machine.inner if isinstance(machine.inner, KvMachine) else None
+        self._members = members
+        self._unapplied = Inflight()
+        """The most that the proposed writes can add."""
+        self._batch_bytes = 0
+        """The same for the writes of this turn."""
+        self._rough_bytes_max: int | None = None
+        """Up to this `_batch_bytes`, a write is estimated by its length. None: this turn had no write yet."""
+        self._reserve_start = 0
+        """The size at which this leader found the quota reached; 0: it is not reached."""
+        self._next_event_at = float("-inf")
+
+    def status(self) -> QuotaStatus | None:
+        """Return the size of the data and its limits; None: there is no quota."""
+        limit, voter = self._members.smallest()
+        if self._store is None or not limit:
+            return None
+        name = self._address_book.name_of(voter) or str(voter)
+        return QuotaStatus(self._store.size_bytes, limit, name, self.budget.quota_bytes, self.budget.memory_bytes)
+
+    def admit(self, write: Write) -> Failed | None:
+        """Count a valid write for this turn's batch, or return why it cannot be proposed."""
+        if self._rough_bytes_max is None:
+            self._rough_bytes_max = self._begin_batch()
+        # Far below the quota, a rough estimate saves decoding the command again.
+        rough = self._batch_bytes + len(write.command) * GROWTH_PER_BYTE_MAX
+        if rough <= self._rough_bytes_max:
+            self._batch_bytes = rough
+            return None
+        if write.session <= self._node.last_applied and self._sessions.is_settled(write.session, write.sequence):
+            # This retry adds nothing, and must not be answered "not done". A later session may yet be opened.
+            return None
+        outcome = self._decide(write)
+        if not isinstance(outcome, Failed):
+            self._batch_bytes += outcome
+            return None
+        if outcome.code is ErrorCode.NO_SPACE:
+            self._record_refusal()
+        return outcome
+
+    def evaluate(self, request: EvaluateWrite) -> Failed | None:
+        """Return the refusal that a write of this valid command would get now, if any."""
+        if (status := self.status()) is None or not status.is_exceeded:
+            return None
+        self._unapplied.release(self._node.last_applied)
+        outcome = self._decide(request)
+        return outcome if isinstance(outcome, Failed) else None
+
+    def end_batch(self) -> None:
+        """Note that the writes of this turn were proposed."""
+        if self._batch_bytes:
+            self._unapplied.add(self._node.last_log_index, self._batch_bytes)
+        self._batch_bytes, self._rough_bytes_max = 0, None
+
+    def leadership_lost(self) -> None:
+        """Forget the writes in flight and the reserve."""
+        self._unapplied.clear()
+        self._reserve_start = 0
+
+    def _begin_batch(self) -> int:
+        """Return how much the rough estimates may take: half of the room, so that they keep no other write out."""
+        self._unapplied.release(self._node.last_applied)
+        limit = self._members.smallest()[0]
+        if self._store is None or not limit:
+            return WHOLE_MAX
+        if (room := limit - self._store.size_bytes) > 0:
+            self._reserve_start = 0
+        return room // 2 - self._unapplied.total - self._inherited_entries() * COMMAND_BYTES_MAX
+
+    def _inherited_entries(self) -> int:
+        """Return how many entries of earlier terms this leader has yet to apply."""
+        return max(self._node.term_start_index - 1 - self._node.last_applied, 0)
+
+    def _decide(self, request: Write | EvaluateWrite) -> int | Failed:
+        """Return the most that a command adds, or why it does not fit."""
+        assert self._store is not None
+        if self._inherited_entries():
+            return Failed(request.id, ErrorCode.BUSY, "this new leader has not applied its log yet")
+        growth, used = self._store.growth(request.command), self._store.size_bytes
+        expected = used + self._unapplied.total + self._batch_bytes
+        limit, voter = self._members.smallest()
+        if not growth or expected < limit:
+            return growth
+        ceiling = self._ceiling(self._store.priority(request.command), used, limit)
+        if expected < ceiling:
+            return growth
+        if used < ceiling:
+            return Failed(request.id, ErrorCode.BUSY, "the writes in progress may use up the quota")
+        name = self._address_book.name_of(voter)
+        message = (
+            f"the data takes {format_bytes(used)}, and the quota is {format_bytes(limit)}: "
+            f"delete keys, or restart {name} with more memory or a higher limits.quota_bytes"
+        )
+        return Failed(request.id, ErrorCode.NO_SPACE, message, reason_code=Refusal.QUOTA.value)
+
+    def _ceiling(self, priority: Priority, used: int, limit: int) -> int:
+        """Return the size up to which writes of this priority may fill the reserve."""
+        if used >= limit > self._reserve_start:
+            self._reserve_start = used
+        if priority is Priority.DATA:
+            return limit
+        start = max(self._reserve_start, limit)
+        reserve = max(limit + int(limit * RESERVE_SHARE) - start, RESERVE_BYTES_MIN)
+        return start + reserve * priority // Priority.LOCK
+
+    def _record_refusal(self) -> None:
+        self._counters["quota_refusals"] += 1
+        if self._clock() >= self._next_event_at and (status := self.status()) is not None:
+            self._next_event_at = self._clock() + EVENT_SECONDS
+            self._events.emit(
+                "quota.exceeded",
+                self._node.current_term,
+                data_bytes=status.data_bytes,
+                quota_bytes=status.quota_bytes,
+                member=status.member,
+            )

@@ -1,0 +1,46 @@
+"""What the commands say about the quota, against scripted nodes."""
+
+import pytest
+from msgspec.structs import replace
+
+from raftnode.wire import client as wire
+from raftnode.wire.codes import Refusal
+from tests.raftctl.conftest import Cli
+from tests.support.fake_node import FakeCluster
+
+
+@pytest.mark.parametrize(
+    ("size", "own", "expected"),
+    [
+        (79, 200, []),
+        (80, 200, [("quota.nearly-full", "n2", "warning")]),
+        (100, 200, [("quota.exceeded", "n2", "critical")]),
+        (50, 60, [("quota.small-member", "n3", "warning")]),
+        (50, 600, [("quota.too-high", "n3", "warning")]),
+    ],
+)
+def test_status_doctor_and_metrics_show_the_quota(
+    cluster: FakeCluster, cli: Cli, size: int, own: int, expected: list[tuple[str, str, str]]
+) -> None:
+    def with_quota(node: int, request: wire.AnyRequest) -> wire.StatusResult | None:
+        if not isinstance(request, wire.GetStatus):
+            return None
+        quota = wire.QuotaStatus(size, 100, "n2", own if node == 3 else 100, 1000)
+        return wire.StatusResult(0, replace(cluster.status(node), quota=quota))
+
+    cluster.interfere = with_quota
+    status = cli("status -o json").json
+    assert status["health"] == "healthy", "a rolling restart must be able to raise the quota"
+    assert status["quota"] == {"data_bytes": size, "quota_bytes": 100, "member": "n2", "exceeded": size >= 100}
+    assert ("limits.quota_bytes" in cli("status").err) == (size >= 0.8 * min(own, 100))
+    findings = [each for each in cli("doctor -o json").json["findings"] if each["code"].startswith("quota.")]
+    assert [(each["code"], each["subject"], each["severity"]) for each in findings] == expected
+    samples = {each["name"]: each["value"] for each in cli("metrics -o json").json["samples"]}
+    assert (samples["raftnode_data_bytes"], samples["raftnode_quota_bytes"]) == (size, 100)
+
+
+def test_a_refused_write_does_not_blame_the_disk(cluster: FakeCluster, cli: Cli) -> None:
+    refusal = wire.Failed(0, wire.ErrorCode.NO_SPACE, "too much: delete keys", reason_code=Refusal.QUOTA)
+    cluster.interfere = lambda node, request: refusal if isinstance(request, wire.Write) else None
+    outcome = cli("kv put a b")
+    assert (outcome.error, outcome.advice) == ("E_QUOTA", ["doctor"])
