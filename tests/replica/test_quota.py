@@ -181,3 +181,22 @@ def test_a_learner_counts_once_it_votes_and_a_restart_raises_its_quota() -> None
     assert cluster.quota.quota_bytes == 2 * QUOTA
     cluster.restart_with(4, None)
     assert cluster.quota.quota_bytes == 10 * QUOTA, "as after a return to an older version"
+
+
+def test_a_lower_quota_applies_to_the_very_next_write() -> None:
+    cluster = Limited(3, 1 << 30)
+    assert cluster.admits(kv.Put(b"large", bytes(QUOTA)))
+    cluster.restart_with(cluster.followers(cluster.leader())[0], QUOTA)
+    assert not cluster.admits(kv.Put(b"new", b""))
+
+
+def test_a_former_leader_counts_what_was_written_under_another() -> None:
+    cluster = Limited()
+    first, user = cluster.leader(), cluster.user
+    assert cluster.admits(kv.Put(b"small", b""))
+    user.ask(first, wire.TransferLeadership(user.next_id(), cluster.followers(first)[0]))
+    second = cluster.leader(but=[first])
+    cluster.fill()
+    user.ask(second, wire.TransferLeadership(user.next_id(), first))
+    assert cluster.leader(but=[second]) == first
+    assert not cluster.admits(kv.Put(b"new", b""))

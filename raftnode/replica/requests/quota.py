@@ -44,12 +44,15 @@ class Quota(Component):
         self._sessions = machine
         self._store = machine.inner if isinstance(machine.inner, KvMachine) else None
         self._members = members
+        self._recent_bytes = 0
+        """The most that the writes since the last `_measure()` can add."""
         self._unapplied = Inflight()
-        """The most that the proposed writes can add."""
-        self._batch_bytes = 0
-        """The same for the writes of this turn."""
-        self._rough_bytes_max: int | None = None
-        """Up to this `_batch_bytes`, a write is estimated by its length. None: this turn had no write yet."""
+        """The same for earlier writes that are not applied."""
+        self._rough_bytes_max = 0
+        """Up to this `_recent_bytes`, a write is estimated by its length."""
+        self._limit = 0
+        """The cluster's quota at the last `_measure()`."""
+        self._is_batch_open = False
         self._reserve_start = 0
         """The size at which this leader found the quota reached; 0: it is not reached."""
         self._next_event_at = float("-inf")
@@ -64,19 +67,21 @@ class Quota(Component):
 
     def admit(self, write: Write) -> Failed | None:
         """Count a valid write for this turn's batch, or return why it cannot be proposed."""
-        if self._rough_bytes_max is None:
-            self._rough_bytes_max = self._begin_batch()
+        if not self._is_batch_open:
+            if 2 * self._recent_bytes >= self._rough_bytes_max or self._members.smallest()[0] != self._limit:
+                self._measure()
+            self._is_batch_open = True
         # Far below the quota, a rough estimate saves decoding the command again.
-        rough = self._batch_bytes + len(write.command) * GROWTH_PER_BYTE_MAX
+        rough = self._recent_bytes + len(write.command) * GROWTH_PER_BYTE_MAX
         if rough <= self._rough_bytes_max:
-            self._batch_bytes = rough
+            self._recent_bytes = rough
             return None
         if write.session <= self._node.last_applied and self._sessions.is_settled(write.session, write.sequence):
             # This retry adds nothing, and must not be answered "not done". A later session may yet be opened.
             return None
         outcome = self._decide(write)
         if not isinstance(outcome, Failed):
-            self._batch_bytes += outcome
+            self._recent_bytes += outcome
             return None
         if outcome.code is ErrorCode.NO_SPACE:
             self._record_refusal()
@@ -86,30 +91,30 @@ class Quota(Component):
         """Return the refusal that a write of this valid command would get now, if any."""
         if (status := self.status()) is None or not status.is_exceeded:
             return None
-        self._unapplied.release(self._node.last_applied)
+        if not self._is_batch_open:
+            self._measure()
         outcome = self._decide(request)
         return outcome if isinstance(outcome, Failed) else None
 
     def end_batch(self) -> None:
-        """Note that the writes of this turn were proposed."""
-        if self._batch_bytes:
-            self._unapplied.add(self._node.last_log_index, self._batch_bytes)
-        self._batch_bytes, self._rough_bytes_max = 0, None
+        """Note that the writes of this turn are being proposed."""
+        self._is_batch_open = False
 
     def leadership_lost(self) -> None:
         """Forget the writes in flight and the reserve."""
         self._unapplied.clear()
-        self._reserve_start = 0
+        self._recent_bytes = self._rough_bytes_max = self._reserve_start = 0
 
-    def _begin_batch(self) -> int:
-        """Return how much the rough estimates may take: half of the room, so that they keep no other write out."""
+    def _measure(self) -> None:
+        """Give the rough estimates half of the room, so that they keep no other write out. Call it between batches."""
+        if self._recent_bytes:
+            self._unapplied.add(self._node.last_log_index, self._recent_bytes)
         self._unapplied.release(self._node.last_applied)
-        limit = self._members.smallest()[0]
-        if self._store is None or not limit:
-            return WHOLE_MAX
-        if (room := limit - self._store.size_bytes) > 0:
+        self._recent_bytes, self._limit = 0, self._members.smallest()[0]
+        room = self._limit - self._store.size_bytes if self._store is not None and self._limit else WHOLE_MAX
+        if room > 0:
             self._reserve_start = 0
-        return room // 2 - self._unapplied.total - self._inherited_entries() * COMMAND_BYTES_MAX
+        self._rough_bytes_max = room // 2 - self._unapplied.total - self._inherited_entries() * COMMAND_BYTES_MAX
 
     def _inherited_entries(self) -> int:
         """Return how many entries of earlier terms this leader has yet to apply."""
@@ -121,7 +126,7 @@ class Quota(Component):
         if self._inherited_entries():
             return Failed(request.id, ErrorCode.BUSY, "this new leader has not applied its log yet")
         growth, used = self._store.growth(request.command), self._store.size_bytes
-        expected = used + self._unapplied.total + self._batch_bytes
+        expected = used + self._unapplied.total + self._recent_bytes
         limit, voter = self._members.smallest()
         if not growth or expected < limit:
             return growth

@@ -306,10 +306,7 @@ class Writes(Component):
         """Propose this turn's batch."""
         if self._machine.result_bytes > self._machine.result_bytes_max // 2:
             self._forget_old_results()
-        self._propose_batch()
         self._quota.end_batch()
-
-    def _propose_batch(self) -> None:
         batch, self._batch = self._batch, []
         result_bytes, self._batch_result_bytes = self._batch_result_bytes, 0
         slow, self._batch_slow_commands = self._batch_slow_commands, 0
