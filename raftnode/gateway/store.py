@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final, Self, TypeVar
 
-from raftnode.client import AsyncClient, ClientError, ErrorCode, NodeStatus, NotDone, OutcomeUnknown, Refused, Request
+from raftnode.client import AsyncClient, ClientError, NodeStatus, NotDone, OutcomeUnknown, Refused, Request
 from raftnode.client.errors import CommandAborted
 from raftnode.client.keys.reading import expect
 from raftnode.gateway.aborts import abort_error
@@ -80,10 +80,6 @@ class Store:
         try:
             done = await store.write(Txn([], [Assign(member_key(member), url.encode())]), Decided)
         except Refused as error:
-            if error.code is ErrorCode.BAD_REQUEST:
-                # An old leader does not know the command.
-                leader = next((each.name for each in status.members if each.id == status.leader_id), "the leader")
-                raise NotDone(f"waiting for an old member: {leader} runs a version before 0.4.0: upgrade it") from error
             if error.reason_code == Refusal.OLD_MEMBER:
                 raise NotDone(f"waiting for an old member: {error.reason}") from error
             raise

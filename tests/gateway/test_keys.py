@@ -217,7 +217,7 @@ async def test_a_response_that_is_too_large_becomes_a_shorter_page_if_it_has_a_l
     "refusal",
     [
         wire.Failed(0, wire.ErrorCode.REFUSED, "n1 is older", reason_code=Refusal.OLD_MEMBER),
-        wire.Failed(0, wire.ErrorCode.BAD_REQUEST, "not a key-value command"),
+        wire.Failed(0, wire.ErrorCode.BAD_REQUEST, "not a key-value command: Invalid value 11 - at `$[0]`"),
     ],
 )
 @with_gateways
