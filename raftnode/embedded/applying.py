@@ -19,6 +19,7 @@ class ProgramMachine(SessionMachine):
     """Sessions around a program's machine, which changes only in the program's loop."""
 
     snapshot_depends_on_level = True
+    applies_lazily = False
 
     def __init__(self, adapter: Adapter[Any], in_program: Callable[[Callable[[], Any]], Any]) -> None:
         super().__init__(adapter)

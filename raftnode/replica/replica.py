@@ -1,5 +1,6 @@
 """A node: its components, and the turn in which they work together. The package's docstring explains both."""
 
+import math
 import random
 from collections.abc import Callable, Hashable
 from functools import partial
@@ -70,7 +71,10 @@ APPLIED_AT_ONCE: Final = 200
 """How many entries a leader applies before it checks whether its followers need a heartbeat."""
 
 APPLYING_SECONDS: Final = 0.1
-"""After this time, a turn that applies many entries ends: connections are served between two turns."""
+"""After this time, a turn that applies many or slow entries ends: connections are served between two turns."""
+
+BACKLOG_BYTES_MAX: Final = 16 * 1024 * 1024
+"""How much committed data may wait in memory for a later turn. The core delivers more in each turn."""
 
 READY_BYTES_MAX: Final = 256 * 1024
 """How much committed data is applied before the next Ready: a node with a long log to apply stays responsive."""
@@ -127,6 +131,8 @@ class Replica:
         self._client_inbox: list[tuple[Hashable, AnyRequest]] = []
         self._responses: list[tuple[NodeId, PeerResponse]] = []
         """Responses to peers that wait until the data that they acknowledge is durable."""
+        self._backlog: list[LogEntry] = []
+        """Committed entries that the last turn had no time to apply."""
         self._tick_at = float("-inf")
         """When the core needs its next tick."""
         self._heard: dict[NodeId, float] = {}
@@ -334,6 +340,7 @@ class Replica:
         self.requests.snapshots.failed(error)
 
     def snapshot_installed(self, index: int) -> None:
+        self._backlog = [entry for entry in self._backlog if entry.index > index]
         self.levels.state_replaced()
         self.requests.snapshot_installed(index)
 
@@ -462,11 +469,14 @@ class Replica:
         """Act on what the core wants. Return whether it wants more."""
         for _ in range(READIES_PER_TURN):
             ready = self.node.take_ready()
+            if self._backlog:
+                ready.committed_entries, self._backlog = self._backlog + ready.committed_entries, []
             if ready.is_empty() and not self._responses and not self.durability.wants_sync:
                 return False
             if not self._handle_ready(ready):
                 return False
-            if len(ready.committed_entries) > APPLIED_AT_ONCE and self._stall_detector.turn_seconds > APPLYING_SECONDS:
+            is_long = len(ready.committed_entries) > APPLIED_AT_ONCE
+            if self._backlog or (is_long and self._stall_detector.turn_seconds > APPLYING_SECONDS):
                 # While a node applies a long log, it still has to answer a Hello in time.
                 break
         return True
@@ -535,30 +545,36 @@ class Replica:
         self._transport.flush()
 
     def _apply(self, entries: list[LogEntry]) -> None:
-        last, snapshots, every = entries[-1].index, self.snapshots, self.snapshots.period
+        """Apply committed entries. If they are slow, such as deletions of ranges, leave some in the backlog."""
+        snapshots, every = self.snapshots, self.snapshots.period
+        until = self.clock() + APPLYING_SECONDS if self.machine.applies_lazily else math.inf
         awaited = self.requests.digests.awaited
         while entries:
             # Stop at the next index where every node takes a snapshot, or reads its keys to compare them with others.
             count = every - (entries[0].index - 1) % every if every else len(entries)
             if awaited >= entries[0].index:
                 count = min(count, awaited - entries[0].index + 1)
-            count = min(count, APPLIED_AT_ONCE)
+            count = self._apply_batch(entries[: min(count, APPLIED_AT_ONCE)], until)
             batch, entries = entries[:count], entries[count:]
-            self._apply_batch(batch)
             snapshots.bytes_since += data_bytes(batch)
             if every and batch[-1].index % every == 0:
                 snapshots.take_at(batch[-1].index)
             if batch[-1].index == awaited:
                 self.requests.digests.read_keys()
             self._heartbeats.repeat()
+            if entries and self.clock() > until:
+                if data_bytes(entries) <= BACKLOG_BYTES_MAX:
+                    break
+                until = self.clock() + APPLYING_SECONDS
+        self._backlog = entries
         snapshots.has_work = True
-        self.node.advance_applied(last)
+        self.node.advance_applied(batch[-1].index)
         self._failover_timer.entry_applied()
         self.durability.note_progress()
 
-    def _apply_batch(self, entries: list[LogEntry]) -> None:
-        """Apply committed entries in order, and answer the requests that wait for them."""
-        members, writes = self.requests.members, self.requests.writes
+    def _apply_batch(self, entries: list[LogEntry], until: float) -> int:
+        """Apply committed entries in order until this time, and answer their requests. Return how many it applied."""
+        members, writes, clock = self.requests.members, self.requests.writes, self.clock
         # No request is handled while entries are applied, so these values hold for all of them.
         changing, answer = bool(members), writes.applied if writes else None
         # Consecutive commands go to the machine together, because an embedded machine runs in another thread.
@@ -574,10 +590,13 @@ class Replica:
                     self.levels.apply(entry)
                 if answer is not None:
                     answer(entry, outcome)
+                if clock() > until:
+                    return entry.index - entries[0].index + 1
             if kind is _LEVEL and self.machine.snapshot_depends_on_level and self._has_snapshot():
                 # A restart must not begin with a snapshot of the old level, which may lack what this node has.
                 self.snapshots.stop_taking()
                 self.snapshots.take_at(run[-1].index)
+        return len(entries)
 
 
 def core_config(identity: NodeIdentity, settings: NodeSettings) -> RaftConfig:

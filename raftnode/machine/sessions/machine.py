@@ -110,6 +110,8 @@ class SessionMachine:
 
     snapshot_depends_on_level = False
     """Whether a snapshot of a lower feature level may lack a part of the state."""
+    applies_lazily = True
+    """Whether `apply_commands()` applies each command only when its outcome is taken, so the caller may stop early."""
 
     def __init__(
         self,
@@ -191,7 +193,7 @@ class SessionMachine:
         return entries
 
     def apply_commands(self, entries: list[LogEntry]) -> Iterable[Applied]:
-        """Apply consecutive committed commands, and yield the outcome of each. The caller must take all outcomes."""
+        """Apply consecutive committed commands, and yield the outcome of each."""
         for entry in entries:
             yield self.apply(entry.index, entry.data)
 
