@@ -1,13 +1,16 @@
-"""What a put, a get and a key cost, in Python calls and in bytes: unlike time, these do not depend on the load."""
+"""What commands, queries and keys cost, in calls and in bytes: unlike time, these do not depend on the load."""
 
 import sys
 import tracemalloc
 from collections.abc import Callable
 from types import FrameType
+from unittest.mock import patch
 
+from raftnode.machine.kv import history
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import Result, SessionMachine, encode_open_session, encode_write
-from raftnode.wire.kv import Get, GetResult, KeyValue, Put, PutResult, encode
+from raftnode.wire.kv import Get, GetResult, KeyValue, List, Put, PutResult, encode
+from raftnode.wire.txn import DeleteRange
 
 
 def calls_of(action: Callable[[], object]) -> list[str]:
@@ -74,3 +77,28 @@ def test_a_key_takes_few_bytes_besides_its_name_and_value() -> None:
     finally:
         tracemalloc.stop()
     assert size / count - 10 - 256 < 80
+
+
+def overwritten(count: int) -> KvMachine:
+    """Return a machine in which each key of revision `count` was written again."""
+    machine = KvMachine()
+    machine.raise_level(4)
+    for index in range(2 * count):
+        machine.apply(index + 1, encode(Put(b"%05d" % (index % count), b"")))
+    return machine
+
+
+def test_only_the_first_page_of_a_past_list_reads_all_later_changes() -> None:
+    """Each page sorted them again, which took the Raft loop a quarter of a second for 130,000 changes."""
+    machine = overwritten(1000)
+    machine.query(encode(List(b"", b"", 10, revision=1000)))
+    with patch.object(history, "numbers_at", wraps=history.numbers_at) as reads:
+        calls = calls_of(lambda: machine.query(encode(List(b"", b"00010", 10, revision=1000))))
+    assert len(calls) + reads.call_count < 200
+
+
+def test_the_check_of_a_range_does_not_read_its_pages() -> None:
+    """A leader checks 1,000 requests in a row, also those that it then answers BUSY."""
+    machine = overwritten(5000)
+    short, long = (encode(DeleteRange(b"0", end)) for end in (b"00300", b"1"))
+    assert len(calls_of(lambda: machine.check(long))) == len(calls_of(lambda: machine.check(short)))

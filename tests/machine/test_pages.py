@@ -43,6 +43,8 @@ def test_pages_hold_what_a_dict_would_hold(seed: int) -> None:
         start = rng.choice(KEYS)
         assert list(pages.between(start, b"")) == [model[key] for key in sorted(model) if key >= start]
         assert pages.count(start, b"", 300) == min(300, sum(key >= start for key in model))
+        for end in (start, *rng.sample(KEYS, 20)):
+            assert pages.count(start, end, len(KEYS)) == sum(start <= key < end for key in model)
         assert len(pages) == len(model)
     for key in sorted(model, reverse=bool(seed % 2)):
         assert pages.get(key) == model[key]

@@ -8,11 +8,11 @@ Each row has half of the history's bytes. So a deletion of large values, whose f
 for watches. One revision may have several changes. They are kept and forgotten together.
 """
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from heapq import merge
 from itertools import accumulate, islice
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftnode.machine.kv.record import (
     NAME_END,
@@ -32,7 +32,7 @@ from raftnode.wire.replay import Replay, Replayed
 
 CHANGES_BYTES_MAX: Final = 64 * 1024 * 1024
 CHANGES_MAX: Final = 262_144
-"""Bounds the time of a read at a past revision, which looks at all later changes."""
+"""Bounds the time of a read at a past revision, whose first page looks at all later changes."""
 CHANGE_OVERHEAD_BYTES: Final = 128
 """The approximate overhead of a kept change, without its key and value."""
 
@@ -45,6 +45,16 @@ _PACKED_OVERHEAD_BYTES: Final = CHANGE_OVERHEAD_BYTES - NUMBERS_BYTES - len(NAME
 def deletion(key: bytes, revision: int) -> bytes:
     """Return the packed record of a deleted key in the history. Only these have version 0."""
     return name_of(key) + NAME_END + pack_numbers(0, revision, 0)
+
+
+class _Replaced(NamedTuple):
+    """The sorted records of `revision`, between two names, that the changes up to `through` have replaced."""
+
+    revision: int
+    first: bytes
+    last: bytes
+    through: int
+    records: list[bytes]
 
 
 class ChangeHistory:
@@ -67,6 +77,8 @@ class ChangeHistory:
         """For the last of these changes, the key's record before; empty: it did not exist."""
         self._former_ttls: dict[int, int] = {}
         """The TTLs that former records had, by their id()."""
+        self._replaced: _Replaced | None = None
+        """Kept from the latest read of a past revision, so that its next page need not sort them again."""
         self._bytes = self._former_bytes = 0
         self.lost_before = self.readable_from = 0
         self.leases_from = 0
@@ -111,7 +123,7 @@ class ChangeHistory:
 
     def restart(self, revision: int) -> None:
         """Forget everything: the state was replaced by that of `revision`."""
-        self._records, self._former, self._former_ttls = [], [], {}
+        self._records, self._former, self._former_ttls, self._replaced = [], [], {}, None
         self._bytes = self._former_bytes = self.leases_from = 0
         self.lost_before = self.readable_from = revision
         self.waiting.wake_all(revision)
@@ -170,11 +182,23 @@ class ChangeHistory:
 
         These are the records that were written by then, and that still exist or were replaced later.
         """
-        first, last = name_of(start) or b"\0", name_of(end)
-        later = self._former[len(self._former) - len(self._records) + self._position_after(revision) :]
+        first = name_of(start) or b"\0"
+        replaced = self._replaced_since(revision, first, name_of(end))
+        unread = map(replaced.__getitem__, range(bisect_left(replaced, first), len(replaced)))
+        # Filtering after the merge reads the present records only up to the end of the page.
+        return (packed for packed in merge(present, unread) if numbers_at(packed, NUMBERS_AT)[1] <= revision)
+
+    def _replaced_since(self, revision: int, first: bytes, last: bytes) -> list[bytes]:
+        """Return the records of a revision that were replaced later, in order. Some may lie before `first`."""
+        known = self._replaced
+        if known is None or (known.revision, known.last) != (revision, last) or first < known.first:
+            known = _Replaced(revision, first, last, revision, [])
+        later = self._former[len(self._former) - len(self._records) + self._position_after(known.through) :]
         in_range = [packed for packed in later if packed >= first and (packed < last or not last)]
-        replaced = sorted([packed for packed in in_range if numbers_at(packed, NUMBERS_AT)[1] <= revision])
-        return merge((packed for packed in present if mod_revision(packed) <= revision), replaced)
+        added = [packed for packed in in_range if numbers_at(packed, NUMBERS_AT)[1] <= revision]
+        records = sorted(known.records + added) if added else known.records
+        self._replaced = _Replaced(revision, first, last, self.revision, records)
+        return records
 
     def replay(self, query: Replay, lease_count: int) -> Replayed:
         """Answer a query. The answer ends within a revision only if it has no other revision."""
@@ -221,6 +245,8 @@ class ChangeHistory:
         if count := _covering(former, self._former_bytes - self._row_bytes, 0):
             self.readable_from = mod_revision(records[count - 1 - len(former)])
         self.readable_from = max(self.readable_from, self.lost_before)
+        if self._replaced is not None and self._replaced.revision < self.readable_from:
+            self._replaced = None
 
         count = self._position_after(self.readable_from) + len(former) - len(records)
         self._former_bytes -= sum(map(len, former[:count]))

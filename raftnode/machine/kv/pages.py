@@ -163,11 +163,12 @@ class Pages:
 
     def count(self, start: bytes, end: bytes, most: int) -> int:
         """Return how many records `between()` gives, up to `most`."""
-        count = 0
-        for records in self._slices(start, end):
-            if (count := count + len(records)) >= most:
-                return most
-        return count
+        pages, first, last = self._pages, name_of(start), name_of(end)
+        low, high = bisect_right(self._starts, first), bisect_right(self._starts, last) if end else len(pages) - 1
+        if high < low:
+            return 0
+        in_last_page = bisect_left(pages[high], last) if end else len(pages[high])
+        return max(0, min(most, sum(map(len, pages[low:high])) + in_last_page - bisect_left(pages[low], first)))
 
     def _slices(self, start: bytes, end: bytes) -> Iterator[list[bytes]]:
         first, last = name_of(start), name_of(end)

@@ -5,6 +5,7 @@ Each function returns prefixes of these keys. The lease of another owner may hav
 
 from typing import Final
 
+from raftnode.machine.kv.txn import check_txn
 from raftnode.wire import kv
 from raftnode.wire.leases import Grant, Revoke
 from raftnode.wire.slots import slot_keys
@@ -14,7 +15,7 @@ ALL_KEYS: Final = (b"",)
 
 
 def command_scope(command: kv.KvCommand, by: str) -> tuple[bytes, ...]:
-    """Return what a command of the caller `by` may change or show."""
+    """Return what a command of the caller `by` may change or show. Raises CommandRefused."""
     match command:
         case kv.Put() | kv.Delete() | kv.CompareAndSet() | kv.Increment() | kv.PutExpiring():
             return (command.key,)
@@ -37,6 +38,8 @@ def command_scope(command: kv.KvCommand, by: str) -> tuple[bytes, ...]:
         case DeleteRange():
             return (_prefix(command),)
         case Txn():
+            # A frame has room for millions of parts.
+            check_txn(command)
             keyed = [part for part in parts_of(command) if isinstance(part, Assign | Compare | DeleteRange)]
             attaches = any(type(part) is Assign and part.lease for part in keyed)
             return ALL_KEYS if attaches and command.owner != by else tuple(map(_prefix, keyed))
