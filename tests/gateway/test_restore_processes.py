@@ -81,7 +81,7 @@ def test_no_gateway_serves_its_old_copy_after_a_restore(tmp_path: Path, variant:
         watch = etcd.WatchRequest(etcd.WatchCreateRequest(**EVERYTHING))
         watches = [stack.enter_context(closing(link(port))).stream(watch) for link, port in ways]
         assert all(next(responses)["created"] for responses in watches)
-        writer.call(etcd.PutRequest(b"last", b"lost"))
+        seen = int(writer.call(etcd.PutRequest(b"last", b"lost"))["header"]["revision"])
         for responses in watches:
             assert text(next(responses)["events"][0]["kv"], "key") == "last", "the gateway's copy has all writes"
 
@@ -98,6 +98,11 @@ def test_no_gateway_serves_its_old_copy_after_a_restore(tmp_path: Path, variant:
                 next(responses)
             assert ended.value.reason == UNAVAILABLE
             assert [_answer(link(port), question) for question in QUESTIONS] == saved
+
+        watch = etcd.WatchRequest(etcd.WatchCreateRequest(**EVERYTHING, start_revision=seen + 1))
+        for link, port in ways:
+            _, response = islice(stack.enter_context(closing(link(port))).stream(watch), 2)
+            assert int(response["compact_revision"]) > seen + 1
 
         revision = int(writer.call(etcd.PutRequest(b"new", b"new"))["header"]["revision"])
         watch = etcd.WatchRequest(etcd.WatchCreateRequest(**EVERYTHING, start_revision=revision))

@@ -1,15 +1,14 @@
 """After a restore, every revision of the former cluster counts as compacted."""
 
 import shutil
-from contextlib import closing
+from contextlib import ExitStack, closing
 from itertools import islice
 from pathlib import Path
 
 import pytest
 
-from raftnode.client import Client, Gap
+from raftnode.client import Client, Compacted, Gap, WrongCluster
 from raftnode.wire import kv
-from raftnode.wire.client import Read
 from tests.raftctl.conftest import Cli
 from tests.support.processes import running_cluster
 
@@ -20,12 +19,14 @@ def test_a_watch_from_the_former_cluster_reports_one_gap(
 ) -> None:
     """It went on as if nothing had happened, so its caller kept keys that the restore had removed."""
     backup, resume = tmp_path / "backup.snap", f"kv watch k --once --state {tmp_path}/state"
-    with running_cluster(tmp_path, 1) as cluster:
+    with running_cluster(tmp_path, 1) as cluster, ExitStack() as stack:
         monkeypatch.setenv("RAFTCTL_ENDPOINTS", cluster.endpoints[0])
-        with Client(cluster.endpoints) as client:
-            client.put("kept", "v", ttl=ttl)
-            assert cli(f"snapshot save {backup}").code == 0
-            seen = client.put("k/lost", "v").revision
+        former = stack.enter_context(Client(cluster.endpoints))
+        former.put("kept", "v", ttl=ttl)
+        assert cli(f"snapshot save {backup}").code == 0
+        seen = former.put("k/lost", "v").revision
+        running = stack.enter_context(former.watch("k", after=seen))
+        mirror = stack.enter_context(former.mirror("k"))
         assert cli(resume).code == 0
         cluster.kill()
         shutil.rmtree(cluster.data_dir("n1"))
@@ -47,7 +48,12 @@ def test_a_watch_from_the_former_cluster_reports_one_gap(
             assert gaps(f"kv watch k --once --after {seen}") == gap
             assert gaps(f"kv watch k --once --after {restored}") == []
             assert cli("snapshot trigger").code == 0
+        with pytest.raises(WrongCluster):
+            next(running)
+        cluster.wait_for("the mirror fails", lambda _: isinstance(mirror.failure, WrongCluster))
         if "@" in cluster_id:
+            cluster.add_voter("n2")
+            cluster.raftctl("member", "transfer", "n2")
             assert [gaps(resume), gaps(resume)] == [gap, []]
         else:
             assert cli(resume).error == "E_CONFLICT", "nothing shows that this cluster was restored"
@@ -55,6 +61,6 @@ def test_a_watch_from_the_former_cluster_reports_one_gap(
         with Client(cluster.endpoints) as client, closing(client.watch("k", after=seen)) as watch:
             written = client.put("k/new", "v").revision
             assert list(islice(watch, 2)) == [Gap(seen, restored), kv.Change(written, b"k/new", b"v")]
-            for asked, served in ((seen, written), (restored, restored)):
-                answer = client.call(Read(0, kv.encode(kv.List(b"k", revision=asked))))
-                assert kv.decode_result(answer.result).revision == served
+            assert [item.key for item in client.list("k", revision=restored)] == [b"kept"]
+            with pytest.raises(Compacted):
+                list(client.list("k", revision=seen))
