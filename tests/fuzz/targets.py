@@ -19,6 +19,7 @@ from tests.fuzz.link_targets import SayingNode, link_targets
 from tests.fuzz.live import LiveReplica
 from tests.fuzz.machine_targets import machine_targets
 from tests.fuzz.storage_targets import storage_targets
+from tests.fuzz.store_targets import store_targets
 from tests.fuzz.target import Target
 from tests.fuzz.tls_targets import tls_targets
 from tests.fuzz.wire_targets import wire_targets
@@ -39,6 +40,7 @@ def targets() -> Iterator[list[Target]]:
         rooms = (
             wire_targets(live),
             storage_targets(),
+            store_targets(),
             command_targets(Path(directory)),
             link_targets(node),
             gateway_targets(),

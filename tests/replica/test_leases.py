@@ -10,6 +10,7 @@ from raftnode.wire.leases import FOREIGN, Grant
 from raftnode.wire.txn import Assign, Txn
 from tests.machine.kv_calls import query
 from tests.replica.locks import ask
+from tests.support.full_disk import fill, make_room
 from tests.support.replicas import Cluster
 
 
@@ -94,3 +95,22 @@ def test_no_connection_of_an_old_gateway_outlives_the_conversion(has_gateway):
     cluster.run_for(1.0)
     assert (store_of(cluster).level, client.lost) == (4, watches if has_gateway else set())
     assert watches.isdisjoint(client.answers)
+
+
+def test_a_renewal_waits_for_an_end_that_is_under_way():
+    """Followers with full disks confirm their leader, but store no Expire."""
+    cluster = Cluster()
+    client = cluster.client()
+    grant(cluster, client, 7, 1)
+    leader = cluster.leader()
+    node, followers = cluster.replica(leader).node, [each for each in cluster.nodes if each != leader]
+    cluster.run_for(5.5)
+    for follower in followers:
+        fill(cluster, follower, room=0)
+    cluster.run_until(lambda: node.last_log_index > node.commit_index, what="the Expire")
+    request = client.send(leader, KeepAlive(client.next_id(), [], [(7, None)]))
+    cluster.run_for(0.3)
+    for follower in followers:
+        make_room(cluster, follower)
+    cluster.run_until(lambda: request in client.answers, what="the answer")
+    assert client.answers[request][0].ttls_ms == [0]

@@ -27,7 +27,7 @@ from raftnode.core.quorum import quorum_value
 from raftnode.core.ready import Ready
 from raftnode.core.state import RaftState
 from raftnode.core.types import LogEntry, NodeRole
-from raftnode.machine.kv import effects
+from raftnode.machine.kv import effects, queries
 from raftnode.machine.kv import machine as kv_machine
 from raftnode.machine.kv.history import ChangeHistory
 from raftnode.machine.kv.machine import KvMachine
@@ -623,13 +623,13 @@ def a_watch_that_is_never_answered(patch: Patch) -> None:
 
 @noticed_by(r"auditor: List\(.* at \d+ is ListResult", 11)
 def a_list_that_ends_too_early(patch: Patch) -> None:
-    real = KvMachine._list
+    real = queries._list
 
-    def listed(self: KvMachine, query: List) -> ListResult:
-        result = real(self, query)
-        return msgspec.structs.replace(result, items=result.items[:1])
+    def listed(query: List, *arguments: object) -> tuple[ListResult, list[bytes]]:
+        result, page = real(query, *arguments)
+        return msgspec.structs.replace(result, items=result.items[:1]), page[:1]
 
-    patch.setattr(KvMachine, "_list", listed)
+    patch.setattr(queries, "_list", listed)
 
 
 @noticed_by(r"auditor: node \d+ has the log .*, committed is", first_seed=1)

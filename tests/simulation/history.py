@@ -24,6 +24,13 @@ An increment takes an absent key for 0 and leaves the sum's decimal digits as th
 
 A key with a time to live may vanish once that time has passed since the call of each write and renewal. All steps of a
 transaction see the keys as they were before it. Its own `key` is any one of them.
+
+A lease is a key with a time to live: `cas` grants it, and `delete` revokes it. Transactions have three steps of etcd:
+
+- A `put` with a `lease` attaches its key, which then vanishes with that lease. If the lease is absent, the whole
+  transaction changes nothing, and its output is null.
+- `delete_range` deletes the keys in `span`, also those that earlier steps wrote. Its output is their number.
+- `txn` is a nested transaction. Its output is whether its conditions held. The outputs of its steps follow.
 """
 
 from collections.abc import Iterable
@@ -39,10 +46,20 @@ Output = str | int | bool | None
 class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """One step of a transaction."""
 
-    op: Literal["put", "get", "delete", "incr"]
+    op: Literal["put", "get", "delete", "incr", "delete_range", "txn"]
     key: str
     arg: str | int | None = None
     ttl_ns: int | None = None
+    lease: str | None = None
+    span: tuple[str, ...] = ()
+    when: tuple[tuple[str, str | None], ...] = ()
+    then: "tuple[Step, ...]" = ()
+    otherwise: "tuple[Step, ...]" = ()
+
+    @property
+    def keys(self) -> set[str]:
+        """All keys that it is about."""
+        return {*_keys_of(self), *self.span, self.lease or self.key}
 
 
 class Operation(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -66,7 +83,7 @@ class Operation(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     @property
     def keys(self) -> set[str]:
         """All keys that it is about."""
-        return {self.key, *(key for key, _ in self.when), *(step.key for step in (*self.then, *self.otherwise))}
+        return _keys_of(self)
 
     def __post_init__(self) -> None:
         if self.outcome == "ok" and (self.return_ns is None or self.return_ns < self.call_ns):
@@ -74,6 +91,10 @@ class Operation(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
         wanted = {"put": str, "cas": str, "incr": int}.get(self.op, type(None))
         if not isinstance(self.arg, wanted) or isinstance(self.arg, bool):
             raise ValueError(f"{self.op} has the argument {self.arg!r}")
+
+
+def _keys_of(part: Operation | Step) -> set[str]:
+    return {part.key, *dict(part.when)}.union(*(step.keys for step in (*part.then, *part.otherwise)))
 
 
 _encoder = msgspec.json.Encoder()

@@ -7,6 +7,7 @@ never; a failed one has none.
 
 Keys that transactions connect are searched together, and their value is a `Store`. So is that of a key with a time to
 live. Its end is a further step, which is possible if no operation that is left returned before the key's earliest end.
+The keys of a lease vanish in the same step as the lease.
 
 The search goes through configurations: which operations have had their moment, and the value then. Only few
 operations are under way at a time, so that all before some first one are done: a configuration is as small in a
@@ -44,6 +45,7 @@ class Cell(NamedTuple):
     value: str
     ttl_ns: int = 0
     end_ns: int = 0
+    lease: str | None = None
 
 
 Store = tuple[Cell, ...]
@@ -124,18 +126,46 @@ def apply_to_store(store: Store, operation: Operation) -> tuple[Store, Output, t
             write(step.key, value, step.ttl_ns)
         return output
 
+    def do_step(step: Step) -> Output:
+        if step.op == "txn":
+            return _holds(step, values)
+        if step.op == "delete_range":
+            return sum(after.pop(key, None) is not None for key in step.span)
+        if step.lease is not None:
+            after[step.key] = Cell(step.key, str(step.arg), lease=step.lease)
+            return None
+        return do(step)
+
     results: tuple[Output, ...] = ()
     output: Output
     if operation.op == "txn":
-        output = all(values.get(key) == value for key, value in operation.when)
-        results = tuple(map(do, operation.then if output else operation.otherwise))
+        steps = list(_chosen(operation, values))
+        if any(step.lease is not None and step.lease not in before for step in steps):
+            return store, None, ()
+        output, results = _holds(operation, values), tuple(map(do_step, steps))
     elif operation.op == "renew":
         cell = before.get(operation.key)
         if output := cell is not None and cell.value == operation.expected and cell.ttl_ns > 0:
             write(operation.key, values[operation.key], None)
     else:
         output = do(operation)
-    return tuple(sorted(after.values())), output, results
+    return _store_of(after), output, results
+
+
+def _holds(txn: Operation | Step, values: dict[str, str]) -> bool:
+    return all(values.get(key) == value for key, value in txn.when)
+
+
+def _chosen(txn: Operation | Step, values: dict[str, str]) -> Iterator[Step]:
+    """Give the steps that run, each nested transaction before its own."""
+    for step in txn.then if _holds(txn, values) else txn.otherwise:
+        yield step
+        yield from _chosen(step, values)
+
+
+def _store_of(cells: dict[str, Cell]) -> Store:
+    """Return these keys without those whose lease has ended."""
+    return tuple(sorted(cell for cell in cells.values() if cell.lease is None or cell.lease in cells))
 
 
 @dataclass(frozen=True)
@@ -216,7 +246,7 @@ class _Search:
         end = min(operation.return_ns or 0 for _, operation in candidates)
         if isinstance(at.value, tuple):
             for over in (cell for cell in at.value if cell.ttl_ns and cell.end_ns <= end):
-                rest = tuple(cell for cell in at.value if cell is not over)
+                rest = _store_of({cell.key: cell for cell in at.value if cell is not over})
                 if (further := self._enter(at.first, at.ahead, at.unknown, rest)) is not None:
                     yield further
         tried: set[Operation] = set()

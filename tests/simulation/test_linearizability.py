@@ -325,3 +325,20 @@ def test_a_line_that_is_no_operation_is_refused_with_its_number(line: bytes) -> 
     good = write_history([op("get", 0, 1)])
     with pytest.raises(ValueError, match=r"^line 2: "):
         read_history(good + line + b"\n")
+
+
+@pytest.mark.parametrize(
+    ("at", "seen", "is_right"),
+    [(50, ("", "v", "v"), True), (200, (None,) * 3, True), (50, (None,) * 3, False), (200, (None, None, "v"), False)],
+)
+def test_a_lease_ends_after_its_ttl_and_with_all_its_keys(
+    at: int, seen: tuple[str | None, ...], is_right: bool
+) -> None:
+    replace = msgspec.structs.replace
+    puts, gets = tuple(Step("put", key, "v", lease="k") for key in "ab"), tuple(Step("get", key) for key in "kab")
+    history = [
+        replace(op("cas", 0, 1, "", True), ttl_ns=100),
+        replace(op("txn", 2, 3, output=True), then=(Step("txn", "a", then=puts),), results=(True, None, None)),
+        replace(op("txn", at, at + 1, output=True), then=gets, results=seen),
+    ]
+    assert bool(violations(read_history(write_history(history)))) != is_right

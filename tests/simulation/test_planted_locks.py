@@ -14,7 +14,8 @@ from raftnode.wire.kv import CreateRevisionIs, Delete, Put, Transact
 from tests.replica import planted_bugs
 from tests.simulation import bugs
 from tests.simulation.lock_models import ClusterClock, Holding, Upgrade, explore
-from tests.simulation.locks import Caller, Locks
+from tests.simulation.locks import Locks
+from tests.simulation.timed_world import Caller
 from tests.support.planted import Patch
 from tests.support.scale import SECONDS_MAX
 

@@ -49,7 +49,7 @@ from raftnode.testing import Clock, Event, Network, Packet
 from raftnode.wire import client as wire
 from raftnode.wire.client import Answer, AnyRequest, ErrorCode, Failed, decode_answer, decode_request
 from raftnode.wire.codes import Refusal
-from raftnode.wire.entries import LevelEntry
+from raftnode.wire.entries import LevelEntry, decode_level
 from raftnode.wire.frame import FrameDecoder, encode_frame
 from raftnode.wire.hello import (
     PROTOCOL_VERSION,
@@ -121,6 +121,9 @@ class Observer:
     def applied(self, node: "Node", index: int, data: bytes, outcome: Applied) -> None:
         """`node`'s machine has applied a command."""
 
+    def raised(self, node: "Node", index: int, level: int) -> None:
+        """`node`'s machine has applied a LEVEL entry."""
+
     def copied(self, node: "Node") -> None:
         """`node` begins to take a snapshot of its machine; the log that it covers is still there."""
 
@@ -154,19 +157,26 @@ class SelectiveEventLog(EventLog):
 
 
 class OldMachine(KvMachine):
-    """The machine of version 0.1.0, which knows no later command."""
+    """The machine of an earlier release, which knows no command above `known_level`."""
+
+    def __init__(self, changes_max: int, known_level: int) -> None:
+        super().__init__(changes_max)
+        self._known_level = known_level
 
     def check(self, command: bytes) -> int:
         try:
             return super().check(command)
         except LevelNeeded as error:
+            if error.level <= self._known_level:
+                raise
             raise CommandRefused("not a key-value command") from error
 
     def raise_level(self, level: int, index: int = 0) -> None:
-        raise AssertionError("an older version has a level that it does not know")
+        assert level <= self._known_level, "an older version has a level that it does not know"
+        super().raise_level(level, index)
 
     def _install(self, loaded: Loaded) -> None:
-        assert loaded.level == 1, "an older version reads a snapshot that it does not know"
+        assert loaded.level <= self._known_level, "an older version reads a snapshot that it does not know"
         super()._install(loaded)
 
 
@@ -174,13 +184,15 @@ class RecordingMachine(SessionMachine):
     """The real machine of `node`, which also tells the cluster what it does."""
 
     def __init__(self, node: "Node") -> None:
-        kind = KvMachine if node.level > 1 else OldMachine
-        super().__init__(kind(node.cluster.changes_max))
+        most = node.cluster.changes_max
+        super().__init__(OldMachine(most, node.level) if node.level < FEATURE_LEVEL else KvMachine(most))
         self.node = node
 
     def apply_level(self, index: int, data: bytes) -> LevelEntry:
         self.node.cluster.note_applied(self.node, index, data, levels=True)
-        return super().apply_level(index, data)
+        entry = super().apply_level(index, data)
+        self.node.cluster.observer.raised(self.node, index, entry.level)
+        return entry
 
     def apply(self, index: int, data: bytes) -> Applied:
         cluster = self.node.cluster
@@ -773,9 +785,11 @@ class Cluster:
         if target.replica is None or target._boot != frame.boot:
             return False
         message = frame.message
-        if target.level == 1 and isinstance(message, AppendEntriesRequest):
-            kinds = {entry.kind for entry in message.entries}
-            assert EntryKind.LEVEL not in kinds, f"node {target.id} cannot read what node {frame.source} sends"
+        if target.level < FEATURE_LEVEL and isinstance(message, AppendEntriesRequest):
+            levels = [decode_level(entry.data).level for entry in message.entries if entry.kind is EntryKind.LEVEL]
+            assert max(levels, default=0) <= target.level, (
+                f"node {target.id} cannot read what node {frame.source} sends"
+            )
         is_urgent = target.replica.receive_peer(frame.source, message)
         if frame.response:
             self.observer.heard(target, frame)

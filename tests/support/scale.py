@@ -38,6 +38,9 @@ MIXED_SEEDS = counted(3, 1200)
 LOCK_SEEDS = counted(2, 300)
 """Clients that take locks and make transactions while nodes fail (tests/simulation/locks.py)."""
 
+LEASE_SEEDS = counted(3, 200)
+"""Upgrades to feature level 4, with leases and etcd's transactions, while nodes fail (tests/simulation/leases.py)."""
+
 LOCK_MODEL_STATES = scaled(2_000, 1_000_000)
 """States of each model of the rules for locks (tests/simulation/lock_models.py). The deep run needs fewer for all."""
 
