@@ -81,7 +81,7 @@ MANUALS: Final = (
         "raftnode-gateway",
         7,
         "run programs that were written for etcd on a Raft cluster",
-        ("reference/gateway", "how-to/etcd"),
+        ("reference/gateway", "how-to/etcd", "how-to/kubernetes"),
     ),
     Manual("raftnode-protocol", 7, "the wire protocol between Raft nodes and their clients", ("reference/protocol",)),
     Manual(
