@@ -52,6 +52,8 @@ def test_the_python_reference_has_no_internal_methods_and_no_repeated_text() -> 
     assert re.findall(r"### `(.*?)`", client)[:2] == ["Client.get", "Client.put"]
     assert len(re.findall(r"### `RaftNode\.", core)) == 10
     assert "retire_damaged" not in core
+    assert "`report_delay()`" in core
+    assert "report_delay(seconds" not in core
 
 
 @pytest.mark.parametrize("package", PACKAGES, ids=lambda package: package.module)
@@ -59,7 +61,7 @@ def test_the_python_reference_has_every_exported_name_that_is_not_internal(packa
     """The names that it leaves out stay importable."""
     text = dict(api.pages())[DOCS / "reference" / package.file]
     exported = {name for name in import_module(package.module).__all__ if not name.startswith("_")}
-    assert exported >= {*package.internal.split(), *package.elsewhere[1].split()}
+    assert exported >= {*package.internal.split(), *(name for _, names in package.elsewhere for name in names.split())}
     assert exported - set(re.findall(r"(?:## |`)(\w+)[`\n]", text)) <= set(package.internal.split())
 
 

@@ -15,16 +15,16 @@ from itertools import groupby
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from docs.tools.api_contents import GROUPS, MAIN_METHODS, PACKAGES, SUMMARIZED, TWINS, UNLISTED_METHODS, Package
+from docs.tools.api_contents import GROUPS, MAIN_METHODS, NAMED, PACKAGES, SUMMARIZED, TWINS, UNLISTED_METHODS, Package
 from docs.tools.manual import link_citations
 from docs.tools.pages import DOCS, ROOT, fenced, paragraph
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 SIGNATURE_WIDTH: Final = 88
-SPECIAL_METHODS: Final = ("__enter__", "__aenter__", "__iter__", "__aiter__", "__next__", "__anext__")
-"""Listed if they have a docstring."""
 SECTION: Final = re.compile(r"(Args|Attributes|Raises|Returns|Yields):\n")
 ATTRIBUTES: Final = re.compile(r"^Attributes:\n((?:    .*\n?)+)", re.MULTILINE)
+EXAMPLE: Final = re.compile(r"(?<=\.)\n(?:\n+    .*)+")
+"""Indented code after a complete sentence. Code after a colon belongs to the text."""
 LIST_MARKER: Final = re.compile(r"^(- |\d+\. )", re.MULTILINE)
 
 
@@ -95,16 +95,12 @@ def _package(package: Package) -> Iterator[str]:
     yield f"# Python API: {package.module}"
     yield paragraph(
         f"{package.purpose}. Start with [the guide](../how-to/{package.guide}). `docs/build` generates this page from "
-        "the docstrings, and `help()` shows the rest."
+        "the docstrings, which `help()` shows in full."
     )
     if package.aliases:
         yield paragraph(package.aliases)
-    if package.has_introduction:
-        yield from _introduction(package.module)
-    link, described = package.elsewhere
-    if described:
-        yield paragraph(f"{link} describes {', '.join(f'`{name}`' for name in described.split())}.")
-    names = [name for name in _names(package) if name not in described.split()]
+    yield paragraph(" ".join(f"{start} {_series(names.split())}." for start, names in package.elsewhere))
+    names = [name for name in _names(package) if not any(name in group.split() for _, group in package.elsewhere)]
     errors = [it for name in names if inspect.isclass(it := getattr(module, name)) and issubclass(it, Exception)]
     for name in names:
         if getattr(module, name) not in errors:
@@ -115,6 +111,11 @@ def _package(package: Package) -> Iterator[str]:
         yield from (f"## {submodule}", *_introduction(submodule))
         for name in public.split():
             yield from _entry(submodule, name)
+
+
+def _series(names: Iterable[str]) -> str:
+    *first, last = (f"`{name}`" for name in names)
+    return f"{', '.join(first)} and {last}" if first else last
 
 
 def _names(package: Package) -> list[str]:
@@ -191,7 +192,8 @@ def _public() -> set[Definition]:
 
 
 def _doc(name: str, found: Definition) -> str:
-    return found.doc.partition("\n\n")[0] if name in SUMMARIZED else found.doc
+    """Return the part of a docstring that the page shows. Examples are left to the guides and to `help()`."""
+    return found.doc.partition("\n\n")[0] if name in SUMMARIZED.split() else EXAMPLE.sub("", found.doc)
 
 
 def _entry(module: str, name: str) -> Iterator[str]:
@@ -201,7 +203,7 @@ def _entry(module: str, name: str) -> Iterator[str]:
     if twin != name:
         yield from _differences(found, _get(module, twin))
     elif isinstance(found.node, ast.ClassDef):
-        yield from (*_class(name, found), *_methods(name, found))
+        yield from (*_class(name, found), *_methods(name, found), *_named(name, found))
     else:
         code = _signature(name, found, SIGNATURE_WIDTH) if isinstance(found.node, Function) else ast.unparse(found.node)
         yield from (fenced("python", code), *markdown(_doc(name, found)))
@@ -239,17 +241,17 @@ def _class(name: str, found: Definition) -> Iterator[str]:
     texts |= re.findall(r"^    (\w+): (.*(?:\n     .*)*)", "".join(ATTRIBUTES.findall(doc)), re.MULTILINE)
     if plain := [f"`{_field(key, it)}`" for key, it in fields.items() if key not in texts]:
         yield paragraph(f"Fields: {', '.join(plain)}.")
-    if texts:
+    if texts := {key: text for key, text in texts.items() if key not in NAMED.get(name, "").split()}:
         yield "\n".join(paragraph(f"`{_field(key, fields.get(key))}`: {text}", "- ") for key, text in texts.items())
 
 
 def _methods(name: str, found: Definition) -> Iterator[str]:
-    methods = _listed(found)
+    methods = {key: it for key, it in _listed(found).items() if key not in NAMED.get(name, "").split()}
     main = MAIN_METHODS.get(name, "").split()
     for key in main:
         method = methods.pop(key)
         yield from (f"### `{name}.{key}`", fenced("python", _signature(key, method, SIGNATURE_WIDTH)))
-        yield from markdown(method.doc)
+        yield from markdown(_doc(f"{name}.{key}", method))
     for title, keys in GROUPS.get(name, {"Other methods" if main else "": " ".join(methods)}).items():
         if title:
             yield f"### {title}"
@@ -257,13 +259,22 @@ def _methods(name: str, found: Definition) -> Iterator[str]:
             yield _item(_signature(key, methods[key]), markdown(_doc(f"{name}.{key}", methods[key])))
 
 
+def _named(name: str, found: Definition) -> Iterator[str]:
+    """Yield the sentence with the members that get no description."""
+    if keys := NAMED.get(name, "").split():
+        members = _members(found)
+        unknown = [key for key in keys if key not in members and f"    {key}: " not in found.doc]
+        assert not unknown, f"{name} has no {unknown}"
+        calls = {key for key, it in _listed(found).items() if "@property" not in _decorators(it.as_function)}
+        yield paragraph(f"See `help()` for {_series(f'{key}()' if key in calls else key for key in keys)}.")
+
+
 def _listed(found: Definition) -> dict[str, Definition]:
     """Return the public methods of a class. One without a docstring is an override, which its base class describes."""
     return {
         name: it
         for name, it in _members(found).items()
-        if isinstance(it.node, Function) and it.doc and name not in UNLISTED_METHODS
-        if not name.startswith("_") or name in SPECIAL_METHODS
+        if isinstance(it.node, Function) and it.doc and name not in UNLISTED_METHODS and not name.startswith("_")
     }
 
 
@@ -273,9 +284,10 @@ def _differences(found: Definition, twin: Definition) -> Iterator[str]:
     summary = next(markdown(found.doc))
     yield from dict.fromkeys([summary, *_own_text(found, twin)])
     for key, method in _listed(found).items():
-        original = originals.get(key.replace("__a", "__"))
-        if own := _own_text(method, original):
+        original = originals.get(key)
+        if key not in NAMED.get(found.as_class.name, "").split() and (own := _own_text(method, original)):
             yield _item(key if original else _signature(key, method), own)
+    yield from _named(found.as_class.name, found)
     yield f"The rest is as in [`{name}`](#{name.lower()})."
 
 
@@ -284,7 +296,7 @@ def _own_text(found: Definition, original: Definition | None) -> list[str]:
         return re.sub(r"\b(?:async|await|an?)\s", "", block).split()
 
     shared = [words(block) for block in markdown(original.doc)] if original else []
-    return [block for block in markdown(found.doc) if words(block) not in shared]
+    return [block for block in markdown(EXAMPLE.sub("", found.doc)) if words(block) not in shared]
 
 
 def _takes_private_class(constructor: Definition) -> bool:

@@ -11,9 +11,8 @@ class Package(NamedTuple):
         first: The main names. The others follow in alphabetical order, and then the errors.
         internal: Exported names that users do not need. A subclass shows the members of such a class.
         aliases: Explains the internal names that signatures use.
-        elsewhere: A link to another page, and the names that it describes.
+        elsewhere: Names that get no entry. Each group follows the beginning of a sentence that says where to look.
         submodules: Public modules that the package does not import, with their public names.
-        has_introduction: The package's docstring says something that the guide does not.
     """
 
     module: str
@@ -23,9 +22,8 @@ class Package(NamedTuple):
     first: str
     internal: str = ""
     aliases: str = ""
-    elsewhere: tuple[str, str] = ("", "")
+    elsewhere: tuple[tuple[str, str], ...] = ()
     submodules: tuple[tuple[str, str], ...] = ()
-    has_introduction: bool = False
 
 
 PACKAGES: Final = (
@@ -34,14 +32,17 @@ PACKAGES: Final = (
         "python-client.md",
         "Keys, transactions, watches and locks",
         "python-client.md",
-        "Client AsyncClient KeyValue PutResult Listing AsyncListing Watcher AsyncWatcher Change Gap Mirror AsyncMirror "
-        "Lock AsyncLock Lease AsyncLease Kept AsyncKept Value Absent Unchanged Put Delete Increment Get Transacted",
+        "Client AsyncClient KeyValue PutResult Watcher Change Gap Mirror Lock AsyncLock Lease "
+        "Value Absent Unchanged Put Delete Increment Get Transacted",
         internal="Condition Duration HeldLease HeldLock KeptKey Members Operation Reading Request Statuses Text "
         "Written",
         aliases="`Text` is `bytes` or `str`, and `Duration` is seconds or a `timedelta`. `HeldLock` is a `Lock` or an "
-        "`AsyncLock`, and `HeldLease` a `Lease` or an `AsyncLease`. "
-        "`Members` and `Statuses` are lists of `MemberStatus` and `NodeStatus`.",
-        elsewhere=("[The protocol](protocol.md)", "ErrorCode MemberStatus NodeStatus"),
+        "`AsyncLock`, and `HeldLease` a `Lease` or an `AsyncLease`.",
+        elsewhere=(
+            ("[The protocol](protocol.md) describes", "ErrorCode MemberStatus NodeStatus"),
+            ("`help()` describes the results", "DeleteResult GetResult IncrementResult History Kept Listing"),
+            ("It also describes the asyncio classes", "AsyncListing AsyncWatcher AsyncMirror AsyncLease AsyncKept"),
+        ),
     ),
     Package(
         "raftnode.embedded",
@@ -49,20 +50,29 @@ PACKAGES: Final = (
         "A replicated object in your program",
         "embedded.md",
         "Node BlockingNode Machine command",
-        elsewhere=("[The client's reference](python-client.md#errors)", "NotDone OutcomeUnknown Refused"),
+        elsewhere=(
+            ("[The client's reference](python-client.md#errors) describes", "NotDone OutcomeUnknown Refused"),
+            ("[Embedded nodes](embedded.md#values) describes", "Json"),
+        ),
     ),
     Package(
         "raftnode",
         "python-core.md",
         "The Raft core, without I/O",
         "core.md",
-        "RaftNode RaftConfig Ready LogEntry EntryKind ConfChange Wal SnapshotStore SnapshotMeta StoredSnapshot "
-        "LogStorage CommitStorage ConfigurationStorage MemStorage",
+        "RaftNode RaftConfig Ready ConfChange Wal SnapshotStore LogStorage ConfigurationStorage",
         internal="ChangeKind Message Outgoing Request Response",
         elsewhere=(
-            "[The protocol](protocol.md#between-nodes)",
-            "AppendEntriesRequest AppendEntriesResponse InstallSnapshotRequest InstallSnapshotResponse PreVoteRequest "
-            "PreVoteResponse RequestVoteRequest RequestVoteResponse TimeoutNowRequest Configuration",
+            (
+                "[The protocol](protocol.md#between-nodes) describes",
+                "AppendEntriesRequest AppendEntriesResponse InstallSnapshotRequest InstallSnapshotResponse "
+                "PreVoteRequest PreVoteResponse RequestVoteRequest RequestVoteResponse TimeoutNowRequest Configuration",
+            ),
+            (
+                "`help()` describes the records",
+                "LogEntry HardState SnapshotMeta StoredSnapshot RaftStatus PeerStatus PromotionOutcome TransferOutcome",
+            ),
+            ("It also describes", "EntryKind NodeRole MemStorage CommitStorage make_configuration"),
         ),
     ),
     Package(
@@ -72,8 +82,8 @@ PACKAGES: Final = (
         "core.md",
         "check_machine check_log_storage check_file_storage Stage",
         internal="Event Packet",
-        submodules=(("raftnode.testing.pytest", ""), ("raftnode.testing.cluster", "RaftCluster Fault running_cluster")),
-        has_introduction=True,
+        elsewhere=(("`help()` has an example of a `Stage`, and describes", "Clock Disk Letter Network Process"),),
+        submodules=(("raftnode.testing.pytest", ""), ("raftnode.testing.cluster", "RaftCluster running_cluster")),
     ),
 )
 
@@ -87,29 +97,52 @@ MAIN_METHODS: Final = {
 
 GROUPS: Final = {
     "RaftNode": {
-        "State": "node_id role leader_id current_term commit_index last_applied last_log_index configuration status",
-        "The log": "propose_batch log_entries_range term_at",
-        "Snapshots": "configuration_at knows_configuration_at snapshot_chunk wants_chunk handle_install_snapshot "
-        "abort_incoming_snapshot report_snapshot_failed",
-        "Leadership and members": "transfer_leadership cancel_transfer set_priority promote_when_caught_up",
-        "Network faults": "report_unreachable on_leader_unreachable report_delay would_replace_committed",
+        "Snapshots": "snapshot_chunk wants_chunk handle_install_snapshot",
+        "Other methods": "propose_batch transfer_leadership would_replace_committed",
     },
     "RaftConfig": {},
-    "MemStorage": {},
-    "Wal": {"": "open sync close check_snapshot expect_snapshot save_watermark"},
-    "SnapshotStore": {"": "latest list writer chunks read_raw receiver pin unpin"},
-    "Stage": {"": "elect leader propose run until settle crash restart add isolate heal nodes machines make_process"},
-    "Clock": {"": "at after advance"},
-    "Disk": {"": "sync crash"},
-    "Network": {"": "cut cut_one_way heal release"},
-    "Process": {"": "apply machine_state load_machine take_snapshot"},
+    "Wal": {"": "open sync close"},
+    "SnapshotStore": {},
+    "Stage": {"": "elect propose run crash isolate"},
 }
-"""Classes whose other methods are mostly internal. They show only these, under these headings."""
+"""Classes with many internal methods. They show only these, under these headings."""
+
+NAMED: Final = {
+    "Client": "counters members status call",
+    "AsyncClient": "close",
+    "Watcher": "failure close",
+    "AsyncLock": "acquire release",
+    "Mirror": "wait revision failure snapshot close",
+    "Lease": "grant revoke id check",
+    "BlockingNode": "machine refresh with_timeout wait_for_stop",
+    "Node": "leader failed change_count leader_change_count wait_for_leader_change status transfer_leadership snapshot",
+    "Machine": "upgrade migrate dump load frozen_copy",
+    "RaftNode": "node_id role leader_id current_term commit_index last_applied last_log_index configuration "
+    "log_entries_range term_at configuration_at knows_configuration_at abort_incoming_snapshot report_snapshot_failed "
+    "status promote_when_caught_up cancel_transfer set_priority report_unreachable on_leader_unreachable report_delay",
+    "RaftConfig": "append_entries_max append_bytes_max inflight_messages_max inflight_bytes_max "
+    "observer_inflight_messages_max observer_inflight_bytes_max ready_bytes_max log_cache_bytes_max "
+    "log_cache_bytes_min commit_broadcast_delay read_hedge_delay spare_batch_delay catch_up_timeout "
+    "pre_vote check_quorum priority learners_grant_votes lease_reads clock_drift_max heals_log",
+    "Ready": "outgoing is_empty messages vote_requests pre_vote_requests timeout_now transfers promotions removed",
+    "ConfChange": "kind peer add_voter add_observer demote update",
+    "Wal": "recovery on_damaged check_snapshot expect_snapshot save_watermark",
+    "SnapshotStore": "keep latest list writer chunks read_raw receiver pin unpin",
+    "ConfigurationStorage": "compact snapshot_configuration",
+    "Stage": "clock network first options processes delivered nodes machines "
+    "leader until restart settle add heal make_process",
+    "RaftCluster": "names endpoints_string followers kill_leader",
+}
+"""Members that are only named, because few programs use them, or because their class or a guide explains them."""
 
 UNLISTED_METHODS: Final = ("encoded", "send", "throw", "asend", "athrow", "keys", "items", "values")
 """Only the library calls them, or they belong to Python's generators and mappings."""
 
-SUMMARIZED: Final = ("RaftNode", "RaftStatus", "NodeRole", "command", "ConnectionDenied")
+SUMMARIZED: Final = (
+    "RaftNode RaftNode.propose_batch command Watcher Node.with_timeout ConnectionFailed ConnectionDenied "
+    "NoLeader VersionMismatch WrongCluster GroupNotFound LogCompacted NotLeader Ready Wal.open RaftNode.wants_chunk "
+    "Client.history Lock.token RaftCluster.kill"
+)
 """Only the first paragraph of the docstring is shown, because the rest is internal or stands elsewhere."""
 
 TWINS: Final = {"BlockingNode": "Node"}

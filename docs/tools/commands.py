@@ -1,12 +1,15 @@
 """The reference of raftctl, from the command table.
 
-A command's section has its docstring, its options with their defaults, and its example. In a docstring, a paragraph
-whose lines begin with "- term: text" is a list. Options that an earlier command of the group has described are only
-named, with a link to that command.
+A command's section has its docstring, its options with their defaults, and its last example. In a docstring, a
+paragraph whose lines begin with "- term: text" is a list. Options that an earlier command of the group has described
+are only named, with a link to that command. Options that many commands share are described once, at the top of the
+page.
 """
 
 import re
+from collections import Counter
 from collections.abc import Iterator, Sequence
+from functools import cache
 from typing import Final
 
 from docs.tools.manual import link_citations
@@ -30,20 +33,42 @@ raftctl COMMAND --help
 raftctl --version
 ```
 
-`docs/build` generates this page from the help of the commands."""
+`docs/build` generates this page from the help of the commands. Each command's `--help` has an example."""
 
 TIMEOUT: Final = Command("").timeout
 
 COMMON: Final = f"""\
 These options may also come before the command. Every command that connects to a cluster accepts `--timeout` and the
-options that select a cluster. The timeout is {format_duration(TIMEOUT)}, unless the command lists another default."""
+options that select a cluster. The timeout is {format_duration(TIMEOUT)}, unless the command lists another default.
+When a command lists, exports, imports or deletes many keys, or reads a log, it applies to each page or batch."""
 
 SHARED: Final = {
     "--dry-run": "Show what would happen, and [change nothing](conventions.md#changes).",
-    "-y, --yes": "Do not ask for confirmation.",
+    "-y, --yes": "Do not ask for confirmation. This is the only way to confirm without a terminal.",
     "--hex": "Keys, prefixes and values are in hexadecimal.",
 }
-"""Options that mean the same in many commands. The page describes them once, and names them in each synopsis."""
+"""Options that mean the same in many commands, though their help differs."""
+
+SHARED_COMMANDS_MIN: Final = 5
+"""An option that has the same help in so many commands is shared too."""
+
+OBVIOUS: Final = (
+    "The key.",
+    "The lock's key.",
+    "The program to run, and its arguments.",
+    "The cluster file.",
+    "The context's name.",
+    "The first index.",
+    "The member's name, id or address.",
+    "The member's new address.",
+    "The new member's name.",
+    "The new member's address.",
+    "A file that snapshot save wrote.",
+)
+"""The help of required parameters that the synopsis explains well enough."""
+
+PLAIN_ARGUMENTS: Final = re.compile(r"(?: \w[\w./]*){0,3}(?: (?:-f|-o|--address|--timeout) \S+| --yes| --dry-run)*")
+"""An example with such arguments shows no more than the synopsis."""
 
 REPEATED_WORDS_MAX: Final = 16
 """Descriptions of up to so many words together are repeated, because a link would be hardly shorter."""
@@ -56,8 +81,9 @@ def page() -> str:
     """Return the page."""
     blocks = [INTRODUCTION, "## Commands", _overview(), "## Common options", COMMON]
     blocks.append("\n".join(map(option, COMMON_PARAMS)))
+    blocks.append("`MEMBER` is a member's name, id or address.")
     blocks.append("A command accepts these options if its synopsis has them:")
-    blocks.append("\n".join(f"- `{names}`: {text}" for names, text in SHARED.items()))
+    blocks.append("\n".join([*(f"- `{names}`: {text}" for names, text in SHARED.items()), *_frequent_options()]))
     for group in ("", *registry.GROUPS):
         blocks += [f"## raftctl {group}", f"{registry.GROUPS[group]}."] if group else ["## Top-level commands"]
         commands = [registry.load(path) for path in _paths(group)]
@@ -84,19 +110,41 @@ def option(param: Param) -> str:
 
 def options(command: Command, earlier: Sequence[Command]) -> list[str]:
     """Return the list items of a command's arguments and options. Those of `earlier` commands become links."""
-    own = [param for param in command.own_params if spellings(param) not in SHARED]
+    own = [param for param in command.own_params if not is_shared(param) and not is_obvious(param)]
     links = []
     for other in earlier:
         described = set(map(option, other.own_params))
-        shared = [param for param in own if isinstance(param.declaration, Opt) and option(param) in described]
+        shared = [param for param in own if option(param) in described]
         if sum(len(param.help.split()) for param in shared) > REPEATED_WORDS_MAX:
             own = [param for param in own if param not in shared]
-            names = ", ".join(f"`{spellings(param)}`" for param in shared)
+            names = ", ".join(f"`{long_name(param)}`" for param in shared)
             links.append(paragraph(f"{names}: As in {_link(other.path, other.path)}.", "- "))
     items = [*map(option, own), *links]
     if command.timeout != TIMEOUT:
         items.append(f"- `--timeout DURATION`: Default: {format_duration(command.timeout)}.")
     return items
+
+
+def long_name(param: Param) -> str:
+    """Return the last spelling of a parameter, without its value."""
+    return spellings(param).split(", ")[-1].split()[0]
+
+
+def is_obvious(param: Param) -> bool:
+    """Whether a parameter needs no description."""
+    return param.required and param.help in OBVIOUS
+
+
+def is_shared(param: Param) -> bool:
+    """Whether the top of the page describes an option, so that a synopsis only names it."""
+    return spellings(param) in SHARED or option(param) in _frequent_options()
+
+
+@cache
+def _frequent_options() -> list[str]:
+    params = (param for path in registry.COMMANDS for param in registry.load(path).own_params)
+    counts = Counter(option(it) for it in params if isinstance(it.declaration, Opt) and spellings(it) not in SHARED)
+    return [item for item, count in counts.items() if count >= SHARED_COMMANDS_MIN]
 
 
 def _default(param: Param) -> str:
@@ -127,7 +175,7 @@ def _overview() -> str:
 
 def _command(command: Command, earlier: Sequence[Command]) -> Iterator[str]:
     yield f"### raftctl {command.path}"
-    shared = "".join(f" [{names.split()[-1]}]" for names in map(spellings, command.own_params) if names in SHARED)
+    shared = "".join(f" [{spellings(param).split(', ')[-1]}]" for param in command.own_params if is_shared(param))
     synopsis = usage(command).removesuffix(" [OPTIONS]") + shared
     if synopsis != f"raftctl {command.path}":
         yield f"`{synopsis} [OPTIONS]`"
@@ -139,7 +187,8 @@ def _command(command: Command, earlier: Sequence[Command]) -> Iterator[str]:
         if list_items(paragraphs(command)[-1]):
             yield "Arguments and options:"
         yield "\n".join(listed)
-    if (example := "\n".join(examples(command))) != f"raftctl {command.path}":
+    example = examples(command)[-1]
+    if not PLAIN_ARGUMENTS.fullmatch(example.removeprefix(f"raftctl {command.path}")):
         yield fenced("sh", example)
 
 

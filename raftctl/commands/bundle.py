@@ -43,9 +43,8 @@ def create(
     cluster as it was: `status`, `doctor`, `cluster health`, `cluster plan`, `member list`, `events`, `log` (except `log
     verify`), `snapshot list`, `tls status`, `metrics` and `config effective`.
 
-    Keys and values are included only with --values. Otherwise, a log entry has only its operation, client, length, and
-    a checksum for comparing nodes. Private keys, tokens and snapshots are never included. Paths, and the names and
-    addresses of nodes and clients, always are.
+    Without --values, a log entry has only its operation, client, length and checksum. Snapshots are never included.
+    Before you send the file, read REPORT A BUG in raft-operations(7).
 
     If something is missing, the file and standard error say what and why. The exit code is 0 if any node answers. Only
     its owner can read FILE. With TLS, only the roles backup and admin get log entries. A modified bundle is refused.

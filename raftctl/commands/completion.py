@@ -1,4 +1,8 @@
-"""raftctl completion: the script that a shell loads, and the words that it asks for."""
+"""raftctl completion: the script that a shell loads, and the words that it asks for.
+
+It completes commands, options, members, keys, contexts, nodes of the cluster file, snapshot files and event types.
+Members and keys need an answer within RAFTCTL_COMPLETION_TIMEOUT.
+"""
 
 import os
 from typing import Annotated
@@ -23,9 +27,6 @@ def completion(
     words: Annotated[tuple[str, ...], Arg("WORDS", "The command line so far, as the scripts pass it.")] = (),
 ) -> None:
     """Print the script that completes command lines in your shell.
-
-    It completes commands, options, members, keys, contexts, nodes of the cluster file, snapshot files and event types.
-    Members and keys need an answer within RAFTCTL_COMPLETION_TIMEOUT.
 
     To load the script when the shell starts:
 

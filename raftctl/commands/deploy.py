@@ -47,12 +47,9 @@ def deploy(
 ) -> None:
     """Make the machines match the directory of a cluster file, over ssh.
 
-    See OPERATE A CLUSTER in raft-operations(7) for the tasks. --timeout applies to each step. The exit codes are:
-
-    - 0: The machines match. `changed` in the output says whether that took any step.
-    - 7: Something was changed, and something is left. The error names it.
-    - 130: The command was interrupted.
-    - 2 to 6, 8, 9: Nothing was changed.
+    See OPERATE A CLUSTER in raft-operations(7) for the tasks. --timeout applies to each step. Exit code 7 means that
+    something was changed and something is left, which the error names. After the codes 2 to 6, 8 and 9, nothing was
+    changed.
 
     Example: raftctl deploy prod/cluster.toml --dry-run
     """

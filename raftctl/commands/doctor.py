@@ -1,4 +1,8 @@
-"""raftctl doctor: find what is wrong with a cluster."""
+"""raftctl doctor: find what is wrong with a cluster.
+
+It checks the members and their votes, the leader and the latest elections, disks, the quota, damaged files, clocks,
+connections, certificates, versions, settings, backups and etcd gateways.
+"""
 
 import os
 import sys
@@ -50,11 +54,8 @@ def doctor(
     - warning: It works, but needs attention soon.
     - note: Worth knowing. Nothing is wrong. Without other findings, notes are on standard error.
 
-    It checks the members and their votes, the leader and the latest elections, disks, the quota, damaged files, clocks,
-    connections, certificates, versions, settings, backups and etcd gateways.
-
-    With --data-dir, run it on a node's machine. It checks that node's data, settings, certificate, disk and
-    connections, and asks no other machine. For a stopped node, it says why it exited and what prevents a restart.
+    With --data-dir, it checks the local node's data, settings, certificate, disk and connections, and asks no other
+    machine. For a stopped node, it says why it exited and what prevents a restart.
 
     The exit codes are those of `cluster health`, with 3 for any warning or critical finding. With --check, the code is
     1 for warnings, and 2 for critical findings or if no node answers.

@@ -49,18 +49,17 @@ def recover(
 ) -> None:
     """Print the commands that save the data if a majority is lost.
 
-    Use it only if a majority of the voters cannot come back, and do not restart the survivors first: see THE MAJORITY
-    IS LOST in raft-operations(7). It changes nothing in any DIR, and takes no lock there.
+    Use it only if a majority of the voters cannot come back, and do not restart the survivors first. It changes nothing
+    in any DIR, and takes no lock there.
 
-    The best directory is the one whose log ends with the highest term, then the highest index. COMMITTED is the last
-    entry that a directory proves to be committed.
+    The best directory has the highest last term, then index. COMMITTED is the last entry that a directory proves to be
+    committed.
 
-    The commands form a new cluster from the best directory's whole log, with the same names, addresses and use of TLS.
-    Run them on this machine. If the cluster had locks, first stop any lost node that still runs. For the
-    nodes of raftctl deploy, the only command is raftctl deploy FILE --recover.
+    The commands form a new cluster with the same names, addresses and use of TLS: see RECOVER A LOST MAJORITY BY HAND
+    in raft-operations(7). If the cluster had locks, first stop any lost node that still runs. For the nodes of raftctl
+    deploy, the only command is raftctl deploy FILE --recover.
 
-    Standard output has only the commands, so that a shell can run them from a pipe or a file. If the directories make
-    up a quorum, the commands are printed as comments. The states of a directory are:
+    Standard output has only the commands, as comments if the directories form a quorum. The states of a directory are:
 
     - whole: The directory is intact.
     - damaged: Everything before the damage can be saved.

@@ -1,4 +1,7 @@
-"""raftctl status: the main view."""
+"""raftctl status: the main view.
+
+Once the leader and a majority have answered, the command waits only briefly for silent nodes.
+"""
 
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Annotated, Final
@@ -43,23 +46,21 @@ def status(
     node, COMMIT is the last entry that the leader knows to be in its log. SEEN is the time since its last contact with
     the leader. An unknown number is `-`.
 
-    Once the leader and a majority have answered, the command waits only briefly for silent nodes. It succeeds if any
-    node answers; for a verdict, use `cluster health` or `wait`.
+    The command succeeds if any node answers; for a verdict, use `cluster health` or `wait`.
 
     --watch shows the screen of `raftctl top`, or JSON lines in a pipe.
 
-    The states of a member that counts as up are:
+    A member counts as up in these states:
 
     - healthy: It is up to date.
     - lagging: It is more than 1000 entries behind.
     - electing: It is looking for a leader.
     - unreachable: It answers the other members, but not this command.
 
-    For a member that is `healthy` in JSON, the table may show drained (JSON has `drained`) or no-leader. A member is
-    shown as damaged until it has healed its files: do not restart it before then. It is shown as snapshot-failed until
-    it can take a snapshot again (JSON has `snapshot_failure`).
+    For a member that is `healthy` in JSON, the table may show drained, no-leader, snapshot-failed or damaged. Do not
+    restart a damaged member until it has healed its files.
 
-    The states of a member that does not count as up are:
+    A member does not count as up in these states:
 
     - down: It does not answer at its address. It may have exited, be hung or partitioned, or listen elsewhere.
     - starting: It answers, but has not answered the leader since it started a moment ago.
@@ -71,19 +72,14 @@ def status(
     - rejected: The other members refuse it, because it was wiped or replaced. Remove it, and let it join again.
     - foreign: Another cluster answers at its address.
 
-    With -o wide, LEVEL is the cluster's feature level, which limits downgrades: see UPGRADE in raft-operations(7).
-
     Problems go to standard error. The cluster is also degraded if a node has damaged files, cannot take snapshots, has
-    rejected new settings or TLS files, or has a certificate that expires within 14 days (30 for its CA). An expiring
-    client certificate is only a warning.
+    rejected new settings or TLS files, or has a certificate that expires within 14 days (30 for its CA). There is only
+    a warning for an expiring client certificate, for data that takes 80% of the quota, and for an etcd gateway that
+    does not serve.
 
-    Another warning appears once the data takes 80% of the quota. In JSON, `quota` has `data_bytes`, `quota_bytes`,
-    `exceeded`, and the `member` with the smallest quota.
-
-    The headline counts the etcd gateways, if any have run. One that does not serve is only a warning. In JSON, each of
-    `gateways` has a `state`: healthy, unhealthy (it reaches no leader), down, unreachable or unknown (not asked).
-
-    In JSON, a member that answers has `damaged_files` (the reason for each path), `reload_failures` (why it still uses
+    In JSON, `quota` has `data_bytes`, `quota_bytes`, `exceeded`, and the `member` with the smallest quota. Each of
+    `gateways` has a `state`: healthy, unhealthy, down, unreachable or unknown (not asked). A member has `drained`, and
+    if it answers, `snapshot_failure`, `damaged_files` (the reason for each path), `reload_failures` (why it still uses
     old settings or files), and `tls`, which has the fields of TlsStatus except `renew_at`, with null for an empty
     string. See STATUS REQUESTS in raftnode-protocol(7).
 

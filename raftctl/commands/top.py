@@ -1,4 +1,8 @@
-"""raftctl top: the cluster and its speed on one screen."""
+"""raftctl top: the cluster and its speed on one screen.
+
+The members can be sorted by id, state (unhealthy members first), lag, fsync, reads or round trip. The newest event
+comes first. A narrow terminal omits some columns.
+"""
 
 from typing import Annotated
 
@@ -26,25 +30,17 @@ def top(
 ) -> None:
     """Show members, throughput and recent events live.
 
-    The keys on a terminal are:
+    Press q to quit, p to pause, and s to sort by another column. The last events are below the table; only -o wide
+    shows the routine ones.
 
-    - q: Quit.
-    - p: Pause or resume.
-    - s: Sort the members by another column: id, state (unhealthy members first), lag, fsync, reads or round trip.
+    Besides the columns of `raftctl status`, the table has each member's commits and reads per second, its memory, and
+    these:
 
-    The last events are below the table, newest first, as in `events tail`. Only -o wide shows the routine ones.
-
-    A narrow terminal omits some columns. Besides those of `raftctl status`, there are:
-
-    - COMMITS/S: Log entries that the member commits per second.
-    - READS/S: Reads that it answers per second.
-    - FSYNC: The average time to write to the log and wait for the disk.
-    - FSYNC P99: The 99th percentile of that time, rounded up.
+    - FSYNC: The average time to write to the log and wait for the disk. FSYNC P99 is rounded up.
     - RTT: The round-trip time between the leader and the member.
     - CLIENTS: How many clients are connected, including this command.
     - WAITING: How many requests are waiting.
     - CPU: How much of one processor the node uses.
-    - MEMORY: How much memory the node uses.
     - AGE: How long ago the member reported these figures.
 
     While no node answers, the last figures stay on the screen. In a pipe, it prints the JSON of `raftctl status` with

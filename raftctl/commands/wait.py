@@ -58,11 +58,8 @@ def wait(
 ) -> None:
     """Wait until all given conditions are true, and show how long it took.
 
-    With --leader, `-o name` prints the leader's name. After the timeout, the exit code is:
-
-    - 3: A condition is false.
-    - 4: No node answers.
-    - 5: There is no leader.
+    With --leader, `-o name` prints the leader's name. After the timeout, the exit code is 3, or 4 if no node answers,
+    or 5 without a leader.
 
     Example: raftctl wait --leader --voters 3 --timeout 10s
     """

@@ -29,7 +29,9 @@ class AsyncClient(Operations):
         async with AsyncClient("10.0.0.1:7001,10.0.0.2:7001") as client:
             await client.put("greeting", "hello")
 
-    Any number of operations may run concurrently; they share a few connections to each node.
+    Any number of operations may run concurrently; they share a few connections to each node. Listings, watchers and
+    mirrors have `aclose()`. A mirror needs `async with`, and a listing has a `revision` only after its first step. A
+    lost lease does not cancel its block.
     """
 
     def __init__(
@@ -169,8 +171,8 @@ class AsyncClient(Operations):
     ) -> AsyncWatcher:
         """Iterate over the changes of keys that begin with `prefix`, as they happen, oldest first.
 
-        The watch begins after revision `after`, or by default when the iteration begins. It ends after `timeout`
-        seconds, or by default never. A Gap replaces changes that the nodes no longer have.
+        The watch begins after revision `after`, or by default with its `with` block or iteration. It ends after
+        `timeout` seconds, or by default never. A Gap replaces changes that the nodes no longer have.
 
         If a node is silent for `silence` seconds or falls behind, the watch continues at another node. Raises NotDone
         if no node answers within the client's timeout, or only nodes that are behind; the next step tries again. While

@@ -54,9 +54,9 @@ class Client:
     needed. Raises CredentialsError if the files cannot be used.
 
     Every operation raises NotDone (nothing happened: safe to repeat), OutcomeUnknown (it may have happened), Refused,
-    or ClientClosed after `close()`. Keys and values are bytes, or str as UTF-8. `timeout` applies to one call and
-    defaults to the client's. A call fails at once if no endpoint listens and no node has ever answered. The logger
-    `raftnode.client` reports lost connections, new leaders and repeated requests.
+    or ClientClosed after `close()`. Keys and values are bytes, or str as UTF-8. A call's `timeout` overrides the
+    client's. A call fails at once if no endpoint listens and no node has ever answered. The logger `raftnode.client`
+    reports lost connections, new leaders and repeated requests.
 
     Every duration is a number of seconds or a timedelta.
 
@@ -238,8 +238,8 @@ class Client:
     ) -> Watcher:
         """Iterate over the changes of keys that begin with `prefix`, as they happen, oldest first.
 
-        The watch begins after revision `after`, or by default when the iteration begins. It ends after `timeout`
-        seconds, or by default never. A Gap replaces changes that the nodes no longer have.
+        The watch begins after revision `after`, or by default with its `with` block or iteration. It ends after
+        `timeout` seconds, or by default never. A Gap replaces changes that the nodes no longer have.
 
         If a node is silent for `silence` seconds or falls behind, the watch continues at another node. Raises NotDone
         if no node answers within the client's timeout, or only nodes that are behind; the next step tries again. While
@@ -284,8 +284,8 @@ class Client:
             done = client.txn(when=[Value("a", "1"), Absent("b")], then=[Put("b", "2"), Delete("a")])
 
         The conditions are Value, Absent and Unchanged, the operations Put, Delete, Increment and Get. Each key may be
-        written once. `done.held` says whether the conditions were true, and `done.results` has a result for each
-        operation. If an operation fails, nothing changes and the call raises Refused.
+        written once. The result says whether the conditions `held`. If an operation fails, nothing changes and the call
+        raises Refused.
 
         `locked` is as in `put()`. With it, `otherwise` may only read. If a Put has a lease, the transaction cannot have
         a Get, an Increment or a `ttl`.

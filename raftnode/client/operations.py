@@ -243,8 +243,8 @@ class Operations:
             done = await client.txn(when=[Value("a", "1"), Absent("b")], then=[Put("b", "2"), Delete("a")])
 
         The conditions are Value, Absent and Unchanged, the operations Put, Delete, Increment and Get. Each key may be
-        written once. `done.held` says whether the conditions were true, and `done.results` has a result for each
-        operation. If an operation fails, nothing changes and the call raises Refused.
+        written once. The result says whether the conditions `held`. If an operation fails, nothing changes and the call
+        raises Refused.
 
         `locked` is as in `put()`. With it, `otherwise` may only read. If a Put has a lease, the transaction cannot have
         a Get, an Increment or a `ttl`.

@@ -59,7 +59,7 @@ class Outgoing(NamedTuple):
 
 
 class Ready(msgspec.Struct, gc=False):
-    """The caller's duties since the last `take_ready()`, in this order:
+    """The caller's duties since the last `take_ready()`. They must be done in order.
 
     1. Send `outgoing().at_once`.
        If skipped: entries and heartbeats do not arrive, and the followers depose this leader. Sending it with step 3 is

@@ -23,6 +23,7 @@ class Process:
     `begin_sync()` is overridden to call `synced()` later.
 
     Attributes:
+        chunk_bytes: A snapshot is sent in chunks of at most this size.
         config: The node's configuration.
         disk: Its disk, which survives a crash.
         snapshot: What the newest snapshot of the machine covers; it is durable.
@@ -34,7 +35,6 @@ class Process:
     """
 
     chunk_bytes = 1 << 20
-    """A snapshot is sent in chunks of at most this size."""
 
     def __init__(
         self,

@@ -43,12 +43,17 @@ def test_each_section_names_every_option_of_its_command() -> None:
     def section(path: str) -> str:
         return " ".join(reference("raftctl", f"raftctl {path}").split())
 
+    common = reference("raftctl", "Common options")
     for path in registry.COMMANDS:
-        links = re.findall(r"- (`-[^:]*`): As in \[`(.*?)`\]", section(path))
+        links = re.findall(r"- (`[^:]*`): As in \[`(.*?)`\]", section(path))
         for param in registry.load(path).own_params:
-            if spellings(param) in commands.SHARED:
-                assert f"[{spellings(param).split()[-1]}]" in section(path)
+            if commands.is_shared(param):
+                assert f"[{commands.long_name(param)}" in section(path)
+                assert spellings(param) in commands.SHARED or commands.option(param) in common
                 continue
-            place = next((other for names, other in links if f"`{spellings(param)}`" in names), path)
+            if commands.is_obvious(param):
+                assert spellings(param) in section(path).split("`")[1]
+                continue
+            place = next((other for names, other in links if f"`{commands.long_name(param)}`" in names), path)
             assert " ".join(commands.option(param).split()) in section(place), f"{path}: {param.name}"
-    assert "`--ttl DURATION`, `--grace DURATION`" in section("elect")
+    assert "`--ttl`, `--grace`" in section("elect")

@@ -1,4 +1,7 @@
-"""raftctl cluster plan and apply: change a cluster's members to those in its file."""
+"""raftctl cluster plan and apply: change a cluster's members to those in its file.
+
+A step begins when every member that is up has seen the previous one.
+"""
 
 from collections.abc import Sequence
 from typing import Annotated, Any
@@ -191,8 +194,7 @@ def apply(
 ) -> None:
     """Change the cluster's members to match the cluster file, with the steps of `raftctl cluster plan`.
 
-    A step begins when every member that is up has seen the previous one. Repeating the command continues where it
-    stopped. Removing a member needs confirmation on a terminal, or --yes.
+    Repeating the command continues where it stopped. Removing a member needs confirmation.
 
     If it stops early, the steps already taken are not undone. The exit codes are then:
 

@@ -1,4 +1,8 @@
-"""raftctl cluster bench: the cluster's speed, as clients on this machine see it."""
+"""raftctl cluster bench: the cluster's speed, as clients on this machine see it.
+
+Each connection has a session, and sends its next request when a response arrives. Local gets go to all nodes, and other
+requests to the leader. If a node fails, its connections move to another node.
+"""
 
 import os
 import sys
@@ -74,14 +78,13 @@ def bench(
 
     It overwrites keys under raftctl-bench/ and removes them at the end, so keep no data and no locks there.
 
-    Each connection has a session and sends its next request when a response arrives. Puts and linearizable gets go to
-    the leader; with --consistency local, gets go to all nodes. --timeout limits only the search for the leader.
+    --timeout limits only the search for the leader.
 
     One Python process may be too slow to saturate a fast cluster: try --processes 2. If the load runs on a node's
     machine, it slows that node down.
 
-    If a node fails, its connections move to another node. Lost requests count as errors, by kind, and longest_pause_ms
-    is the longest time without any answer. The exit code is 0 if at least one request was answered.
+    Lost requests count as errors, by kind, and longest_pause_ms is the longest time without any answer. The exit code
+    is 0 if at least one request was answered.
 
     Example: raftctl cluster bench --op put --connections 100 --seconds 5 -o json
     """

@@ -24,7 +24,7 @@ def health(ctx: CommandContext, *, check: Annotated[bool, CHECK] = False) -> Non
     - 5: There is no quorum, or no reachable leader.
 
     With --check, the code is 2 if a voter is down, a node has damaged files, the cluster does not work, or no node
-    answers. It is 1 for other problems. `doctor --check` runs more checks.
+    answers. It is 1 for other problems.
 
     Example: raftctl cluster health || notify-the-operator
     """

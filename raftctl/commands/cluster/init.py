@@ -49,11 +49,10 @@ def init(
 ) -> None:
     """Create a cluster on this machine: write DIR/cluster.toml and format a data directory for each node.
 
-    If DIR/cluster.toml already exists, the exit code is 6, or 0 with --if-not-exists.
+    If DIR/cluster.toml already exists, the exit code is 6.
 
-    With --tls, DIR/pki holds the CA (see raftctl tls), and the credentials of a client named admin, which has full
-    access. A context with the cluster's name and these credentials is saved. With --no-tls, each node.toml turns TLS
-    off.
+    With --tls, DIR/pki gets the CA and the credentials of admin, who has full access. A context with the cluster's name
+    uses them. With --no-tls, each node.toml turns TLS off.
 
     Example: raftctl cluster init demo --nodes 3 --base-port 7001
     """

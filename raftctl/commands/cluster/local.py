@@ -1,4 +1,10 @@
-"""raftctl cluster up, down and list: the nodes of a cluster file on this machine."""
+"""raftctl cluster up, down and list: the nodes of a cluster file on this machine.
+
+`up` starts each node in a new session. If directories of several machines are here, the addresses decide which nodes
+are local. It prints the command that joins a new learner or observer, the last log lines of a node that exits
+immediately, and the gateways' URLs. Its last line on standard error is a shell command that points later commands at
+the cluster. `down` finds each node by the lock on its data directory.
+"""
 
 import os
 import signal
@@ -83,21 +89,15 @@ def up(
 ) -> None:
     """Start the nodes of a cluster file that are not running, wait for a leader, and show the status.
 
-    Learners and observers that have not joined yet are not started; the output has the command to join them.
+    The nodes run in the background, and log to raftnode.log in their data directories. Only nodes that were formatted
+    on this machine are started, and never a copy of a running node's directory.
 
-    The nodes run in the background, each in a new session. Their output goes to raftnode.log in the data directory. A
-    node that exits immediately is reported with the last lines of its log.
+    If no node leads in time, the exit code is 7, and the nodes keep running. If the nodes use TLS, the credentials come
+    from the first of: --credentials, RAFTCTL_CREDENTIALS, pki/admin next to the cluster file, a node's data directory.
 
-    The last line on standard error is a shell command that points later commands at this cluster. If no node leads in
-    time, the exit code is 7, and the nodes keep running. If the nodes use TLS, the credentials come from the first of:
-    --credentials, RAFTCTL_CREDENTIALS, pki/admin next to the cluster file, a node's data directory.
+    With --no-wait, it returns when the nodes answer, or after three seconds if they are still reading their logs.
 
-    With --no-wait, it returns when the nodes answer, or after three seconds if they are still reading their logs. It
-    starts only nodes that were formatted on this machine; if directories of several machines are here, the addresses
-    decide. It refuses a copy of a running node's directory.
-
-    With --gateway, it prints the URLs for etcdctl. A gateway's log is in gateways/NODE next to the cluster file. If the
-    nodes use TLS, so do the gateways, which get their certificates from pki next to that file.
+    Gateways log to gateways/NODE next to the cluster file. With TLS, their certificates come from pki.
 
     Example: raftctl cluster up -f demo/cluster.toml
     """
@@ -322,8 +322,7 @@ def down(
 ) -> None:
     """Stop the nodes of a cluster file that run on this machine and their gateways, and wait until they have exited.
 
-    It finds each node by the lock on its data directory, and sends SIGTERM. If a running node's process is not visible,
-    for example in another container, it stops no node.
+    It sends SIGTERM. If a running node's process is not visible, for example in another container, it stops no node.
 
     Example: raftctl cluster down -f demo/cluster.toml
     """

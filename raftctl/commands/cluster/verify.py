@@ -1,4 +1,13 @@
-"""raftctl cluster verify: check that all members of a running cluster have the same data."""
+"""raftctl cluster verify: check that all members of a running cluster have the same data.
+
+It compares the members' cluster, configuration, term and instance, then the committed entries that all members still
+have, then every key, which covers compacted entries too. Nodes do not expose their sessions. A node that was started
+from a snapshot shows that snapshot's index as its configuration index. A member that has not caught up with an election
+or a membership change is unchecked, not different.
+
+The keys are compared as of the same entry. If constant writes prevent that, each member's keys are compared with the
+leader's keys, read before and after them, ignoring TTLs.
+"""
 
 from typing import Any, Final
 
@@ -18,23 +27,13 @@ from raftnode.cli_common.errors import ConditionFalse, NoLeaderError, Unreachabl
 def verify(ctx: CommandContext) -> None:
     """Check that all members have the same configuration, log and keys.
 
-    It compares the members' cluster, configuration, term and instance, then the committed entries that all members
-    still have, then every key with its value and revisions, which covers compacted entries too. Sessions are not
-    compared, because nodes do not expose them. For embedded nodes, it compares digests of their state machines.
+    It compares values and revisions, or digests for embedded nodes, but not sessions. Clients may continue to write,
+    but under constant writes the command may ignore TTLs. Equal members may show different configuration indexes.
 
-    Equal members may show different configuration indexes, because a node that was started from a snapshot shows that
-    snapshot's index. A member that has not caught up with an election or a membership change is unchecked, not
-    different.
+    --timeout applies to the wait for the same state, and then to each page. These exit codes have a special meaning:
 
-    Clients may continue to write, because the keys are compared as of the same entry. If constant writes prevent that,
-    each member's keys are compared with the leader's keys, read before and after them, ignoring TTLs.
-
-    --timeout applies to the wait for the same state, and then to each page. The exit codes are:
-
-    - 0: All are equal.
     - 3: Something differs. The output names the members, and the first log entry or key that differs.
     - 4: A member is behind, or could not be read completely. It counts as unchecked, never as equal.
-    - 5: There is no leader.
 
     The JSON has these fields:
 

@@ -1,4 +1,8 @@
-"""raftctl events list and tail: what the nodes recorded."""
+"""raftctl events list and tail: what the nodes recorded.
+
+Routine events are connections between members, the steps of an election, snapshots, background checks, and news that
+another node has already reported. A terminal shows each other event as a sentence with its level.
+"""
 
 import time
 from typing import Annotated, Final
@@ -36,12 +40,10 @@ def list_events(
 ) -> None:
     """List what happened on the nodes, oldest first.
 
-    The events of all nodes are merged in order, corrected for the clock skew that elections show. An event's cursor is
-    its position in the merged stream: --since CURSOR lists the events after it.
+    The events of all nodes are merged in order, corrected for the clock skew that elections show. The output is that of
+    `events tail`.
 
     A time without a zone is local. The command warns if a node no longer has all events since then.
-
-    The output is that of `events tail`.
 
     Example: raftctl events list --since 10m --type 'leader.*'
     """
@@ -83,14 +85,10 @@ def tail(
 ) -> None:
     """Show the last events of the nodes, and with -f new ones as they arrive.
 
-    Members that join or come back later are included. To resume a stream, pass the cursor of its last event to --since.
+    To resume a stream from a cursor, see COLLECT EVENTS in raft-operations(7).
 
-    A terminal shows each event as a sentence with its level: info, warn or error. Routine events are folded into a line
-    that counts them, and -n does not count them. They are connections between members, the steps of an election,
-    snapshots, background checks, and news that another node has already reported. Warnings and errors are never folded,
-    and --type turns folding off. -o wide shows every event with its type and all its fields.
-
-    If a node no longer has some of the events, a record with the schema raftctl.gap/1 says so.
+    A terminal folds routine events into one line, and -n does not count them. Warnings and errors are never folded, and
+    --type turns folding off. -o wide shows every event with its type and all its fields.
 
     Example: raftctl events tail -f --type 'member.*'
     """

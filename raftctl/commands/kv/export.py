@@ -43,13 +43,11 @@ def export(
     - crc: The CRC-32 of the line up to this field.
 
     Clients may write during the export, and the leader may change. If the nodes discard changes that the export still
-    needs, it exits with 3 and omits the last line, so that the file cannot be imported. --timeout is for each request.
+    needs, it exits with 3 and omits the last line, so that the file cannot be imported.
 
     To follow the keys from there, pass the last line's revision to `kv watch --after`.
 
-    With --revision, the exit code is 3 if that revision is in the future, or no longer in the history. With --through,
-    the export has each key that existed between the two revisions, with its last value: see UNDO A DELETION in
-    raft-operations(7).
+    --revision fails as in `kv list`. For --through, see UNDO A DELETION in raft-operations(7).
 
     Example: raftctl kv export users/ >users.jsonl
     """

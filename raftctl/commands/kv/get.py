@@ -27,9 +27,7 @@ def get(
 ) -> None:
     """Print a key's value. If the key does not exist, the exit code is 3.
 
-    The value is printed on one line, with escapes; --raw writes exactly its bytes.
-
-    -o wide and -o json add the key's time to live (TTL):
+    The value is printed on one line, with escapes. -o wide and -o json add:
 
     - ttl_ms: The full TTL in milliseconds; 0 if the key has none. A leased key has the TTL of its lease.
     - ttl_remaining_ms: The time until the key expires; null if it has no TTL.

@@ -56,12 +56,12 @@ def import_(
     one of the keys, or if the file is invalid (exit code 3). That includes an export that was truncated, modified or
     written by a later version. Files must be UTF-8, and may have CRLF line endings.
 
-    Only an export has checksums. In the other formats, a duplicate key is an error:
+    Consul's locks and etcd's leases need --expiring skip or permanent. Unlike an export, these formats have no
+    checksums, and allow no duplicate key:
 
-    - consul: The output of `consul kv export`. A folder is a key with an empty value. Flags are dropped, with a
-      warning. If the file has locks, pass --expiring skip or permanent.
+    - consul: The output of `consul kv export`. A folder is a key with an empty value. Flags are dropped with a warning.
     - etcd: The output of `etcdctl get --prefix PREFIX -w json`, or a response of /v3/kv/range. It is refused if it has
-      only keys, or if a limit has truncated it. If a key has a lease, pass --expiring skip or permanent.
+      only keys, or if a limit has truncated it.
     - json: One object, such as {"a/1": "x", "a/2": 5}. Numbers, true and false are stored as they are written. Null,
       arrays and objects are refused. The output of `kv list -o json` is also read.
     - jsonl: An object for each key, with the fields of an export: key or key_b64, value or value_b64, and optionally
@@ -69,7 +69,7 @@ def import_(
       permanent, even locks.
 
     The keys are written in batches, so other clients can see a partial import. Keys that already have their value are
-    not written, unless the export has a TTL for them. So if an import stops, run it again. --timeout is for each batch.
+    not written, unless the export has a TTL for them. So if an import stops, run it again.
 
     A key that has a TTL in the cluster may be a lock. It gets the file's value, and the longer of the two TTLs. If the
     file has no TTL, the key keeps its own. --expiring permanent does not remove a TTL of 10 minutes or less from the

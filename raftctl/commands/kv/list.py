@@ -34,10 +34,9 @@ def list_keys(
 
     A table shows at most the first 256 bytes of a value, then its length; JSON has all of it.
 
-    Keys are read in pages of 1,000, and --timeout applies to each page. All pages show one revision, or the command
-    exits with 3: see READS in raft-operations(7).
+    All pages of 1,000 keys show one revision, or the command exits with 3: see READS in raft-operations(7).
 
-    With --revision, the exit code is 3 if that revision is in the future, or no longer in the history.
+    It also exits with 3 if --revision is in the future, or no longer in the history.
 
     Example: raftctl kv list users/ --limit 20
     """

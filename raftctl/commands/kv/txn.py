@@ -41,15 +41,11 @@ def txn(
     If all conditions are true, the operations after `then` run, and the exit code is 0. Otherwise, those after `else`
     run, and the exit code is 8. All changes have one revision. If one operation fails, nothing changes.
 
-    - KEY = VALUE: The key has this value.
-    - KEY absent: The key does not exist.
     - KEY revision N: The key's last write has this revision.
     - KEY created N: The key was created at this revision. For a lock, that is the holder's token.
-    - put KEY VALUE: Set the key.
-    - put-ttl KEY VALUE DURATION: Set the key and its TTL, as `kv put --ttl` does.
+    - put-ttl KEY VALUE DURATION: The same as `kv put --ttl`.
     - delete KEY: Remove the key, if it exists.
-    - incr KEY: Add 1 to the number at the key.
-    - add KEY N: Add N, which may be negative.
+    - add KEY N: Add N, which may be negative. `incr` adds 1.
     - get KEY: Show the key as it was before the transaction.
 
     Each branch has at most 128 operations, writes a key at most once, and reads at most 64 KiB.

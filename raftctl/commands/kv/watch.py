@@ -64,8 +64,8 @@ def watch(
     With --latest, these describe the last change, or a gap if there was one.
 
     --state saves a revision when all its changes were handled. So after a restart none is missed, but COMMAND may run
-    again for the changes of one revision. The file is refused for another prefix or another cluster. But if that
-    cluster was restored later, with a time in its id, the watch reports a gap and continues.
+    again for the changes of one revision. The file is refused for another prefix or cluster, unless that cluster was
+    restored later with a time in its id.
 
     If COMMAND fails, the watch exits with COMMAND's exit code. The watch's own errors then have exit code 125, or 126
     and 127 as in `raftctl lock`. A signal such as SIGTERM is passed to COMMAND, and the watch exits after COMMAND does;

@@ -44,7 +44,7 @@ def put(
 ) -> None:
     """Set a key to a value, and print the new revision.
 
-    If the condition is false, the exit code is 8. If the outcome is unknown at the timeout, it is 7.
+    If the condition is false, the exit code is 8.
 
     A key keeps its time to live (TTL), and each write restarts it. But a write detaches a key from its lease.
 
@@ -76,13 +76,12 @@ def delete(
 ) -> None:
     """Remove a key. If it does not exist, the exit code is 3.
 
-    With --prefix, it shows the number of keys, and needs confirmation on a terminal, or --yes. If no key has the
-    prefix, the exit code is 0. Keys are removed in byte order, in batches of 1,000 with one revision each; --timeout is
-    for each batch. If the command stops, run it again. The first use of --prefix raises the feature level, which
-    prevents a downgrade. --locked works only without --prefix.
+    With --prefix, it shows the number of keys, and needs confirmation. If no key has the prefix, the exit code is 0.
+    Keys are removed in byte order, in batches of 1,000 with one revision each. If the command stops, run it again. The
+    first use of --prefix raises the feature level, which prevents a downgrade. --locked works only without --prefix.
 
-    After a deletion by prefix, it prints the line that brings the keys back. In JSON, that is `undo`, which is null if
-    the history does not hold them. See UNDO A DELETION in raft-operations(7).
+    In JSON, `undo` is the line that brings a prefix back, or null if the history does not hold its keys. See UNDO A
+    DELETION in raft-operations(7).
 
     Example: raftctl kv delete greeting --if-exists
       raftctl kv delete --prefix tmp/ --yes

@@ -79,10 +79,9 @@ def lock(
     Put -- before COMMAND, which inherits standard input and output. See LOCKS in raftctl(1) for the guarantees, and
     ENVIRONMENT in raftctl(1) for its variables.
 
-    raftctl forwards these signals to COMMAND: SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2. While raftctl
-    waits for the lock, they terminate raftctl. If raftctl gets SIGINT and COMMAND exits with 130, raftctl releases the
-    lock and dies by SIGINT, so that Ctrl-C also stops a calling script. As a systemd service with Type=notify, a
-    waiting host counts as started.
+    SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2 are forwarded to COMMAND, or terminate a waiting raftctl. If
+    raftctl gets SIGINT and COMMAND exits with 130, raftctl releases the lock and dies by SIGINT, so that Ctrl-C also
+    stops a calling script. As a systemd service with Type=notify, a waiting host counts as started.
 
     The first answer of the cluster must come within --timeout. After that, an outage or a full disk counts as waiting
     time. If --wait expires during an outage, the exit code is 124 or 125, and the error names the outage.
@@ -124,16 +123,15 @@ def elect(
 ) -> None:
     """Run COMMAND whenever this host is elected. It is `raftctl lock` in a loop.
 
-    When COMMAND exits or the lock is lost, this host becomes a candidate again after a second. SIGTERM, SIGINT and
-    SIGQUIT stop both COMMAND and raftctl. SIGHUP stops raftctl only if it terminates COMMAND.
+    When COMMAND exits or the lock is lost, this host becomes a candidate again after a second, but COMMAND never runs
+    while its earlier processes survive. SIGTERM, SIGINT and SIGQUIT stop both COMMAND and raftctl. SIGHUP stops raftctl
+    only if it terminates COMMAND.
 
     A candidate waits through any outage or full disk, even at startup, and reports when that begins and ends. Only
     --wait limits each wait, with the exit codes of `raftctl lock`.
 
     Permanent errors, such as wrong credentials, are fatal only before the cluster has accepted its first request.
     Likewise, a COMMAND that cannot be run is fatal only if it has never started.
-
-    It does not run COMMAND again while processes of the last run survive.
 
     Example: raftctl elect svc/billing -- sh -c 'echo elected; exec sleep 1h'
     """

@@ -259,26 +259,21 @@ def diff(ctx: CommandContext, a: Annotated[str, PLACE], b: Annotated[str, OTHER]
     """Show the first entry in which two logs differ, and explain the difference.
 
     It compares every byte of the entries that both logs still have. A member shows only its committed entries, a data
-    directory all of them. --timeout applies to each page.
+    directory all of them.
 
-    The verdict is one of:
+    The exit code is 0 for the first two verdicts, and 3 for the others:
 
-    - equal: Both logs have the same entries. Exit code 0.
-    - behind: One log ends earlier, and nothing else differs. Exit code 0.
+    - equal: Both logs have the same entries.
+    - behind: One log ends earlier, and nothing else differs.
     - uncommitted: Two leaders wrote different entries at one index, and one of the entries is not committed. This is
-      normal after a leader change: the entry will be replaced. Exit code 3.
+      normal after a leader change: the entry will be replaced.
     - broken: Two committed entries differ, or two entries with the same index and term. This must never happen: stop
-      writing to the cluster, and copy both data directories. Exit code 3.
-    - damaged: A data directory is damaged, and nothing differs before the damage. Exit code 3.
+      writing to the cluster, and copy both data directories.
+    - damaged: A data directory is damaged, and nothing differs before the damage.
 
     The exit code is also 3 if no entry is in both logs, because snapshots have replaced them.
 
-    The JSON has these fields:
-
-    - common: The range of entries that both logs have.
-    - logs: The entry of each log that differs.
-    - meaning: What the difference means.
-    - requests: How many requests for entries were made.
+    The JSON has the `common` range, the differing entries in `logs`, their `meaning`, and the number of `requests`.
 
     Example: raftctl log diff n1 n2
       raftctl log diff demo/data/n1 demo/data/n2
@@ -301,11 +296,8 @@ def diff(ctx: CommandContext, a: Annotated[str, PLACE], b: Annotated[str, OTHER]
 def bisect(ctx: CommandContext, a: Annotated[str, PLACE], b: Annotated[str, OTHER]) -> None:
     """Find the first entry in which two logs differ, with few requests.
 
-    This is a binary search: of a million entries, at most 21 are read from each log. It relies on Log Matching: if an
-    entry is the same in both logs, so are all earlier ones.
-
-    The output and the exit codes are those of raftctl log diff, which compares every entry. If a broken disk or program
-    has changed an entry in the middle of a log, only that command is sure to find it.
+    This binary search reads at most 21 of a million entries from each log. It has the output and exit codes of
+    `log diff`, but can miss an entry that a broken disk or program has changed.
 
     Example: raftctl log bisect n1 n2
     """

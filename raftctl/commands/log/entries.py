@@ -1,4 +1,8 @@
-"""raftctl log range, tail and export: the entries of a log, for people and in a file with a checksum."""
+"""raftctl log range, tail and export: the entries of a log, for people and in a file with a checksum.
+
+A membership change is shown as `+n4 learner`, `n4 learner -> voter` or `-n2`. If the members before the change are not
+known, as at the beginning of a log, all members are listed.
+"""
 
 import hashlib
 from base64 import b64encode
@@ -69,7 +73,7 @@ def range_(
     """Show the committed log entries LO to HI, both included.
 
     If entry LO was replaced by a snapshot, the exit code is 3. If it does not exist yet, the result is empty and the
-    exit code is 0, so that a script can poll. --timeout applies to each page.
+    exit code is 0, so that a script can poll.
 
     An entry must meet all conditions, such as --key and --term. A conditional write has an entry even if its condition
     was false. With --raw, the exit code is 3 if there is no value.
@@ -87,11 +91,7 @@ def range_(
     Outcomes come from the leader's recent changes, so they need permission to read keys, and are missing with
     --data-dir or --bundle. On a terminal, only -o wide shows the session of a write.
 
-    A membership change is shown as `+n4 learner`, `n4 learner -> voter` or `-n2`. If the members before the change are
-    not known, as at the beginning of a log, all members are listed.
-
-    With TLS, the summary names the writer: `delete "orders/17" by alice`. In JSON, `by` is that name, or null if the
-    client did not use TLS.
+    The summary names a writer that used TLS; in JSON, `by` is that name or null.
 
     With --data-dir, every entry is shown. Those not marked COMMITTED (in JSON, `committed` is null instead of true) may
     still be replaced. If the directory is damaged, the entries before the damage are shown, and the exit code is 3.
@@ -161,7 +161,7 @@ def tail(
 
     If entries were discarded before they could be read, a record with the schema raftctl.gap/1 says so. If entry INDEX
     does not exist yet, the result is empty, unless -f waits for it. While no node answers, -f says so and keeps trying.
-    With --data-dir, the last entries of the log are shown, committed or not, and -f is not possible.
+    It cannot follow a data directory.
 
     With conditions such as --key, the last N matching entries are shown. `log range` explains the conditions and the
     output.
@@ -290,11 +290,9 @@ def export(
       "raftctl.log.export.end/1").
 
     If two members have the same entries, their exports differ in the last line at most. To check an export, compare the
-    last line with the output of `head -n -1 FILE | sha256sum`. --timeout applies to each page.
+    last line with the output of `head -n -1 FILE | sha256sum`.
 
-    A member exports committed entries only. With --data-dir, the last ones may not be committed. If entry LO was
-    compacted or does not exist yet, the exit code is 3. It is also 3 if the data directory is damaged; entries before
-    that are exported.
+    It selects entries and handles damage as `log range` does, but also exits with 3 if entry LO does not exist yet.
 
     The first line has conditions such as --key as `filter`, and the count is then only in the last line. With --raw, no
     JSON is written.

@@ -97,9 +97,8 @@ def stats(
 ) -> None:
     """Count the log's entries and their bytes by kind, operation and term, and show the biggest entries.
 
-    It reads the whole log; --timeout applies to each page. BYTES is the size of the entries' data. A member counts only
-    committed entries; with --data-dir, all entries and the log's files are counted. Entries have no timestamps, so the
-    rate is derived from those of the retained snapshots.
+    It reads the whole log. BYTES is the size of the entries' data. A member counts only committed entries; with
+    --data-dir, all entries and the log's files are counted. The rate is derived from the snapshots' timestamps.
 
     Example: raftctl log stats --node n2
       raftctl log stats --data-dir demo/data/n1
@@ -210,8 +209,8 @@ def verify(
 
     If there is damage, the exit code is 3. An incomplete last entry is not damage, because it was never acknowledged.
 
-    Do not restart a running node that has damage: the advice says how it heals its files. In JSON, `damage` is a list
-    of file, offset, index, reason and advice.
+    Do not restart a running node that has damage, but follow the advice. In JSON, `damage` is a list of file, offset,
+    index, reason and advice.
 
     Example: raftctl log verify --data-dir demo/data/n1
     """

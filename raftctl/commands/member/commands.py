@@ -143,8 +143,8 @@ def remove(
 ) -> None:
     """Remove a member. Its id is never used again; its data stays on its disk.
 
-    It shows the effect on quorum and fault tolerance, and needs confirmation on a terminal, or --yes. If fewer voters
-    than a quorum would answer afterward, the exit code is 6, even with --force.
+    It shows the effect on quorum and fault tolerance, and needs confirmation. If fewer voters than a quorum would
+    answer afterward, the exit code is 6, even with --force.
 
     Example: raftctl member remove n4 --yes
     """
@@ -227,8 +227,7 @@ def drain(
 ) -> None:
     """Prepare a member to be stopped: check that the others can work without it, and transfer leadership away from it.
 
-    The member then leads only if no other voter can. If the others would not be a quorum, the exit code is 6. See STOP
-    A NODE FOR MAINTENANCE in raft-operations(7).
+    See STOP A NODE FOR MAINTENANCE in raft-operations(7).
 
     Example: raftctl member drain n2
     """

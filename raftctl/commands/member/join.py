@@ -53,8 +53,8 @@ def add(
 ) -> None:
     """Add a member as a learner, and make it a voter when it has caught up.
 
-    A learner does not count toward the quorum, so adding one never risks the cluster. Start the new node with raftnode
-    join, before or after this command. Repeating the command continues where it stopped.
+    Adding a learner never risks the quorum. Start the new node with raftnode join, before or after this command.
+    Repeating the command continues where it stopped.
 
     Example: raftctl member add n4 --address 10.0.0.4:7001
     """
@@ -140,9 +140,8 @@ def replace(
 ) -> None:
     """Replace a voter with a new member: add it as a learner, let it catch up, then swap the two.
 
-    The swap is one change (joint consensus), so the number of voters never varies. Start the new node with raftnode
-    join, before or after this command. After a timeout (exit code 7) or with --no-wait, repeat the command to continue.
-    It needs confirmation on a terminal, or --yes.
+    The swap is one change (joint consensus), and needs confirmation. Start the new node with raftnode join, before or
+    after this command. After a timeout, repeat the command to continue.
 
     In JSON, `done` says whether the swap was made; if it was not, `next` is the command that continues.
 

@@ -339,7 +339,7 @@ def _weight_row(weight: Weight) -> list[str]:
 def verify(ctx: CommandContext, file: Annotated[str, FILE]) -> None:
     """Read all of a snapshot file and check that it is intact. If it is damaged, the exit code is 3.
 
-    It reads the disk, not the page cache. An error gives the offset of the damage. The SHA-256 matches sha256sum(1).
+    It reads the disk, not the page cache, and reports the damage's offset. The SHA-256 matches sha256sum(1).
 
     Example: raftctl snapshot verify backup.snap
       ssh backup1 cat demo.snap | raftctl snapshot verify -

@@ -3,6 +3,8 @@
 Both clusters are read in the same way, a page of keys at a time. The backup ends at some entry of the live cluster's
 log. If a key of the live cluster has a revision up to that entry, the backup must have it with the same content. All
 other keys were written since, each by a later entry.
+
+The temporary cluster has one node, on a free loopback port, with TLS if the extra `tls` is installed.
 """
 
 import os
@@ -167,16 +169,14 @@ def rehearse(
 ) -> None:
     """Test a backup: restore it into a temporary cluster on this machine, read all keys, and report how long that took.
 
-    The cluster has one node, on a free loopback port, with TLS if the extra raftctl[tls] is installed. Its data needs
-    as much space as SNAPSHOT in TMPDIR or /tmp. The command removes both, even if it fails or is interrupted.
+    It needs as much space as SNAPSHOT in TMPDIR or /tmp, and cleans up even if it fails or is interrupted.
 
-    If --endpoint, the environment or a context names the live cluster, the command also says how many entries the
-    backup is behind. It compares the keys that were not written since the backup and do not expire during the
-    rehearsal. --timeout applies to the new node's election, and then to each page of keys.
+    If a live cluster is named, the command says how many entries the backup is behind. It compares the keys that were
+    not written since the backup and do not expire during the rehearsal. --timeout applies to the new node's election,
+    and then to each page of keys.
 
-    The exit codes are:
+    If it fails, the exit code is:
 
-    - 0: The backup can be restored, and agrees with the live cluster if that was compared.
     - 3: SNAPSHOT is damaged, or a key that should be the same differs in the live cluster.
     - 4: The live cluster does not answer.
     - 6: There is not enough free space in the temporary directory.

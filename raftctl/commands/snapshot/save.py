@@ -1,4 +1,8 @@
-"""raftctl snapshot save: copy a node's snapshot into a file, completely or not at all."""
+"""raftctl snapshot save: copy a node's snapshot into a file, completely or not at all.
+
+If the member no longer leads, `entries_missing` is from the longest log that answers, and may include uncommitted
+entries. The command warns if more may be missing.
+"""
 
 import os
 import time
@@ -124,22 +128,19 @@ def save(
 ) -> None:
     """Save a backup of the cluster's state, for snapshot restore.
 
-    It takes a new snapshot with every write that was acknowledged before the command began, and copies it. A lagging
-    member must catch up first; if the one named by --from does not, the exit code is 4. Without a leader, the backup
-    has what one member has applied, and a warning says what may be missing. With --existing, the member with the newest
-    snapshot serves it.
+    The backup has every write that was acknowledged before the command began. If the member named by --from does not
+    catch up, the exit code is 4. Without a leader, the backup has what one member has applied, and a warning says what
+    may be missing. With --existing, the member with the newest snapshot serves it.
 
     The copy resumes after a broken connection. Without --from, another member takes over if one cannot serve a snapshot
     or makes no progress within --timeout, so the command may take that long for each member. A copy into a pipe cannot
     switch members.
 
-    FILE appears only when it is on disk and verified. The output has its index, term, size and SHA-256, and goes to
-    standard error if FILE is -. `entries_missing` counts the later entries in the member's log. If that member no
-    longer leads, the count is from the longest log that answers, and may include uncommitted entries; the command warns
-    if more may be missing.
+    FILE appears only when it is on disk and verified. The report, with the index, term, size and SHA-256, goes to
+    standard error if FILE is -. `entries_missing` counts the later entries, which may be uncommitted.
 
     --keep counts and removes only regular files named CLUSTER-TIME.snap (in UTC) with an intact snapshot of this
-    cluster. It also keeps the backup with the most entries: see BACK UP EVERY NIGHT in raft-operations(7).
+    cluster. See BACK UP EVERY NIGHT in raft-operations(7).
 
     With --data-dir, the backup is built from the directory's snapshot and log, which stay unchanged. The files do not
     always show whether an entry is committed, so --entries chooses:

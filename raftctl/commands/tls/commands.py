@@ -63,10 +63,7 @@ def node(
 ) -> None:
     """Issue certificates for nodes, each in a subdirectory of the CA's directory that is named after the node.
 
-    --install copies them to running nodes; a new node gets them when its machine is set up.
-    A node reads them from the directory tls in
-    its data directory, or from credentials= if it is embedded. A node that has a valid certificate keeps it; see
-    raftctl tls renew.
+    A node that has a valid certificate keeps it. See MAKE CERTIFICATES in raft-operations(7).
 
     Example: raftctl tls node n1 n2 n3 -f demo/cluster.toml
     """
@@ -103,9 +100,8 @@ def gateway(
 ) -> None:
     """Issue certificates for etcd gateways, each in the subdirectory NODE-gateway of the CA's directory.
 
-    A certificate has the role writer, and names the node's host and all hosts of the previous one. A gateway keeps a
-    valid certificate that has these hosts. --install copies the directory to /etc/raftnode-gateway/tls on the node's
-    machine. From then on, the other tls commands treat the gateway like a node.
+    A certificate names the node's host and all hosts of the previous one. A gateway keeps a valid certificate that has
+    these hosts. --install copies the directory to /etc/raftnode-gateway/tls on the node's machine.
 
     Example: raftctl tls gateway n1 n2 n3 --host etcd.example.org -f demo/cluster.toml
     """
@@ -150,7 +146,7 @@ def client(
 ) -> None:
     """Issue a certificate for a client, in a subdirectory of the CA's directory that is named after the client.
 
-    The certificate itself carries its owner's permissions, so nothing has to be copied to the nodes. The roles are:
+    Nothing has to be copied to the nodes. The roles are:
 
     - monitor: Read the status and the events.
     - reader: Read keys.
@@ -186,9 +182,8 @@ def token(
 ) -> None:
     """Issue a token: a secret for a program that cannot use a certificate.
 
-    The token is written only once, by default to the file token in a subdirectory of the CA's directory that is named
-    after the program. Its SHA-256 and its permissions are added to the CA's access.toml; the token is valid on nodes
-    that have a copy of that file. The roles are those of raftctl tls client.
+    The token is written only once, by default to NAME/token in the CA's directory. Its SHA-256 and its permissions are
+    added to the CA's access.toml; the token is valid on nodes that have a copy of that file.
 
     To replace a token, issue a second one with --file; both are valid until they expire.
 
@@ -259,8 +254,8 @@ def renew(
 ) -> None:
     """Renew certificates, with the same names and roles, and new keys.
 
-    The old certificates stay valid until they expire, unless you revoke them with raftctl tls revoke. If a certificate
-    is damaged, the others are still renewed, and the exit code is 3.
+    The old certificates stay valid until they expire, unless you revoke them. If a certificate is damaged, the others
+    are still renewed, and the exit code is 3.
 
     Example: raftctl tls renew n1 billing -f demo/cluster.toml
     """
@@ -338,13 +333,12 @@ def revoke(
 ) -> None:
     """Revoke a client, a node's certificates, or one certificate, in the CA's access.toml.
 
-    If you revoke a client, its name is refused with every certificate and token. If you revoke a node or a gateway,
-    its current certificates are refused, and it can get a new one. This takes effect on nodes and gateways that have
-    the new access.toml; the command prints how to copy it there, and --install does that and checks the result.
+    If you revoke a client, its name is refused with every certificate and token. If you revoke a node or a gateway, its
+    current certificates are refused, and it can get a new one. This takes effect on nodes and gateways that have the
+    new access.toml: see REVOKE A CERTIFICATE in raft-operations(7).
 
-    Without --install, repeat the command: it waits until every node has read the file. If a node has not, or does not
-    report it, the exit code is 7, and an error names the nodes that may still accept the client. For a node, repeat it
-    as it is printed, with the serial number: with the name, it also revokes a certificate that was issued since.
+    Without --install, repeat the command, for a node with the serial number. It exits with 7 and names the nodes if any
+    do not confirm the new file in time, because those may still accept the client.
 
     Example: raftctl tls revoke billing -f demo/cluster.toml
     """

@@ -13,15 +13,15 @@ from raftnode.wire.kv import Change, KeyValue
 class History(NamedTuple):
     """The changes of one key after revision `lost_before` and up to `revision`, oldest first. None is missing there.
 
-    A node keeps the newest changes of all keys, by default 32 MiB; after a restart, those since its last snapshot. The
-    write that set the current value is always known. If `lost_before` is 0, the key has never had other changes.
+    A node keeps the newest changes of all keys, up to `limits.history_bytes`; after a restart, those since its last
+    snapshot. The write that set the current value is always known. If `lost_before` is 0, the key has never had other
+    changes. `current` is the key at `revision`, or None if it does not exist.
     """
 
     changes: list[Change]
     lost_before: int
     revision: int
     current: KeyValue | None
-    """The key at `revision`; None: it does not exist."""
 
     def value_at(self, revision: int) -> bytes | None:
         """Return the key's value at a revision; None: it did not exist. Raises LookupError if that is not known."""
