@@ -1,4 +1,13 @@
-"""The time limits of calls and of their tries."""
+"""The time limits of calls and of their tries.
+
+    |<------------------------ the call's timeout: TIMEOUT_S ------------------------->|
+    | permit | dial <= 1 s | try: until ATTEMPT_S of silence | backoff | next try ...  |
+
+Each time a write meets silence, its limit doubles, because every retry adds load. Near the deadline, a try gets half of
+the remaining time. A long poll is silent by design, so the client probes its node three times per SILENCE_S.
+
+The node's `limits.request_timeout` is independent of these limits: a call that has timed out here can still commit.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +15,7 @@ import time
 from typing import Final
 
 TIMEOUT_S: Final = 5.0
-"""How long a client's call may take, by default."""
+"""How long a client's call may take, by default. It leaves time for one silent node and an election."""
 
 RETRY_DELAY_S: Final = 0.05
 """How long a client waits before it asks again."""

@@ -69,7 +69,8 @@ class AppendEntriesResponse(msgspec.Struct, frozen=True, array_like=True, gc=Fal
         conflict_term: That entry's term.
         group_id: The Raft group of the request.
         cannot_store: Why the sender accepts no new entries now, for example because its disk is full; empty if it
-            accepts them. Until then the leader sends it only empty requests.
+            accepts them. Until then the leader sends it only empty requests. On success, `last_log_index` may then be
+            lower: it is what the sender has on disk.
         cannot_dial: The members to which the sender cannot connect, each with the reason; None: no such member. For the
             program around the core, which ignores it.
     """
@@ -223,7 +224,7 @@ class InstallSnapshotResponse(msgspec.Struct, frozen=True, array_like=True, gc=F
     Attributes:
         term: The sender's current term (§5.1).
         last_included_index: The snapshot that the response is about; 0: the sender of the request does not lead.
-        next_offset: Where the next chunk begins, in bytes.
+        next_offset: Where the next chunk begins, in bytes, whatever the request's offset was.
         installed: Whether this request put the snapshot in force: if so, the caller loads its machine from it.
         group_id: The Raft group of the request.
         round: The request's round.

@@ -14,6 +14,9 @@ Level 2 adds commands to the key-value store. Level 3 changes how an embedded ma
 it. If a member lacks level 3, a call without corrections runs at the lower level. In the key-value store, level 3 adds
 the condition on a range, which only gateways of 0.3.0 send. Level 4 adds leases and etcd's transactions, and its entry
 converts the keys of those gateways.
+
+If level 3 is not available, the leader refuses a call with corrections, such as a time zone, and the caller retries
+without them. Before a cluster's first call, a member that has not been up does not block that level.
 """
 
 from collections.abc import Callable, Sequence

@@ -1,4 +1,8 @@
-"""Notices when this process did not run, and keeps followers from campaigning while their leader is only busy."""
+"""Notices when this process did not run, and keeps followers from campaigning while their leader is only busy.
+
+After a stall of at least half the minimum election timeout, a node waits another such half before it campaigns or steps
+down. Its peers' messages may be unread, or the whole cluster may have stalled, as on one suspended machine.
+"""
 
 from collections.abc import Callable
 from typing import Final

@@ -6,6 +6,14 @@ fsync, and names only data that was already durable. After a crash it may be old
 little, but never too much.
 
     u32 crc32 of the rest | u32 length | MessagePack `Watermark` | zeros, to 64 bytes
+
+The node writes it when it starts a segment, when it stops, and at most once a second while the log or the commit index
+advances. It also does so before it stores a snapshot that is ahead of the log: one that came from a leader, or covers
+entries for which the log had no space.
+
+Version 0.1.0 stores snapshots without updating the file. After its run, the next start sets `ahead` to the newest
+snapshot, before it counts itself in watermark-boot.json and boots.json. The other fields stay valid, because no version
+discards durable log data.
 """
 
 import posixpath

@@ -66,6 +66,7 @@ class NodeDetails(msgspec.Struct, frozen=True, array_like=True):
     machine: str = ""
     """The same for all nodes that run on one kernel, until it is booted again."""
     process: int = 0
+    """The process id."""
     python: str = ""
     event_loop: str = ""
     """"uvloop" or "asyncio"."""
@@ -90,9 +91,9 @@ class NodeDetails(msgspec.Struct, frozen=True, array_like=True):
     turn: Durations | None = None
     """Each turn of the event loop that had something to do, since the start."""
     round_trip_us: dict[int, int] = {}
-    """How long a packet takes to each member and back, by id, if one was sent lately: as the kernel measures it."""
+    """The kernel's round-trip time to each member, by id. Members that were sent nothing for 10 s are omitted."""
     log_lines: list[str] = []
-    """The newest lines of its log that are not events, oldest first."""
+    """The newest lines of its log that are not events, oldest first: at most `GetDetails.log_lines`."""
     cpu_ms: int = 0
     """The processor time that the process has used since its start."""
     waiting: dict[str, int] = {}

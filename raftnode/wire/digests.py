@@ -1,4 +1,11 @@
-"""Digests of log ranges and of keys, used by nodes and by raftctl to compare them."""
+"""Digests of log ranges and of keys, used by nodes and by raftctl to compare them.
+
+A digest is the SHA-256 of the inputs below. Entries are in log order, and keys in byte order. The numbers of a line are
+decimal, and separated by spaces.
+
+`KeysDigest.times_sha256` is empty at feature level 1. Otherwise it covers a line with the cluster clock, then each key
+with a TTL. The leases and the index of their keys follow, in the node's internal form.
+"""
 
 from collections.abc import Iterable
 

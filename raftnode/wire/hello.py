@@ -23,6 +23,7 @@ class Hello(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=1):
     the random instance id of its data directory, and in `target_id` the node that it means to dial. `token` is the
     secret of a client without a certificate of its own; it is sent inside TLS only. `version` is a node's, such as
     "0.2.0"; one of 0.1.0 gives none. `data_dir` is where a node keeps its data. The others show it when it is down.
+    They log the version if they cannot decode a message.
     """
 
     protocol_version: int

@@ -10,6 +10,17 @@ On a slow link, heartbeats wait behind entries and snapshots. They then overtake
     leader  <------- the usual response ---------  follower     on the connection that the leader dialed
 
 The arriving bytes alone prove nothing, because buffers still deliver them when the leader is dead or has stepped down.
+That heartbeat has no entries, `prev_log_index` 0 and the latest round. No other request may travel in its direction.
+After Receiving, the leader also waits longer before it resends a snapshot chunk.
+
+A node closes the connection if a message has a negative number, or names another sender than the Hello did. It drops a
+request without a response in these cases:
+
+- The entries have a gap, or would replace committed entries.
+- The entries' terms decrease, or exceed the request's term.
+- A configuration is not sorted, has no voter, or has more than 1000 members.
+
+`core/stickiness.py` decides whether a node follows another leader, and `core/roles.py` how far its term may rise.
 """
 
 from typing import Final, TypeAlias

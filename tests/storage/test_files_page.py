@@ -16,7 +16,7 @@ import msgspec
 import pytest
 
 from raftnode.core import membership, types
-from raftnode.core.membership import Configuration, make_configuration
+from raftnode.core.membership import make_configuration
 from raftnode.core.types import EntryKind, HardState, LogEntry
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine, encode_open_session, encode_write
@@ -24,11 +24,11 @@ from raftnode.storage import data_dir, segment, segment_end, snapshot_file, wal,
 from raftnode.storage.data_dir import DataDir, NodeIdentity, format_data_dir
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.storage.wal import Wal
-from raftnode.wire import entries, kv
+from raftnode.wire import entries
 from raftnode.wire import snapshot as contents
 from raftnode.wire.kv import Put, encode
 from tests.support.documents import blocks
-from tests.support.reference import reference, rows
+from tests.support.reference import reference, rows, structs
 from tests.wire.strategies import structs_of
 
 CONFIGURATION = make_configuration([1, 2, 3], contexts={1: b"one", 2: b"two", 3: b"three"})
@@ -240,19 +240,18 @@ def test_a_reader_written_from_the_page_reads_the_json_files(tmp_path: Path) -> 
 FILE_STRUCTS: list[tuple[str, type[msgspec.Struct]]] = [
     *((struct.__name__, struct) for module in (entries, contents) for struct in structs_of(module)),
     *((struct.__name__, struct) for struct in (segment.SegmentHead, segment.Batch, types.HardState)),
-    *((struct.__name__, struct) for struct in (types.SnapshotPoint, types.LogEntry, Configuration, kv.KeyValue)),
+    *((struct.__name__, struct) for struct in (types.SnapshotPoint, types.LogEntry)),
     ("SnapshotHead", snapshot_file.SnapshotHead),
     ("Watermark", watermark.Watermark),
 ]
+"""Configuration, KeyValue and Record are in protocol.md, which tests/wire/test_protocol_page.py checks."""
 
 
 @pytest.mark.parametrize(("name", "found"), FILE_STRUCTS, ids=[name for name, _ in FILE_STRUCTS])
 def test_every_struct_of_the_files_is_on_the_page(name: str, found: type[msgspec.Struct]) -> None:
     """With its tag, its fields in order, and how many of them have defaults."""
     tag = found.__struct_config__.tag
-    (definition,) = blocks(reference("files", name), "text")
-    # A comma inside inner brackets does not separate fields.
-    fields = [field.strip() for field in re.sub(r"\[.*?\]", "[]", definition.strip()[1:-1]).split(",")]
+    fields = dict(structs("files"))[name]
     first = [] if tag is None else [str(tag)]
     assert [field.split()[0] for field in fields] == [*first, *found.__struct_fields__]
     required = [field for field in fields[len(first) :] if " = " not in field]
@@ -261,7 +260,7 @@ def test_every_struct_of_the_files_is_on_the_page(name: str, found: type[msgspec
 
 def test_the_page_describes_no_struct_that_is_not_in_the_files() -> None:
     """What was removed from the files leaves the page."""
-    described = re.findall(r"^### (\w+)\n\n```text\n\[", reference("files"), re.MULTILINE)
+    described = [name for name, _ in structs("files")]
     assert sorted(described) == sorted(name for name, _ in FILE_STRUCTS)
 
 

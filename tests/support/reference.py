@@ -19,3 +19,11 @@ def rows(text: str) -> list[list[str]]:
     """Return the cells in the bodies of all tables, without backticks."""
     bodies = re.findall(r"^\| ---.*\n((?:\|.*\n)+)", text.replace("`", ""), re.MULTILINE)
     return [line[2:-2].split(" | ") for body in bodies for line in body.splitlines()]
+
+
+def structs(page: str) -> list[tuple[str, list[str]]]:
+    """Return the name of each struct that a page defines, and the elements of its array."""
+    fenced = "".join(re.findall(r"^```text\n(.*?)^```$", reference(page), re.MULTILINE | re.DOTALL))
+    definitions = re.findall(r"^(?:-> )?(\w+) \[(.*(?:\n .*)*)\]$", fenced, re.MULTILINE)
+    # A comma inside inner brackets does not separate elements.
+    return [(name, re.split(r",\s+", re.sub(r"\[[^][]*\]", "[]", elements))) for name, elements in definitions]

@@ -16,12 +16,11 @@ from raftnode.replica.leadership import leadership_transfer
 from raftnode.replica.requests import expiry, lock_queues, polls
 from raftnode.wire import client, codes, frame, hello, kv, tls, txn
 from raftnode.wire.identity import ROLES
-from tests.support.paths import ROOT
+from tests.support.reference import reference, rows, structs
 from tests.wire.strategies import wire_structs
 
-PAGE = (ROOT / "docs" / "reference" / "protocol.md").read_text()
-STRUCTS = re.findall(r"^### (\w+)\n\n```text\n\[(.*?)\]\n```$", PAGE, re.MULTILINE | re.DOTALL)
-"""The name of each struct on the page, and the elements of its array."""
+PAGE = reference("protocol")
+STRUCTS = structs("protocol")
 NOT_ON_THE_WIRE = {"HardState", "SnapshotMeta", "SnapshotPoint", "ConfChange", "Request"}
 
 
@@ -33,8 +32,7 @@ NOT_ON_THE_WIRE = {"HardState", "SnapshotMeta", "SnapshotPoint", "ConfChange", "
 def test_every_struct_is_on_the_page_with_its_tag_and_its_fields_in_order(struct: type[msgspec.Struct]) -> None:
     """A client in another language is written from the page: a field that is missing there breaks it."""
     tag = struct.__struct_config__.tag
-    elements = dict(STRUCTS)[struct.__name__]
-    fields = re.split(r",\s+", re.sub(r"\[[^][]*\]", "ARRAY", elements))
+    fields = dict(STRUCTS)[struct.__name__]
     first = [] if tag is None else [str(tag)]
     assert [field.split()[0] for field in fields] == [*first, *struct.__struct_fields__]
     required = [field for field in fields[len(first) :] if " = " not in field]
@@ -66,13 +64,14 @@ def test_every_code_beside_a_text_is_described() -> None:
 
 
 def test_the_page_says_which_right_each_request_needs() -> None:
-    """And which roles have it, in the order of both tables in the code."""
+    """And which roles have it."""
     expected = []
     for request in get_args(client.AnyRequest):
         right = " or ".join(str(one.name).lower() for one in request.right)
         roles = [role for role, rights in ROLES.items() if rights & request.right]
-        expected.append(f"| {request.__name__} | {right} | {'all' if len(roles) == len(ROLES) else ', '.join(roles)} |")
-    assert "\n".join(["| Request | Right | Roles |", "| --- | --- | --- |", *expected, "\n"]) in PAGE
+        expected.append([request.__name__, right, "all" if len(roles) == len(ROLES) else ", ".join(roles)])
+    table = rows(reference("protocol", "Access control"))
+    assert sorted([name, *rest] for names, *rest in table for name in names.split(", ")) == sorted(expected)
 
 
 def test_the_numbers_on_the_page_are_those_of_the_code() -> None:

@@ -64,7 +64,7 @@ class LeaseTime:
 
     @property
     def renewal_timeout(self) -> float:
-        """How long a renewal waits for one node, in seconds."""
+        """How long a renewal waits for one node, in seconds. Several tries fit before the lease ends."""
         return self.ttl / 12
 
     def may_start(self, moment: float) -> bool:

@@ -1,4 +1,16 @@
-"""Decides which nodes and clients this node accepts: checks the first frame in each direction."""
+"""Decides which nodes and clients this node accepts: checks the first frame in each direction.
+
+A node welcomes another node only if all of these are true:
+
+- The protocol version and the cluster id are its own, and so is `target_id`.
+- The other node supports the cluster's feature level.
+- Neither has a machine. Or the machines have one name, a common version, and equal checksums for all common versions.
+- `node_id` is a member, or is higher than any id ever used.
+- `instance_id` matches the one that it knows for this member, if any.
+- If both are founding members, their data directories began with the same snapshot, or with none.
+
+The dialer closes the connection if the Welcome's declarations of a common version differ from its own.
+"""
 
 from collections.abc import Callable
 
