@@ -4,6 +4,7 @@ The library's classes are made from the annotations in messages.py, so each mess
 """
 
 from collections.abc import Iterator
+from functools import cache
 from itertools import count
 from typing import Any, Final, TypeVar
 
@@ -18,7 +19,7 @@ from raftnode.gateway import messages
 from raftnode.gateway.errors import invalid, too_large
 from raftnode.gateway.limits import DEPTH_MAX, PARTS_MAX
 from raftnode.gateway.messages import Message
-from raftnode.gateway.schema import fields_of
+from raftnode.gateway.schema import Field, fields_of
 from raftnode.gateway.sizes import batches, is_divisible
 
 M = TypeVar("M", bound=Message)
@@ -77,17 +78,31 @@ def _varint(number: int) -> bytes:
 def from_protobuf(kind: type[M], data: bytes) -> M:
     """Return the message in these bytes. Raises EtcdError."""
     try:
-        return msgspec.convert(_values(_CLASSES[kind.__name__].FromString(data), count(), 0), kind)
-    except (DecodeError, msgspec.ValidationError) as error:
+        return _converted(kind, _CLASSES[kind.__name__].FromString(data), count(), 0)
+    except (DecodeError, ValueError) as error:
         raise invalid(f"invalid protobuf request: {error}") from None
 
 
-def _values(parsed: Any, counter: Iterator[int], depth: int) -> Any:
-    """Return a message, list or value of the library as built-in types."""
-    if next(counter) > PARTS_MAX or depth > DEPTH_MAX:
+@cache
+def _by_number(kind: type[Message]) -> dict[int, Field]:
+    return {field.number: field for field in fields_of(kind)}
+
+
+def _converted(kind: type[M], parsed: Any, parts: Iterator[int], depth: int) -> M:
+    """Return a message of the library as one of messages.py. Raises ValueError for an unknown value of an enum."""
+    fields, values = _by_number(kind), {}
+    for descriptor, value in parsed.ListFields():
+        field = fields[descriptor.number]
+        if field.is_list:
+            values[field.name] = [_value(field, item, parts, depth) for item in value]
+        else:
+            values[field.name] = _value(field, value, parts, depth)
+    return kind(**values)
+
+
+def _value(field: Field, value: Any, parts: Iterator[int], depth: int) -> Any:
+    if next(parts) >= PARTS_MAX or depth >= DEPTH_MAX:
         raise too_large()
-    if isinstance(parsed, int | bytes | str):
-        return parsed
-    if hasattr(parsed, "ListFields"):
-        return {field.name: _values(value, counter, depth + 1) for field, value in parsed.ListFields()}
-    return [_values(item, counter, depth) for item in parsed]
+    if field.is_message:
+        return _converted(field.kind, value, parts, depth + 1)
+    return value if type(value) is field.kind else field.kind(value)

@@ -6,7 +6,7 @@ from typing import Final
 from raftnode.gateway.caller import Caller
 from raftnode.gateway.errors import duplicate_key, invalid, too_many_operations
 from raftnode.gateway.keys import Span
-from raftnode.gateway.messages import PutRequest, RequestOp, TxnRequest
+from raftnode.gateway.messages import PutRequest, RangeRequest, RequestOp, TxnRequest
 from raftnode.gateway.mirror import Mirror
 from raftnode.wire.identity import Right
 from raftnode.wire.kv import OPERATIONS_MAX
@@ -35,10 +35,17 @@ def check_txn(caller: Caller, request: TxnRequest) -> None:
     _writes(request.failure)
 
 
-def check_reads(request: TxnRequest, mirror: Mirror) -> None:
-    """Raise EtcdError if the reads of a transaction would take too long."""
-    if _scanned(request, mirror) > SCANNED_MAX + 2 * len(mirror.keys) + mirror.count_changes_after(0):
+def check_reads(request: TxnRequest, mirror: Mirror) -> int:
+    """Return how many keys and changes a transaction may read. Raises EtcdError if that would take too long."""
+    if (scanned := _scanned(request, mirror)) > SCANNED_MAX + 2 * len(mirror.keys) + mirror.count_changes_after(0):
         raise invalid("too many operations in txn request: it reads too many keys")
+    return scanned
+
+
+def scanned_by(read: RangeRequest, mirror: Mirror) -> int:
+    """Return how many keys and changes a read may look at."""
+    keys = len(mirror.positions(Span.of(read.key, read.range_end))) if read.range_end else 1
+    return keys + (mirror.count_changes_after(read.revision) if read.revision > 0 else 0)
 
 
 def _scanned(request: TxnRequest, mirror: Mirror) -> int:
@@ -49,8 +56,7 @@ def _scanned(request: TxnRequest, mirror: Mirror) -> int:
             if operation.request_txn is not None:
                 counts[side] += _scanned(operation.request_txn, mirror)
             elif (read := operation.request_range) is not None:
-                counts[side] += len(mirror.positions(Span.of(read.key, read.range_end))) if read.range_end else 1
-                counts[side] += mirror.count_changes_after(read.revision) if read.revision > 0 else 0
+                counts[side] += scanned_by(read, mirror)
     return max(counts)
 
 

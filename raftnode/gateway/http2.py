@@ -26,8 +26,12 @@ _GRPC: Final = b"application/grpc"
 _HEADERS: Final = [(b":status", b"200"), (b"content-type", _GRPC)]
 _OK: Final = [(b"grpc-status", b"0")]
 _NOT_GRPC: Final = b"this gateway serves only gRPC over HTTP/2; use HTTP/1.1 for JSON and for probes\n"
-_RENEWALS_WINDOW_BYTES: Final = 512 << 10
-"""The window of one stream of renewals on each connection. 10,000 renewals then need only one round trip."""
+_RENEWALS_WINDOW_BYTES: Final = 64 << 10
+"""The window of one stream of renewals on each connection: enough for 4,000 in a round trip.
+
+It must not be much larger. etcd's Go client repeats all unanswered renewals twice a second, and in a long queue these
+repetitions delay the other leases until they expire.
+"""
 
 
 class _Stream:
@@ -180,7 +184,8 @@ class Http2:
         responses = self._calls.stream(call, self._connection, stream.token, requests, stream.needs_leader)
         async with aclosing(responses):
             async for response in responses:
-                await stream.reservation.cover(response)
+                if call.request is not LeaseKeepAliveRequest:
+                    await stream.reservation.cover(response)
                 await self._send(stream, response)
 
     async def _send(self, stream: _Stream, response: Message) -> None:

@@ -4,11 +4,12 @@ import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing, closing, nullcontext
 from itertools import islice
+from typing import Final
 
 from raftnode.gateway import messages as etcd
 from raftnode.gateway.aborts import abort_error
 from raftnode.gateway.caller import Caller
-from raftnode.gateway.checks import check_put, check_reads, check_txn
+from raftnode.gateway.checks import check_put, check_reads, check_txn, scanned_by
 from raftnode.gateway.keys import Span
 from raftnode.gateway.responses import Outcome, Reading, check_revision, shows_keys
 from raftnode.gateway.store import Store, after_write
@@ -21,11 +22,16 @@ from raftnode.wire.identity import Right
 from raftnode.wire.leases import lease_key
 from raftnode.wire.txn import Assign, Cause, Decided, RequireRevision, Txn
 
+BULK_KEYS: Final = 100
+"""Reads of more keys are paced, because one `sync()` wakes all of them in the same iteration of the event loop."""
+
 
 async def read(store: Store, caller: Caller, request: etcd.RangeRequest) -> etcd.RangeResponse:
     """Read keys. A serializable read is linearizable too, because only the leader can prove the mirror right."""
     caller.require(Right.READ, Span.of(request.key, request.range_end))
     await store.sync()
+    if scanned_by(request, store.mirror) > BULK_KEYS:
+        await store.pacer.wait()
     if request.revision > 0:
         check_revision(request.revision, store.mirror.compacted, store.mirror.revision)
     return Reading(store.mirror, store.header()).range(request)
@@ -48,17 +54,19 @@ async def put(store: Store, caller: Caller, request: etcd.PutRequest) -> etcd.Pu
 async def txn(store: Store, caller: Caller, request: etcd.TxnRequest) -> etcd.TxnResponse:
     """Run a transaction."""
     check_txn(caller, request)
-    check_reads(request, store.mirror)
     return await _transact(store, caller, request)
 
 
 async def _transact(store: Store, caller: Caller, request: etcd.TxnRequest) -> etcd.TxnResponse:
+    is_bulk = check_reads(request, store.mirror) > BULK_KEYS
     command = command_for(request, store.mirror.readable_from, caller.lease_owner)
     done = await (store.write(command, Decided, caller) if kv.operations_of(command) else store.evaluate(command))
     if not shows_keys(request, iter(done.path)):
         return Outcome(store.mirror, store.header, done).txn(request)
     with after_write() if any(done.counts) else nullcontext():
         await store.reach(done.revision)
+        if is_bulk:
+            await store.pacer.wait()
         return Outcome(store.mirror, store.header, done).txn(request)
 
 

@@ -71,14 +71,17 @@ async def keep_alive(
         await pending.put(None)
 
     reader = asyncio.create_task(read_requests())
+    answered = None
     try:
         while (renewal := await pending.get()) is not None:
             if isinstance(renewal, Exception):
                 raise renewal
             lease, batch, position = renewal
-            if (ttl_ms := (await asyncio.shield(batch)).ttls_ms[position]) == FOREIGN:
+            if batch is not answered:
+                answered, ttls_ms, header = batch, (await asyncio.shield(batch)).ttls_ms, store.header()
+            if (ttl_ms := ttls_ms[position]) == FOREIGN:
                 caller.deny_lease()
-            yield etcd.LeaseKeepAliveResponse(store.header(), lease, math.ceil(ttl_ms / 1000))
+            yield etcd.LeaseKeepAliveResponse(header, lease, math.ceil(ttl_ms / 1000))
     finally:
         reader.cancel()
 

@@ -16,7 +16,7 @@ REQUEST_BYTES_MAX: Final = 3 << 20
 """Enough for etcd's own limit of 1.5 MiB in base64."""
 HELD_BYTES_MAX: Final = 64 << 20
 """The bytes of all requests that are arriving or being answered."""
-ARRIVING_BYTES_MAX: Final = 16 << 20
+ARRIVING_BYTES_MAX: Final = 4 << 20
 """The same for one HTTP/2 connection, whose further large requests wait."""
 SMALL_MESSAGE_BYTES: Final = 16 << 10
 """A call always has room for a response of this size, and in gRPC for a request."""

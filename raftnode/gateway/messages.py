@@ -15,7 +15,7 @@ UNSIGNED: Final = "unsigned"
 """Marks a uint64. Every other integer is an int64."""
 
 
-class Message(msgspec.Struct, gc=False):
+class Message(msgspec.Struct, gc=False, omit_defaults=True):
     """The base of all messages."""
 
 

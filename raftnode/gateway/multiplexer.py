@@ -57,6 +57,7 @@ class Multiplexer:
         self.window_grew = asyncio.Event()
         self.is_open = True
         self._turn = asyncio.Lock()
+        self._loop = asyncio.get_running_loop()
         self._sent = 0
         self._will_flush = False
         self.flush()
@@ -85,7 +86,7 @@ class Multiplexer:
         """Write the frames of all calls of this loop iteration at once."""
         if not self._will_flush:
             self._will_flush = True
-            asyncio.get_running_loop().call_soon(self.flush)
+            self._loop.call_soon(self.flush)
 
     def acknowledge(self, stream_id: int, size: int) -> None:
         """Return received bytes to the client's windows. Each byte needs this, also after its stream has closed."""

@@ -14,24 +14,27 @@ class Outage:
 
     def __init__(self) -> None:
         self.has_begun = False
-        self._waits: set[asyncio.Timeout] = set()
+        self._waits: set[asyncio.Task[object]] = set()
 
     def update(self, has_begun: bool) -> None:
         """Begin or end the outage."""
         self.has_begun = has_begun
         while has_begun and self._waits:
-            self._waits.pop().reschedule(0)
+            self._waits.pop().cancel()
 
     async def interrupting(self, responses: AsyncIterator[T]) -> T | None:
         """Return a stream's next response, or None after the last one. Raises EtcdError as soon as an outage begins."""
         if self.has_begun:
             raise no_leader()
-        wait = asyncio.timeout(None)
+        # This is what `asyncio.timeout()` does, which costs too much for each renewal.
+        task = asyncio.current_task()
+        assert task is not None
+        self._waits.add(task)
         try:
-            async with wait:
-                self._waits.add(wait)
-                return await anext(responses, None)
-        except TimeoutError:
-            raise no_leader() from None
+            return await anext(responses, None)
+        except asyncio.CancelledError:
+            if task not in self._waits and not task.uncancel():
+                raise no_leader() from None
+            raise
         finally:
-            self._waits.discard(wait)
+            self._waits.discard(task)

@@ -9,9 +9,11 @@ import hashlib
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import Final, Self, TypeVar
 
 from raftnode.client import AsyncClient, ClientError, NodeStatus, NotDone, OutcomeUnknown, Refused, Request
+from raftnode.client.deadline import Deadline
 from raftnode.client.errors import CommandAborted
 from raftnode.client.keys.reading import expect
 from raftnode.gateway.aborts import abort_error
@@ -20,6 +22,7 @@ from raftnode.gateway.errors import EtcdError, no_leader
 from raftnode.gateway.loading import load_mirror, replay_through
 from raftnode.gateway.messages import ResponseHeader
 from raftnode.gateway.mirror import Mirror
+from raftnode.gateway.pacer import Pacer
 from raftnode.gateway.renewals import Renewals
 from raftnode.gateway.responses import ResponseTooLarge
 from raftnode.gateway.watches import Watches
@@ -53,6 +56,18 @@ def after_write() -> Iterator[None]:
         raise OutcomeUnknown(f"a write was applied, and then the request failed: {error}") from error
 
 
+def _share_outcome(callers: list[asyncio.Future[None]], task: asyncio.Task[None]) -> None:
+    """End the callers' futures as a task has ended. This costs less than `asyncio.shield()` for each."""
+    error = NotDone("the gateway is stopping") if task.cancelled() else task.exception()
+    for caller in callers:
+        if caller.cancelled():
+            continue
+        if error is None:
+            caller.set_result(None)
+        else:
+            caller.set_exception(error)
+
+
 class Store:
     """The store of one cluster. Its methods raise ClientError and EtcdError."""
 
@@ -60,7 +75,8 @@ class Store:
         self.client, self.status, self.member, self.url = client, status, member, url
         self.mirror = Mirror([], 0)
         self.watches = Watches(self.mirror, self.header)
-        self.renewals = Renewals(self.call)
+        self.renewals = Renewals(self._call_ahead)
+        self.pacer = Pacer()
         self.lease_count = 0
         self.failure = ""
         """Why the last background request failed."""
@@ -72,6 +88,7 @@ class Store:
         self._connections = 0
         self._syncing: asyncio.Task[None] | None = None
         self._next_sync: asyncio.Task[None] | None = None
+        self._next_callers: list[asyncio.Future[None]] = []
 
     @classmethod
     async def open(cls, client: AsyncClient, status: NodeStatus, member: int, url: str) -> Self:
@@ -115,6 +132,10 @@ class Store:
         await self._verify()
         return answer
 
+    async def _call_ahead(self, request: Request[T]) -> T:
+        """Send a request ahead of the calls that wait for the client's permits, and do not verify its answer."""
+        return await self.client._store.dispatcher.call(request, Deadline(TIMEOUT_S))
+
     async def _verify(self) -> None:
         """Raise NotDone unless the answers so far came from the store that the mirror has copied."""
         # A cluster that is formatted again may get its former id. Its nodes restart, so the client connects again.
@@ -151,9 +172,10 @@ class Store:
         """Return when the mirror has every write that ended before this call. Callers that wait share one read."""
         if self._next_sync is None:
             self._next_sync = asyncio.create_task(self._sync_after(self._syncing))
-            # All callers may be gone before it fails.
-            self._next_sync.add_done_callback(lambda task: task.cancelled() or task.exception())
-        await asyncio.shield(self._next_sync)
+            self._next_callers = []
+            self._next_sync.add_done_callback(partial(_share_outcome, self._next_callers))
+        self._next_callers.append(synced := self._next_sync.get_loop().create_future())
+        await synced
 
     async def try_sync(self) -> None:
         """Like `sync()`, but in an outage the mirror stays as it is."""
@@ -164,17 +186,24 @@ class Store:
             if self.is_replaced:
                 raise no_leader() from None
 
+    async def _read_ahead(self, query: kv.KvQuery, expected: type[T]) -> T:
+        """Read for `sync()`. Behind a burst of writes, it would time out and report an outage."""
+        answer = await self._call_ahead(Read(0, kv.encode(query)))
+        await self._verify()
+        return expect(answer.result, expected)
+
     async def _sync_after(self, running: asyncio.Task[None] | None) -> None:
         if running is not None and not running.done():
             await asyncio.wait([running])
         self._syncing, self._next_sync = self._next_sync, None
         goal = None
         while goal is None or self.mirror.revision < goal:
-            found = await replay_through(self.read, Replay(self.mirror.revision), 0)
+            found = await replay_through(self._read_ahead, Replay(self.mirror.revision), 0)
             goal, self.lease_count = goal or found.revision, found.lease_count
             if not self._apply(found):
                 await self._load()
-        self._confirmed_at = time.monotonic()
+            # Catching up with large writes can take longer than SILENCE_S.
+            self._confirmed_at = time.monotonic()
 
     async def follow(self) -> None:
         """Wait for the next changes, and apply them."""

@@ -17,6 +17,7 @@ from raftnode.gateway.errors import Code, EtcdError, invalid, unavailable
 from raftnode.gateway.keys import Span
 from raftnode.gateway.limits import RESPONSE_BYTES_MAX
 from raftnode.gateway.mirror import Change, Mirror
+from raftnode.gateway.pacer import Pacer
 from raftnode.wire.identity import Right
 
 WATCHERS_MAX: Final = 20_000
@@ -66,6 +67,7 @@ class Watches:
         self.header = header
         self.streams: set[Stream] = set()
         self.count = 0
+        self.pacer = Pacer()
         self.is_closed = False
         self.reported = 0
         """The highest revision in any response of this gateway. A watch without `start_revision` begins after it."""
@@ -238,11 +240,10 @@ class Stream:
             if self._replies:
                 yield self._replies.popleft()
             elif self.behind:
-                if (response := self._read(next(iter(self.behind)))) is not None:
+                await self._watches.pacer.wait()
+                # A watch may have begun during that wait, and its reply must precede its events.
+                if self.behind and not self._replies and (response := self._read(next(iter(self.behind)))):
                     yield response
-                if self.behind:
-                    # A long backlog must not keep other clients waiting.
-                    await asyncio.sleep(0)
             elif (response := self._progress()) is not None:
                 yield response
             else:

@@ -128,3 +128,15 @@ async def test_the_renewals_of_a_stream_share_requests_and_keep_their_order(gate
     found = [(each.ID, each.TTL) async for each in service.lease_keep_alive(ANONYMOUS, requests())]
     assert found == [(7, 60), (8, 0)] * 1250
     assert sent.count(wire.KeepAlive) == 3
+
+
+@with_gateways
+async def test_a_renewal_passes_calls_that_hold_all_permits_of_the_client(gateways: Gateways) -> None:
+    service = await gateways.start()
+    await grant(service, 7)
+    permits = service.store.client._store.dispatcher.network.scope().semaphore
+    while permits.take(object()):
+        pass
+    # After a new connection, such as that to a new leader, other calls first check the cluster's identity.
+    service.store._connections = 0
+    assert await keep_alive(service, ANONYMOUS, LeaseKeepAliveRequest(7)) == 60
