@@ -20,6 +20,7 @@ from typing import Final, NamedTuple, TypeVar
 from raftctl.commands.cluster.load import Load, Maker, Nodes, each_key, put_each, run_load
 from raftnode.client import Client
 from raftnode.client.connections.guard import ClusterGuard
+from tests.support.idle_time import cpu_clock
 from tests.support.processes import ProcessCluster, frozen, running_cluster
 from tests.support.target import running_target
 
@@ -261,8 +262,7 @@ def idle_processor(seconds: float = 20.0) -> float:
 
 def processor_time(pid: int) -> float:
     """Return the seconds of CPU time that a process has used."""
-    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+    return time.clock_gettime(cpu_clock(pid))
 
 
 def start_of_get() -> float:
