@@ -50,6 +50,13 @@ class _Stream:
         self.requests = Requests(multiplexer, stream_id)
         self.reservation = Reservation(multiplexer.connection.memory, multiplexer)
         self.task: asyncio.Task[None]
+        self.is_canceled = False
+
+    def cancel(self) -> None:
+        """Cancel the call only once, so that its handler can clean up."""
+        if not self.is_canceled:
+            self.is_canceled = True
+            self.task.cancel()
 
 
 class Http2:
@@ -73,13 +80,13 @@ class Http2:
         finally:
             self._multiplexer.flush()
             self._multiplexer.is_open = False
-            tasks = [reading, *(stream.task for stream in self._streams.values())]
-            for task in tasks:
-                if not task.cancelling():
-                    task.cancel()
-            await asyncio.wait(tasks)
+            reading.cancel()
+            for stream in self._streams.values():
+                stream.cancel()
+            await asyncio.wait([reading, *(stream.task for stream in self._streams.values())])
 
     def _end(self, error: BaseException | None) -> None:
+        """Let `serve()` end. Only the first cause counts."""
         if self._ended.done():
             return
         if error is None:
@@ -110,7 +117,7 @@ class Http2:
                 stream.task.add_done_callback(partial(self._forget, event.stream_id))
             elif type(event) is ngh2.StreamClosed:
                 if stream := streams.get(event.stream_id):
-                    stream.task.cancel()
+                    stream.cancel()
             elif type(event) is ngh2.WindowUpdated or type(event) is ngh2.SettingsReceived:
                 self._multiplexer.window_grew.set()
             elif type(event) is ngh2.TrailersReceived and (stream := streams.get(event.stream_id)):
@@ -121,6 +128,8 @@ class Http2:
 
     def _forget(self, stream_id: int, task: asyncio.Task[None]) -> None:
         stream = self._streams.pop(stream_id)
+        # The traceback of a canceled task refers to the stream, and this cycle would keep its messages in memory.
+        del stream.task
         stream.requests.close()
         stream.reservation.release()
         if not task.cancelled() and (error := task.exception()):
@@ -136,7 +145,7 @@ class Http2:
             self._http.reset_stream(stream.id, ngh2.ErrorCode.ENHANCE_YOUR_CALM)
         except ngh2.NGH2Error:
             # The stream or the connection may have closed since this task last waited.
-            if self._multiplexer.is_open and not stream.task.cancelling():
+            if self._multiplexer.is_open and not stream.is_canceled:
                 raise
         self._multiplexer.flush_soon()
 
@@ -184,8 +193,7 @@ class Http2:
         responses = self._calls.stream(call, self._connection, stream.token, requests, stream.needs_leader)
         async with aclosing(responses):
             async for response in responses:
-                if call.request is not LeaseKeepAliveRequest:
-                    await stream.reservation.cover(response)
+                await stream.reservation.cover(response)
                 await self._send(stream, response)
 
     async def _send(self, stream: _Stream, response: Message) -> None:
@@ -197,12 +205,17 @@ class Http2:
             data = to_protobuf(response)
             await self._multiplexer.send_small(stream.id, len(data).to_bytes(PREFIX_BYTES) + data)
             return
-        await self._connection.memory.pacer.wait()
+        pacer, is_divided = self._connection.memory.pacer, stream.reservation.size > PIECE_BYTES
         pieces: deque[bytes] = deque()
-        for piece in protobuf_pieces(response) if stream.reservation.size > PIECE_BYTES else [to_protobuf(response)]:
-            pieces.append(piece)
-            await self._connection.memory.pacer.wait()
-        pieces[0] = sum(map(len, pieces)).to_bytes(PREFIX_BYTES) + pieces[0]
-        while pieces:
-            await self._multiplexer.send_large(stream.id, pieces.popleft())
-        stream.reservation.release()
+        try:
+            await pacer.wait()
+            for piece in protobuf_pieces(response) if is_divided else [to_protobuf(response)]:
+                pieces.append(piece)
+                await pacer.wait()
+            pieces[0] = sum(map(len, pieces)).to_bytes(PREFIX_BYTES) + pieces[0]
+            while pieces:
+                await self._multiplexer.send_large(stream.id, pieces.popleft())
+        finally:
+            # An error's traceback keeps this frame.
+            pieces.clear()
+            stream.reservation.release()

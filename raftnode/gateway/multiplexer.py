@@ -59,6 +59,7 @@ class Multiplexer:
         self._turn = asyncio.Lock()
         self._loop = asyncio.get_running_loop()
         self._sent = 0
+        """The bytes of all messages so far."""
         self._will_flush = False
         self.flush()
 
@@ -96,6 +97,8 @@ class Multiplexer:
 
     def set_window(self, stream_id: int, size: int) -> None:
         """Let the client send this many unacknowledged bytes."""
+        # Until the client has acknowledged the settings, a window counts from the default, and then shrinks.
+        size += self.http.local_settings[ngh2.Setting.INITIAL_WINDOW_SIZE] - SMALL_MESSAGE_BYTES
         self.http.set_local_window_size(size, stream_id=stream_id)
         self.flush_soon()
 

@@ -16,7 +16,6 @@ from raftnode.daemon.loop import new_event_loop
 from raftnode.daemon.network.connection_limit import prepare_open_files
 from raftnode.daemon.network.listener import Listener, listen_addresses, listen_problem
 from raftnode.daemon.notify import Supervisor
-from raftnode.daemon.run import tune_collector
 from raftnode.daemon.tls.files import reachable_of
 from raftnode.gateway.server import HAS_GRPC, Server
 from raftnode.gateway.service import Service
@@ -101,7 +100,6 @@ async def _serve(service: Service, server: Server, listener: Listener, url: str,
         await listener.bind(server.protocol)
     except OSError as error:
         raise _cannot_listen(listener.address, error) from None
-    tune_collector()
     await _open(service, log)
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(service.run())

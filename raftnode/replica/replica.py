@@ -40,7 +40,7 @@ from raftnode.replica.reporting.events import EventLog
 from raftnode.replica.reporting.outages import FailoverTimer, QuorumWatch, WriteWatch
 from raftnode.replica.reporting.status import StatusReport
 from raftnode.replica.requests.quota import Quota
-from raftnode.replica.requests.router import Router
+from raftnode.replica.requests.router import REQUESTS_AT_ONCE, Router
 from raftnode.replica.shutdown import Shutdown
 from raftnode.replica.snapshots.healing import Healer
 from raftnode.replica.snapshots.scheduler import Snapshots
@@ -53,7 +53,7 @@ from raftnode.storage.data_dir import DataDir, NodeIdentity
 from raftnode.storage.snapshot_file import StoredSnapshot
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.storage.wal import Wal
-from raftnode.wire.client import AnyRequest
+from raftnode.wire.client import AnyRequest, KeepAlive
 from raftnode.wire.details import COUNTERS
 from raftnode.wire.hello import Hello, Rejected, Welcome
 from raftnode.wire.identity import Caller
@@ -386,8 +386,11 @@ class Replica:
         return type(message) is not AppendEntriesResponse or not self.node.can_wait(peer, message)
 
     def receive_client(self, client: Hashable, request: AnyRequest) -> None:
-        """Queue a client's request for the next turn."""
-        self._client_inbox.append((client, request))
+        """Queue a client's request for the next turn. A renewal passes a backlog, in which its keys could expire."""
+        if type(request) is KeepAlive and len(self._client_inbox) >= REQUESTS_AT_ONCE:
+            self._client_inbox.insert(0, (client, request))
+        else:
+            self._client_inbox.append((client, request))
 
     def client_gone(self, client: Hashable) -> None:
         """Forget the waiting requests of a disconnected client. Its writes and proposed changes go on."""

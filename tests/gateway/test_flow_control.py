@@ -1,16 +1,19 @@
 """Large messages wait for memory, small ones pass them, and only a client without progress is cut off."""
 
 import asyncio
+import gc
+import tracemalloc
 import weakref
 
 import pytest
 from grpclib.client import Channel
-from h2.events import ResponseReceived, StreamEnded
+from h2.events import ResponseReceived, StreamEnded, WindowUpdated
 from h2.settings import SettingCodes
 
 from raftnode.gateway import connection, limits, multiplexer, pacer
 from raftnode.gateway import messages as m
 from raftnode.gateway.memory import Budget, Memory, Reservation
+from tests.gateway.frames import prefixed
 from tests.gateway.processes import Codec, unary
 from tests.gateway.servers import GrpcClient, Rig, play
 from tests.gateway.services import until
@@ -161,6 +164,43 @@ def test_a_burst_of_calls_reaches_the_store_in_parts_and_a_renewal_passes_it() -
         await client.finish(*puts)
 
     play(story)
+
+
+def test_a_client_cannot_queue_all_its_renewals_several_times() -> None:
+    async def story(rig: Rig) -> None:
+        client = await _client(rig)
+        client.frames.call(RENEWAL[0], b"", end=False)
+        client.flush()
+        while not any(isinstance(event, WindowUpdated) and event.stream_id for event in await client.events()):
+            client.flush()
+        assert (
+            4000 < client.frames.local_flow_control_window(1) / len(prefixed(m.LeaseKeepAliveRequest(2**62))) < 10_000
+        )
+
+    play(story)
+
+
+@pytest.mark.parametrize("is_canceled", [True, False], ids=["canceled", "evicted"])
+def test_an_abandoned_response_is_freed_without_the_garbage_collector(is_canceled: bool) -> None:
+    async def story(rig: Rig) -> None:
+        client = await _client(rig)
+        stream = client.call(*LARGE_RANGE)
+        await until(lambda: tracemalloc.get_traced_memory()[0] > LARGE)
+        if is_canceled:
+            client.frames.reset_stream(stream)
+        else:
+            client.call(*LARGE_RANGE)
+        client.flush()
+        await until(lambda: not rig.memory.responses)
+        assert tracemalloc.get_traced_memory()[0] < LARGE // 2
+
+    gc.disable()
+    tracemalloc.start()
+    try:
+        play(story)
+    finally:
+        tracemalloc.stop()
+        gc.enable()
 
 
 def test_a_client_may_cancel_thousands_of_calls() -> None:

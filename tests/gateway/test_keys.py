@@ -296,3 +296,19 @@ async def test_a_missing_lease_comes_before_a_missing_key_only_outside_a_txn(gat
     service, request = await gateways.start(), PutRequest(b"a", lease=7, ignore_value=True)
     assert await error_of(service.put(ANONYMOUS, request)) == "requested lease not found"
     assert await error_of(service.txn(ANONYMOUS, txn([], [request]))) == "key not found"
+
+
+@with_gateways
+async def test_a_small_read_passes_large_ones(gateways: Gateways, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def ask(request: RangeRequest) -> None:
+        await service.range(ANONYMOUS, request)
+        order.append(request)
+
+    monkeypatch.setattr("raftnode.gateway.keyspace.BULK_KEYS", 1)
+    monkeypatch.setattr("raftnode.gateway.pacer.SLICE_SECONDS", 0.0)
+    service, order = await gateways.start(), []
+    await put(service, b"a")
+    await put(service, b"b")
+    large, small = RangeRequest(b"a", b"c"), RangeRequest(b"a")
+    await asyncio.gather(*map(ask, [large, large, large, small]))
+    assert order == [large, small, large, large]

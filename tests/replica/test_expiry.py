@@ -359,6 +359,22 @@ def test_keys_end_although_requests_never_stop(monkeypatch: pytest.MonkeyPatch) 
     assert machine_of(cluster, 1).record(b"lock") is None
 
 
+def test_a_renewal_passes_the_requests_that_wait_for_later_turns(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = Cluster(1)
+    client = cluster.client()
+    created = lock(cluster, client)
+    monkeypatch.setattr("raftnode.replica.requests.router.REQUESTS_AT_ONCE", 1)
+    monkeypatch.setattr(Replies, "slice_is_over", True)
+    for _ in range(1100):
+        client.send(1, put(client, b"k"))
+    for turn in range(80):
+        if turn == 40:
+            client.send(1, renewal(client, (b"lock", created)))
+        cluster.clock.now += 0.1
+        cluster.replica(1).turn()
+    assert machine_of(cluster, 1).record(b"lock") is not None
+
+
 def test_a_transfer_that_fails_does_not_prolong_a_key(monkeypatch: pytest.MonkeyPatch) -> None:
     """The leader can propose nothing meanwhile."""
     cluster = Cluster()
