@@ -42,6 +42,8 @@ DRAIN_S: Final = 5.0
 """How long a stop waits for the calls in progress."""
 KEEPALIVE_S: Final = 15
 """The silence before TCP probes a client, and between probes."""
+TCP_NOTSENT_LOWAT: Final = getattr(socket, "TCP_NOTSENT_LOWAT", 25)
+"""The Pythons of conda-forge and uv lack this name."""
 
 
 class Server:
@@ -96,7 +98,7 @@ class Server:
         accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE_S)
         accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, KEEPALIVE_S)
         # Otherwise the system queues megabytes ahead of a small response, and hides a slow client's progress.
-        accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, 2 * PIECE_BYTES)
+        accepted.setsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, 2 * PIECE_BYTES)
         task = self._connections[connection] = asyncio.create_task(self._serve_connection(connection))
         task.add_done_callback(lambda _: self._forget(connection))
 
