@@ -47,7 +47,9 @@ async def campaign(store: Store, caller: Caller, request: etcd.CampaignRequest) 
     candidate = _Candidate(store, caller, request.name, lease)
     joining = asyncio.create_task(candidate.join(request.value))
     try:
-        await asyncio.shield(joining)
+        # The put continues if the call is canceled, because `leave()` needs its revision.
+        await asyncio.wait([joining])
+        joining.result()
         return await candidate.wait()
     except (asyncio.CancelledError, EtcdError):
         # A client that cancels its call and then disconnects cancels this task twice.
