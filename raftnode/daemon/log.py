@@ -171,22 +171,23 @@ class RepeatedLog:
 
     def __init__(self, log: LogWriter, clock: Callable[[], float]) -> None:
         self._log = log
-        self._repeats: RateLimiter[tuple[str, str, tuple[str, str]]] = RateLimiter(clock)
+        self._repeats: RateLimiter[tuple[str, str, str, tuple[str, str]]] = RateLimiter(clock)
 
     def line(self, level: str, event: str, remote: str, kind: tuple[str, str], **fields: object) -> None:
         """Write a line, unless it is suppressed. `remote` is the address that caused it; empty: none did.
 
         `kind` is a field and its value. Other fields do not count: the other side may vary their text.
         """
-        held = self._repeats.allow((event, remote.rpartition(":")[0], kind))
+        held = self._repeats.allow((level, event, remote.rpartition(":")[0], kind))
         if held is not None:
             more = {"repeated": held} if held else {}
             self._log.line(level, event, **({"remote": remote} if remote else {}), **fields, **dict([kind]), **more)
 
     def log_suppressed(self) -> None:
         """Write how many lines were suppressed, once a minute."""
-        for (event, host, kind), held in self._repeats.ended():
-            self._log.line("warn", event, **({"remote": host} if host else {}), **dict([kind]), repeated=held)
+        for (level, event, host, kind), held in self._repeats.ended():
+            shown = "debug" if level == "debug" else "warn"
+            self._log.line(shown, event, **({"remote": host} if host else {}), **dict([kind]), repeated=held)
 
 
 WAITING_MAX: Final = 1 << 20
