@@ -1,12 +1,23 @@
 """Standard error that never holds up the node."""
 
+import io
 import os
 import subprocess
 import sys
 
-from raftnode.daemon.log import WAITING_MAX, BackgroundStream
+from raftnode.daemon.log import WAITING_MAX, BackgroundStream, LogWriter, RepeatedLog
 
 LINE = "x" * 999 + "\n"
+
+
+def test_repeats_of_a_debug_line_are_no_warning() -> None:
+    now, stream = 0.0, io.StringIO()
+    log = RepeatedLog(LogWriter("n1", wall_clock=lambda: now, stream=stream), lambda: now)
+    for level in ("debug", "debug", "warn", "warn"):
+        log.line(level, f"{level}.event", "", ("cause", "test"))
+    now += 61
+    log.log_suppressed()
+    assert (stream.getvalue().count("debug.event"), stream.getvalue().count("warn.event")) == (0, 2)
 
 
 def test_a_reader_that_hangs_costs_lines_and_no_time() -> None:
