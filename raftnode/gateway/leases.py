@@ -78,7 +78,9 @@ async def keep_alive(
                 raise renewal
             lease, batch, position = renewal
             if batch is not answered:
-                answered, ttls_ms, header = batch, (await asyncio.shield(batch)).ttls_ms, store.header()
+                # From Python 3.14 on, `shield()` would log a traceback if the stream ends before the batch fails.
+                await asyncio.wait([batch])
+                answered, ttls_ms, header = batch, batch.result().ttls_ms, store.header()
             if (ttl_ms := ttls_ms[position]) == FOREIGN:
                 caller.deny_lease()
             yield etcd.LeaseKeepAliveResponse(header, lease, math.ceil(ttl_ms / 1000))
