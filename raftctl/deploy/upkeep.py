@@ -16,6 +16,7 @@ from raftnode.config.cluster_file import ClusterNode
 from raftnode.config.settings import SETTINGS
 from raftnode.wire.address import same_address
 from raftnode.wire.gateway import GATEWAY_SUFFIX
+from raftnode.wire.leases import LEASE_LEVEL
 from raftnode.wire.tolerance import MemberState
 
 LIVE: Final = frozenset(setting.key for setting in SETTINGS if setting.live)
@@ -331,9 +332,25 @@ class UpkeepPlanner(Planner):
         self.send_certificates(places, GATEWAY_SUFFIX)
         running = [place for place in places if place in self.kept and self.report(place).gateway.is_running]
         self.plan.on((place for place in places if place not in running), Do.START_GATEWAY)
-        for place in running:
-            if self.wishes.may_restart and self._is_outdated(place, self.report(place).gateway.is_outdated):
+        outdated = [place for place in running if self._is_outdated(place, self.report(place).gateway.is_outdated)]
+        if outdated and self.wishes.may_restart:
+            self._restart_gateways(outdated)
+
+    def _restart_gateways(self, places: list[Placement]) -> None:
+        """Restart them in turn. Below LEASE_LEVEL, a new gateway waits for old members, then fences old gateways."""
+        if self.facts.view and self.facts.view.leader and self.facts.view.leader.level >= LEASE_LEVEL:
+            for place in places:
                 self.plan.on([place], Do.RESTART_GATEWAY)
+            return
+        current = [place for place in self.kept if not self._is_outdated(place, self.report(place).node.is_outdated)]
+        upgraded = {place.name for place in (*current, *self.plan.places(Do.RESTART), *self.plan.places(Do.START))}
+        if old := sorted(self.members.keys() - upgraded):
+            self.plan.left.append(f"the gateways need a restart, but only after the upgrade of {', '.join(old)}")
+        else:
+            self.plan.on(places, Do.RESTART_GATEWAY)
+            self.plan.notes.append(
+                f"the new gateways raise the feature level to {LEASE_LEVEL}, which prevents a downgrade"
+            )
 
     def _finish(self) -> Plan:
         facts, plan = self.facts, self.plan

@@ -292,6 +292,27 @@ def test_an_upgrade_restarts_the_leader_last_and_then_the_gateways(world: World)
     assert world.log.index((Do.RESTART, "n1")) < world.log.index((Do.RESTART_GATEWAY, "n1"))
 
 
+@pytest.mark.parametrize(("level", "sizes"), [(3, [3]), (4, [1, 1, 1])])
+def test_gateways_restart_together_if_the_first_would_fence_the_others(
+    world: World, level: int, sizes: list[int]
+) -> None:
+    world.level = level
+    steps = world.deploy(**upgrade(world)).steps
+    assert [len(step.places) for step in steps if step.action is Do.RESTART_GATEWAY] == sizes
+
+
+@pytest.mark.parametrize("fault", ["off", "without_ssh"])
+def test_old_gateways_keep_running_until_every_member_is_upgraded(world: World, fault: str) -> None:
+    """A new gateway would only wait for that member."""
+    world.level, world.version = 3, "2"
+    getattr(world, fault).add("m3")
+    assert world.deploy(upgrade=True).left
+    assert world.did(Do.RESTART_GATEWAY) == []
+    getattr(world, fault).clear()
+    assert not world.deploy(upgrade=True).left
+    assert world.did(Do.RESTART_GATEWAY) == ["n1", "n2", "n3"]
+
+
 def test_only_a_setting_that_needs_it_causes_a_restart(world: World) -> None:
     world.deploy(**change_settings(world))
     assert (world.did(Do.RELOAD_SETTINGS), world.did(Do.RESTART)) == (["n2", "n1"], ["n2"])

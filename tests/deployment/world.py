@@ -2,6 +2,7 @@
 
 import dataclasses
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 from msgspec.structs import replace
@@ -17,8 +18,6 @@ from raftctl.view.cluster_view import Member, View
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, derived_id
 
 EMPTY = MachineReport(Platform("deb", "3.11", "x86_64"))
-ANSWER: Any = object()
-"""Stands for a node's status, of which the planner reads nothing."""
 
 
 class Killed(Exception):
@@ -48,6 +47,7 @@ class World:
         self.settings: dict[str, tuple[str, ...]] = {}
         self.traces: list[str] = []
         self.version, self.last_id = "1", 10
+        self.level = 4
         self.log: list[tuple[Do, str]] = []
 
     @property
@@ -68,20 +68,20 @@ class World:
         self.machines[machine] = replace(self.machines[machine], **fields)
 
     def view(self, cluster_id: str) -> View | None:
-        members = []
+        members, status = [], SimpleNamespace(level=self.level)
         for one in self.clusters.get(cluster_id, {}).values():
             machine = self.machines[place_of(one).host]
             is_own = machine.identity == DataOwner(cluster_id, "prod", one.id, one.name)
             up = is_own and machine.node.is_running and place_of(one).host not in self.off
             role = "leader" if up and not any(member.up for member in members) else one.kind
             members.append(
-                Member(one.id, one.name, one.address, one.kind, role, "", up, *[None] * 7, ANSWER if up else None)
+                Member(one.id, one.name, one.address, one.kind, role, "", up, *[None] * 7, status if up else None)
             )
         if not any(member.up for member in members):
             return None
         votes = [member.up for member in members if member.kind == "voter"]
         quorum = len(votes) // 2 + 1
-        leader = ANSWER if sum(votes) >= quorum else None
+        leader = status if sum(votes) >= quorum else None
         return View(cluster_id, "prod", "", leader, tuple(members), len(votes), sum(votes), quorum, False, 0, ())
 
     def files(self, name: str) -> dict[str, str]:
