@@ -34,6 +34,7 @@ HEALTH: Final[tuple[Check, ...]] = (
     members.cluster_findings,
     damage.find_damaged_files,
     event_checks.find_failed_snapshots,
+    nodes.find_large_data,
 )
 """The checks of `cluster health`."""
 
@@ -45,7 +46,6 @@ CHECKS: Final[tuple[Check, ...]] = (
     *HEALTH,
     damage.find_recorded_damage,
     nodes.find_small_disks,
-    nodes.find_large_data,
     nodes.find_large_quotas,
     nodes.find_slow_links,
     settings.find_different_settings,

@@ -35,6 +35,8 @@ def test_status_doctor_and_metrics_show_the_quota(
     assert ("limits.quota_bytes" in cli("status").err) == (size >= 0.8 * min(own, 100))
     findings = [each for each in cli("doctor -o json").json["findings"] if each["code"].startswith("quota.")]
     assert [(each["code"], each["subject"], each["severity"]) for each in findings] == expected
+    assert ("limits.quota_bytes" in cli("cluster health").err) == (is_near := size >= 0.8 * min(own, 100))
+    assert cli("cluster health --check").code == (2 if size >= 100 else int(is_near))
     samples = {each["name"]: each["value"] for each in cli("metrics -o json").json["samples"]}
     assert (samples["raftnode_data_bytes"], samples["raftnode_quota_bytes"]) == (size, 100)
 

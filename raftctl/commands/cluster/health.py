@@ -10,6 +10,7 @@ from raftctl.diagnosis.gather import look
 from raftctl.output.report import Report
 from raftctl.view.cluster_view import HEALTHY
 from raftctl.view.fetch import fetch_view
+from raftctl.view.quota import quota_problems
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import ConditionFalse, NoLeaderError
 
@@ -23,8 +24,8 @@ def health(ctx: CommandContext, *, check: Annotated[bool, CHECK] = False) -> Non
     - 4: No node answers.
     - 5: There is no quorum, or no reachable leader.
 
-    With --check, the code is 2 if a voter is down, a node has damaged files, the cluster does not work, or no node
-    answers. It is 1 for other problems.
+    With --check, the code is 2 if a voter is down, a node has damaged files, the quota is reached, the cluster does
+    not work, or no node answers. It is 1 for other problems. Without --check, the quota causes only a warning.
 
     Example: raftctl cluster health || notify-the-operator
     """
@@ -41,6 +42,8 @@ def health(ctx: CommandContext, *, check: Annotated[bool, CHECK] = False) -> Non
         "reasons": list(view.reasons),
     }
     ctx.output.emit(Report("cluster.health", data, view.health, names=[view.health]))
+    for problem in quota_problems(view):
+        ctx.note(f"warning: {problem.fact}: {problem.advice}")
     if view.health == HEALTHY:
         return
     kind = ConditionFalse if view.leader is not None and view.voters_up >= view.quorum else NoLeaderError
