@@ -48,6 +48,8 @@ class Watcher:
 
     def wants(self, change: Change) -> bool:
         """Return whether the watch asks for this change."""
+        if not self._filters:
+            return self.span.has(change.new.key)
         excluded_by = etcd.FilterType.NOPUT if change.new.version else etcd.FilterType.NODELETE
         return self.span.has(change.new.key) and excluded_by not in self._filters
 
