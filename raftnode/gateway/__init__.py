@@ -5,8 +5,8 @@ A request passes these modules in turn:
     server.py      accepts its connection; connection.py identifies the caller, with the files of tls.py
     http1.py       reads JSON over HTTP/1.1; http2.py reads gRPC, with multiplexer.py and grpc_requests.py
     messages.py    has etcd's messages, which as_json.py and as_protobuf.py encode
-    calls.py       finds the call's handler in keyspace.py, leases.py or cluster.py
-    store.py       sends its command to the cluster, which decides; translation.py makes that of a transaction
+    calls.py       finds the call's handler in keyspace.py, leases.py, elections.py, health.py or cluster.py
+    store.py       sends its command to the cluster, which decides; translation.py builds the command of a Txn
     responses.py   answers it from mirror.py, the cache of all keys, which watches.py follows too
     memory.py      gives the response room, within limits.py; sizes.py and pacer.py divide the work on a large one
 

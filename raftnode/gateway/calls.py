@@ -112,7 +112,7 @@ class Calls:
             raise
 
     async def drain(self) -> None:
-        """Refuse new calls, and wait for the calls in progress, except streams and those that wait for others."""
+        """Refuse new calls, and wait for the calls in progress, except streams and the waiters of locks."""
         self._drained = asyncio.Event()
         if self._unary:
             await self._drained.wait()

@@ -4,8 +4,8 @@
       |              |            |
     --+--------------+------------+----->    revisions
 
-The keys at the oldest readable revision are the records that were written by then: the pages have those that still
-exist, and the history has those that were replaced. The mirror begins there, and applies the changes since.
+The keys at the oldest readable revision are the records that were written by then. Each is either still in a page, or
+among the former records of the history. The mirror begins there, and applies the later changes.
 """
 
 from msgspec.structs import replace

@@ -150,7 +150,7 @@ class Mirror:
     ) -> tuple[int, Iterator[KeyValue]]:
         """Return the number of keys in a span, and these keys in order, at a revision from `readable_from` on.
 
-        `written` overrides keys, and deletes those that are None. Only the keys that the caller takes are read.
+        `written` overrides keys, and None deletes one. Only the keys that the caller takes are read.
         """
         different = {key: item for key, item in written.items() if span.has(key)}
         for _, new, old in self.changes_after(revision):

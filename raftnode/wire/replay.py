@@ -36,7 +36,7 @@ class Replay(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=6):
     after_revision: int
     skip: Annotated[int, msgspec.Meta(ge=0, le=2**31)] = 0
     former: bool = False
-    """Read the records that the changes replaced, instead of those that they wrote."""
+    """Read the records that the changes replaced, instead of the new ones."""
 
 
 class Replayed(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=15):
