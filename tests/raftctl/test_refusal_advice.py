@@ -8,7 +8,7 @@ from raftctl.output.text import duration
 from raftnode.client.errors import failed_error
 from raftnode.machine.kv.plans import check_least_ttl
 from raftnode.machine.protocol import CommandRefused
-from raftnode.replica.requests.replies import refusal, refused
+from raftnode.replica.requests.replies import refusal
 from raftnode.wire import kv
 from raftnode.wire.client import ErrorCode, Failed
 from raftnode.wire.codes import Refusal
@@ -22,8 +22,9 @@ def next_step(failed: Failed) -> str:
 @pytest.mark.parametrize("code", list(Refusal))
 def test_every_refusal_has_its_own_next_step(code: Refusal) -> None:
     """A new code may not fall through to the advice for unknown codes."""
-    advice = next_step(refused(1, code, "what: why"))
-    assert advice != next_step(Failed(1, ErrorCode.REFUSED, "what: why", reason_code="of-a-later-version"))
+    kind = ErrorCode.NO_SPACE if code is Refusal.QUOTA else ErrorCode.REFUSED
+    advice = next_step(Failed(1, kind, "what: why", reason_code=code.value))
+    assert advice != next_step(Failed(1, kind, "what: why", reason_code="of-a-later-version"))
     assert list(wrong_commands(advice)) == []
 
 
