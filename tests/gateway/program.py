@@ -49,14 +49,14 @@ def writes_ignore_changes_in_a_range() -> None:
 
 
 def renewals_do_not_reach_the_leader() -> None:
-    call = Store.call
+    call = Store._call_ahead
 
     async def answer_here(store: Store, request: Any) -> Any:
         if not isinstance(request, KeepAlive):
             return await call(store, request)
         return KeptAlive(0, [(await call(store, GetTtl(0, lease_key(lease)))).ttl_ms for lease, _ in request.leases])
 
-    Store.call = answer_here
+    Store._call_ahead = answer_here
 
 
 def watches_resume_at_the_present() -> None:
