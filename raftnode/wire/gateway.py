@@ -4,8 +4,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from raftnode.wire.identity import CLIENT, Identity
-from raftnode.wire.leases import LEASE as LEASE
-from raftnode.wire.leases import LEASE_LEVEL, lease_named
+from raftnode.wire.leases import LEASE, LEASE_LEVEL, lease_named
 
 OWN: Final = b"\0etcd/"
 """The prefix of the gateways' own keys, which no client of etcd sees."""

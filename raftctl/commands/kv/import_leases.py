@@ -6,8 +6,8 @@ Below feature level 4, only these keys show that a key has a lease: see `raftnod
 from typing import Final
 
 from raftctl.commands.kv.export_file import Item
-from raftnode.wire.gateway import COMPACTED, GATEWAY, LEASE, MARK, MEMBER, TRANSIENT, marked_key
-from raftnode.wire.leases import lease_key
+from raftnode.wire.gateway import COMPACTED, GATEWAY, MARK, MEMBER, TRANSIENT, marked_key
+from raftnode.wire.leases import LEASE, lease_key
 
 GATEWAY_KEYS: Final = (LEASE, MARK, MEMBER, GATEWAY, COMPACTED, TRANSIENT)
 """Their prefixes."""

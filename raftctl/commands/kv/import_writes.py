@@ -107,9 +107,10 @@ class Importer:
         """Raises CommandError."""
         progress, again = self._ctx.progress(), "run it again for the rest: " + self._ctx.command_line()
         self._check_access(chosen)
+        level = self._level()
         # If the level must rise, the first write does that. So a refusal comes before anything is written.
-        self._in_transactions = self._has_transactions() or chosen.shortest is not None
-        if chosen.marked and not self._permanent and self._level() < LEASE_LEVEL:
+        self._in_transactions = level >= kv.LATER_LEVEL or chosen.shortest is not None
+        if chosen.marked and not self._permanent and level < LEASE_LEVEL:
             self._marked = chosen.marked
         if chosen.shortest is not None:
             self._check_ttl(chosen.shortest)
