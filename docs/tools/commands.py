@@ -50,7 +50,7 @@ SHARED: Final = {
 """Options that mean the same in many commands, though their help differs."""
 
 SHARED_COMMANDS_MIN: Final = 5
-"""An option that has the same help in so many commands is shared too."""
+"""An option is also shared if this many commands have the same help for it."""
 
 OBVIOUS: Final = (
     "The key.",

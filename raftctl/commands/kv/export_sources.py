@@ -36,7 +36,7 @@ class Exporter:
     def __init__(self, ctx: CommandContext, *, skip_leased: bool) -> None:
         self.writer = ExportWriter(ctx.output.emit_bytes)
         self.skipped = 0
-        """How many leased keys were left out, without those that were written during the export."""
+        """How many leased keys were left out. Keys that were written during the export do not count."""
         self._ctx = ctx
         self._skip_leased = skip_leased
         self._progress = ctx.progress()
