@@ -100,7 +100,7 @@ def _ask(gateway: Gateway, authorities: str | None, level: int) -> Gateway:
     healthy = next((sample.value for sample in samples if sample.name == HEALTHY_METRIC), None)
     if healthy is None:
         return gateway._replace(state=DOWN, reason="another program answers there")
-    state, reason = (HEALTHY, "") if healthy else (UNHEALTHY, "it reaches no leader")
+    state, reason = (HEALTHY, "") if healthy else (UNHEALTHY, "it reaches no leader, or is still copying the store")
     if next((sample.value for sample in samples if sample.name == LEVEL_METRIC), RANGE_LEVEL) < level:
         state, reason = UNHEALTHY, f"its version is too old for feature level {level}: upgrade and restart it"
     return gateway._replace(state=state, reason=reason, ending=ending)

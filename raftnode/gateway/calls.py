@@ -31,6 +31,8 @@ class Call(NamedTuple):
     """Whether a unary call waits for other clients, without a time limit. It must end when its own client leaves."""
     is_public: bool = False
     """Whether it needs no credentials."""
+    only_reads: bool = False
+    """Whether it only reads the mirror. It fails while that is copied, because clients repeat it at another gateway."""
 
     @property
     def grpc_path(self) -> str:
@@ -40,16 +42,16 @@ class Call(NamedTuple):
 
 async def _authenticate(store: Store, caller: Caller, request: m.AuthenticateRequest) -> m.AuthenticateResponse:
     """Return the password, which `Connection.log_in()` has checked. So the token works at every gateway."""
-    return m.AuthenticateResponse(m.ResponseHeader(), request.password)
+    return m.AuthenticateResponse(store.header(), request.password)
 
 
 CALLS: Final = (
-    Call("KV/Range", "kv/range", m.RangeRequest, keyspace.read),
+    Call("KV/Range", "kv/range", m.RangeRequest, keyspace.read, only_reads=True),
     Call("KV/Put", "kv/put", m.PutRequest, keyspace.put),
     Call("KV/DeleteRange", "kv/deleterange", m.DeleteRangeRequest, keyspace.delete_range),
     Call("KV/Txn", "kv/txn", m.TxnRequest, keyspace.txn),
     Call("KV/Compact", "kv/compaction", m.CompactionRequest, keyspace.compact),
-    Call("Watch/Watch", "watch", m.WatchRequest, keyspace.watch, is_stream=True),
+    Call("Watch/Watch", "watch", m.WatchRequest, keyspace.watch, is_stream=True, only_reads=True),
     Call("Lease/LeaseGrant", "lease/grant", m.LeaseGrantRequest, leases.grant),
     Call("Lease/LeaseRevoke", "lease/revoke kv/lease/revoke", m.LeaseRevokeRequest, leases.revoke),
     Call("Lease/LeaseKeepAlive", "lease/keepalive", m.LeaseKeepAliveRequest, leases.keep_alive, is_stream=True),
@@ -87,7 +89,7 @@ class Calls:
         self, call: Call, connection: Connection, token: str, request: m.Message, needs_leader: bool
     ) -> m.Message:
         """Return the response of a unary call. `needs_leader` is etcd's metadata `hasleader`. Raises EtcdError."""
-        with self.service.serving(needs_leader) as store:
+        with self.service.serving(needs_leader, call.only_reads) as store:
             if isinstance(request, m.AuthenticateRequest):
                 caller = connection.log_in(request.name, request.password)
             else:
@@ -100,7 +102,7 @@ class Calls:
     ) -> AsyncGenerator[m.Message, None]:
         """Yield the responses of a streaming call. Raises EtcdError."""
         try:
-            with self.service.serving(needs_leader) as store:
+            with self.service.serving(needs_leader, call.only_reads) as store:
                 responses = call.handler(store, _ANYONE if call.is_public else connection.caller(token), requests)
                 async with aclosing(responses):
                     next_of = self.service.outage.interrupting if needs_leader else lambda each: anext(each, None)

@@ -43,6 +43,8 @@ no_leader: Final = partial(EtcdError, Code.UNAVAILABLE, "no leader")
 unavailable: Final = partial(EtcdError, Code.UNAVAILABLE, "the cluster is unavailable through this gateway")
 """After any other text with this code, clients resume a stream, at the next endpoint."""
 gateway_refused: Final = partial(EtcdError, Code.UNAVAILABLE, "the cluster refuses this gateway")
+COPYING: Final = "the gateway is still copying the store"
+still_copying: Final = partial(EtcdError, Code.UNAVAILABLE, COPYING)
 election_error: Final = partial(EtcdError, Code.UNKNOWN, prefix="")
 
 

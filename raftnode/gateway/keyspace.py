@@ -34,7 +34,7 @@ async def read(store: Store, caller: Caller, request: etcd.RangeRequest) -> etcd
         await store.pacer.wait()
     if request.revision > 0:
         check_revision(request.revision, store.mirror.compacted, store.mirror.revision)
-    return Reading(store.mirror, store.header()).range(request)
+    return Reading(store.mirror, store.header(store.mirror.revision)).range(request)
 
 
 async def put(store: Store, caller: Caller, request: etcd.PutRequest) -> etcd.PutResponse:
@@ -54,6 +54,8 @@ async def put(store: Store, caller: Caller, request: etcd.PutRequest) -> etcd.Pu
 async def txn(store: Store, caller: Caller, request: etcd.TxnRequest) -> etcd.TxnResponse:
     """Run a transaction."""
     check_txn(caller, request)
+    if not store.copied.is_set():
+        await store.sync()
     return await _transact(store, caller, request)
 
 

@@ -1,26 +1,25 @@
 """The calls for leases, which are objects of the store."""
 
-import asyncio
 import math
 import secrets
 from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import aclosing
 from typing import Final
 
 from raftnode.client import ErrorCode, Refused
 from raftnode.gateway import messages as etcd
 from raftnode.gateway.caller import Caller
-from raftnode.gateway.errors import Code, EtcdError
+from raftnode.gateway.errors import Code, EtcdError, unavailable
 from raftnode.gateway.keys import Span
+from raftnode.gateway.renewals import RenewalStream
 from raftnode.gateway.store import Store, after_write
 from raftnode.wire import kv
-from raftnode.wire.client import GetTtl, KeptAlive
+from raftnode.wire.client import GetTtl
 from raftnode.wire.identity import Right
 from raftnode.wire.leases import FOREIGN, Grant, LeaseList, ListLeases, Revoke, lease_key
 
 TTL_MIN_S: Final = 2
 """The shortest TTL of etcd. The leader may demand a longer one."""
-RENEWALS_MAX: Final = 4096
-"""A stream reads no further requests while this many wait for their responses."""
 
 
 async def grant(store: Store, caller: Caller, request: etcd.LeaseGrantRequest) -> etcd.LeaseGrantResponse:
@@ -57,50 +56,32 @@ async def revoke(store: Store, caller: Caller, request: etcd.LeaseRevokeRequest)
 async def keep_alive(
     store: Store, caller: Caller, requests: AsyncIterator[etcd.LeaseKeepAliveRequest]
 ) -> AsyncGenerator[etcd.LeaseKeepAliveResponse, None]:
-    """Renew a lease for each request, without waiting for the earlier ones. The responses keep their order."""
+    """Renew a lease for each request, without waiting for the earlier ones."""
     caller.require(Right.WRITE)
-    pending: asyncio.Queue[tuple[int, asyncio.Task[KeptAlive], int] | Exception | None] = asyncio.Queue(RENEWALS_MAX)
-
-    async def read_requests() -> None:
-        owner = caller.lease_owner
-        try:
-            async for request in requests:
-                await pending.put((request.ID, *store.renewals.add(request.ID, owner)))
-        except Exception as error:
-            await pending.put(error)
-        await pending.put(None)
-
-    reader = asyncio.create_task(read_requests())
     answered = None
-    try:
-        while (renewal := await pending.get()) is not None:
-            if isinstance(renewal, Exception):
-                raise renewal
-            lease, batch, position = renewal
+    async with aclosing(RenewalStream(store.renewals, caller.lease_owner).finished(requests)) as renewals:
+        async for lease, batch, position in renewals:
             if batch is not answered:
-                # From Python 3.14 on, `shield()` would log a traceback if the stream ends before the batch fails.
-                await asyncio.wait([batch])
-                answered, ttls_ms, header = batch, batch.result().ttls_ms, store.header()
-            if (ttl_ms := ttls_ms[position]) == FOREIGN:
+                answered, kept = batch, batch.result().kept
+                header = store.header(kept.revision)
+            if (ttl_ms := kept.ttls_ms[position]) == FOREIGN:
                 caller.deny_lease()
             yield etcd.LeaseKeepAliveResponse(header, lease, math.ceil(ttl_ms / 1000))
-    finally:
-        reader.cancel()
 
 
 async def time_left(store: Store, caller: Caller, request: etcd.LeaseTimeToLiveRequest) -> etcd.LeaseTimeToLiveResponse:
     """Return a lease's remaining time, as the leader counts it; -1 if it has ended."""
     caller.require(Right.READ)
-    attached: list[etcd.KeyValue] = []
-    if request.keys:
-        await store.sync()
-        attached = store.mirror.attached(request.ID)
     found = await store.call(GetTtl(0, lease_key(request.ID)))
     header = store.header(found.revision)
     if found.item is None:
         return etcd.LeaseTimeToLiveResponse(header, request.ID, -1)
-    # The id may have been granted again between the two requests.
-    keys = [item.key for item in attached if item.mod_revision >= found.item.mod_revision]
+    keys: list[bytes] = []
+    if request.keys:
+        await store.reach(found.revision)
+        if found.revision < store.mirror.readable_from:
+            raise unavailable()
+        keys = [item.key for item in store.mirror.attached(request.ID, found.revision)]
     for key in keys:
         caller.require(Right.READ, Span.of(key))
     return etcd.LeaseTimeToLiveResponse(header, request.ID, found.remaining_ms // 1000, found.ttl_ms // 1000, keys)

@@ -8,6 +8,8 @@ The keys at the oldest readable revision are the records that were written by th
 among the former records of the history. The mirror begins there, and applies the later changes.
 """
 
+import asyncio
+
 from msgspec.structs import replace
 
 from raftnode.client.keys.paging import Reader
@@ -18,16 +20,18 @@ from raftnode.wire.replay import Record, Replay, Replayed, Scan, Scanned
 async def load_mirror(read: Reader) -> Mirror:
     """Return a mirror that has every write that ended before this call. Raises the errors of `read`."""
     while True:
-        pages = [await read(Scan(), Scanned)]
-        while pages[-1].more:
-            pages.append(await read(Scan(pages[-1].records[-1].key + b"\0"), Scanned))
-        new = await replay_through(read, Replay(0), pages[-1].revision)
-        former = await replay_through(read, Replay(new.lost_before, former=True), pages[-1].revision)
-        if (oldest := max(new.lost_before, former.lost_before)) <= pages[0].revision:
+        page = await read(Scan(), Scanned)
+        mirror, first_revision = Mirror(page.records, 0), page.revision
+        while page.more:
+            page = await read(Scan(page.records[-1].key + b"\0"), Scanned)
+            mirror.fill(page.records)
+        new = await replay_through(read, Replay(0), page.revision)
+        former = await replay_through(read, Replay(new.lost_before, former=True), new.through)
+        if (oldest := max(new.lost_before, former.lost_before)) <= first_revision:
             break
-    parts = [*(page.records for page in pages), former.records]
-    mirror = Mirror((record for part in parts for record in part if record.mod_revision <= oldest), oldest)
-    mirror.apply(new.records, new.through, new.history_bytes)
+    # With a full history, each of these steps would delay the renewals by up to a second.
+    await asyncio.to_thread(mirror.rewind, oldest, new.records, former.records)
+    await asyncio.to_thread(mirror.apply, new.records, new.through, new.history_bytes)
     return mirror
 
 

@@ -45,11 +45,24 @@ class Mirror:
         self.keys: dict[bytes, KeyValue] = {}
         self._urls: dict[bytes, bytes] = {}
         self._attached: dict[int, set[bytes]] = {}
-        for record in records:
-            self._store(record)
+        self.fill(records)
         self._sorted = sorted(self.keys)
         self._log: list[Change] = []
         self._log_bytes = 0
+
+    # Loading.
+
+    def fill(self, records: Iterable[Record]) -> None:
+        """Take records of any revision. The mirror cannot be read until `rewind()`."""
+        for record in records:
+            self._store(record)
+
+    def rewind(self, revision: int, later: Iterable[Record], former: Iterable[Record]) -> None:
+        """Go back to a revision, given all `later` changes and the `former` records that they have replaced."""
+        self.fill(Record(record.key, b"", 0, 0, 0) for record in later if record.mod_revision > revision)
+        self.fill(record for record in former if record.mod_revision <= revision)
+        self._sorted = sorted(self.keys)
+        self.revision = self.readable_from = revision
 
     # Changes.
 
@@ -127,9 +140,12 @@ class Mirror:
         """Each gateway's URL, by the id of its node."""
         return registered_gateways(self._urls.items())
 
-    def attached(self, lease: int) -> list[KeyValue]:
-        """Return the keys that are attached to a lease, in their order."""
-        return [self.keys[key] for key in sorted(self._attached.get(lease, ()))]
+    def attached(self, lease: int, revision: int = 0) -> list[KeyValue]:
+        """Return the keys of a lease in their order: now, or at a revision from `readable_from` on."""
+        revision = revision or self.revision
+        items = [self.keys[key] for key in self._attached.get(lease, ())]
+        items += (old for _, _, old in self.changes_after(revision) if old and old.lease == lease)
+        return sorted({item.key: item for item in items if item.mod_revision <= revision}.values(), key=_key_of)
 
     def count_changes_after(self, revision: int) -> int:
         """Return the number of later changes."""

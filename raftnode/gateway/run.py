@@ -21,10 +21,13 @@ from raftnode.gateway.server import HAS_GRPC, Server
 from raftnode.gateway.service import Service
 from raftnode.gateway.tls import GatewayTls
 from raftnode.wire.address import parse_address
+from raftnode.wire.gateway import URL_BYTES_MAX
 from raftnode.wire.tls import CredentialsError
 
 PORT: Final = 2379
 RETRY_S: Final = 0.5
+COPY_WAIT_S: Final = 0.5
+"""If copying the store takes longer, the port opens anyway, because leases need their renewals."""
 
 
 def run_gateway(
@@ -71,7 +74,7 @@ def _advertised(given: str | None, listen: str, hosts: list[str], scheme: str) -
     """Return the URL that clients get in the list of members."""
     if given is None and {"0.0.0.0", "::"}.isdisjoint(hosts):
         return f"{scheme}://{listen}"
-    if given is not None and given.startswith(("http://", "https://")):
+    if given is not None and given.startswith(("http://", "https://")) and len(given.encode()) <= URL_BYTES_MAX:
         with suppress(ValueError):
             parse_address(given.partition("://")[2].removesuffix("/"))
             return given.removesuffix("/")
@@ -94,6 +97,11 @@ async def _serve(service: Service, server: Server, listener: Listener, url: str,
             supervisor.tell("STOPPING=1")
             main.cancel()
 
+    async def report_ready(copied: asyncio.Task[None]) -> None:
+        await copied
+        log.line("info", "gateway.serving", url=url, grpc=HAS_GRPC)
+        await supervisor.keep_informed(lambda: service.store.problem() or f"serving at {url}")
+
     signals.hand_over(asyncio.get_running_loop(), on_signal)
     try:
         # The port opens only after the service has started. Until then, clients go to other gateways.
@@ -103,14 +111,15 @@ async def _serve(service: Service, server: Server, listener: Listener, url: str,
     await _open(service, log)
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(service.run())
+        copied = tasks.create_task(service.wait_for_copy())
+        await asyncio.wait([copied], timeout=COPY_WAIT_S)
         await listener.serve()
-        log.line("info", "gateway.serving", url=url, grpc=HAS_GRPC)
-        tasks.create_task(supervisor.keep_informed(lambda: service.store.problem() or f"serving at {url}"))
+        tasks.create_task(report_ready(copied))
         await server.serve(listener)
 
 
 async def _open(service: Service, log: LogWriter) -> None:
-    """Copy the store as soon as the cluster answers. Raises CommandError if the cluster refuses the gateway."""
+    """Register as soon as the cluster answers. Raises CommandError if the cluster refuses the gateway."""
     repeated = RepeatedLog(log, time.monotonic)
     while True:
         try:

@@ -3,11 +3,11 @@
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AsyncExitStack, contextmanager, suppress
 from typing import Final
 
 from raftnode.client import AsyncClient, ClientError, NodeStatus, NotAllowed
-from raftnode.gateway.errors import etcd_error, gateway_refused, no_leader
+from raftnode.gateway.errors import etcd_error, gateway_refused, no_leader, still_copying
 from raftnode.gateway.outage import Outage
 from raftnode.gateway.store import TIMEOUT_S, Store
 from raftnode.wire.client import GetStatus
@@ -38,20 +38,29 @@ class Service:
         self._was_denied = False
         self._checked_at = self._recovers_until = 0.0
 
-    async def open(self, unless: str = "") -> bool:
-        """Copy the node's cluster, unless it has this id. Return whether `store` is new.
+    async def open(self, unless: str = "", *, copies_first: bool = False) -> bool:
+        """Register with the node's cluster, unless it has this id. Return whether `store` is new.
 
-        Raises ClientError or CredentialsError.
+        `run()` copies the keys, unless `copies_first` is set. Raises ClientError or CredentialsError.
         """
-        client, store = self._connect(), None
-        try:
+        async with AsyncExitStack() as cleanup:
+            client = await cleanup.enter_async_context(self._connect())
             status = (await client.call(GetStatus(0), timeout=TIMEOUT_S)).status
-            if status.cluster_id != unless:
-                self.store = store = await Store.open(client, status, self._member(status, status.node_id), self._url)
-            return store is not None
-        finally:
-            if store is None:
-                await client.close()
+            if status.cluster_id == unless:
+                return False
+            store = await Store.open(client, status, self._member(status, status.node_id), self._url)
+            if copies_first:
+                await store.sync()
+            self.store = store
+            cleanup.pop_all()
+        return True
+
+    async def wait_for_copy(self) -> None:
+        """Return when `run()` has copied the keys."""
+        while not self.store.copied.is_set():
+            # A restore may replace the store during the wait.
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self.store.copied.wait(), CHECK_S)
 
     async def run(self) -> None:
         """Work until cancelled, after `open()`. Then close the store. A bug ends it, and with it the process."""
@@ -68,17 +77,19 @@ class Service:
     @property
     def is_refused(self) -> bool:
         """Whether the gateway is unhealthy because the nodes refuse its certificate."""
-        return self._was_denied and bool(self.store.problem())
+        return self._was_denied and bool(self.store.why_cut_off())
 
     @contextmanager
-    def serving(self, needs_leader: bool = False) -> Iterator[Store]:
+    def serving(self, needs_leader: bool = False, needs_copy: bool = False) -> Iterator[Store]:
         """Give the store for one whole call, and translate the errors of its client."""
         if self.outage.has_begun:
             # A client that has seen /health succeed must not wait for the next check.
-            self.outage.update(bool(self.store.problem()))
+            self.outage.update(bool(self.store.why_cut_off()))
         try:
             if self.store.is_replaced or (needs_leader and self.outage.has_begun):
                 raise no_leader()
+            if needs_copy and not self.store.copied.is_set():
+                raise still_copying()
             yield self.store
         except ClientError as error:
             raise etcd_error(error) from error
@@ -101,7 +112,7 @@ class Service:
             self._log("warn", "gateway.url_restored", url=store.url, found=found)
 
     async def _confirm(self) -> None:
-        """Let the leader confirm the mirror. Open the store again if the node has another cluster, or another id."""
+        """Let the leader confirm the mirror. Open the store again if the cluster or the registration has changed."""
         old = self.store
         try:
             await old.sync()
@@ -113,20 +124,23 @@ class Service:
             if not await self.open(unless="" if old.is_replaced else old.status.cluster_id):
                 raise
         else:
-            if self._member(status, old.member) != old.member:
-                await self.open()
+            if self._member(status, old.member) != old.member or old.member not in old.mirror.urls:
+                await self.open(copies_first=True)
         if (new := self.store) is not old:
-            self._log("warn", "gateway.reloaded", cluster_id=new.status.cluster_id, revision=new.mirror.revision)
             if old.is_replaced or new.status.cluster_id != old.status.cluster_id:
-                old.watches.cancel_all(new.mirror.revision)
+                old.watches.cancel_all(new.watches.latest)
             await old.close()
+            try:
+                await new.sync()
+            finally:
+                self._log("warn", "gateway.reloaded", cluster_id=new.status.cluster_id, revision=new.watches.latest)
 
     def _member(self, status: NodeStatus, default: int) -> int:
         return next((each.id for each in status.members if each.address == self._node), default)
 
     async def _check_health(self) -> None:
         """Tell an outage of the cluster from a fault of this gateway, which must not end a stream for good."""
-        reason, now = self.store.problem(), time.monotonic()
+        reason, now = self.store.why_cut_off(), time.monotonic()
         if now - self._checked_at > CHECK_S / 4 + PAUSE_S and not self.outage.has_begun:
             self._recovers_until = now + RECOVERY_S
         self._checked_at = now

@@ -18,7 +18,7 @@ from raftnode.client.errors import CommandAborted
 from raftnode.client.keys.reading import expect
 from raftnode.gateway.aborts import abort_error
 from raftnode.gateway.caller import ANONYMOUS, Caller
-from raftnode.gateway.errors import EtcdError, no_leader
+from raftnode.gateway.errors import COPYING, EtcdError, no_leader
 from raftnode.gateway.loading import load_mirror, replay_through
 from raftnode.gateway.messages import ResponseHeader
 from raftnode.gateway.mirror import Mirror
@@ -75,8 +75,10 @@ class Store:
         self.client, self.status, self.member, self.url = client, status, member, url
         self.mirror = Mirror([], 0)
         self.watches = Watches(self.mirror, self.header)
-        self.renewals = Renewals(self._call_ahead)
+        self.renewals = Renewals(self._call_ahead, logged=Renewals(self._call_ahead))
         self.pacer = Pacer()
+        self.copied = asyncio.Event()
+        """Set when the first `sync()` has filled the mirror. Renewals and plain writes work before that."""
         self.lease_count = 0
         self.failure = ""
         """Why the last background request failed."""
@@ -92,7 +94,7 @@ class Store:
 
     @classmethod
     async def open(cls, client: AsyncClient, status: NodeStatus, member: int, url: str) -> Self:
-        """Register the gateway's URL, which raises the feature level to 4, and copy all keys."""
+        """Register the gateway's URL, which raises the feature level to 4."""
         store = cls(client, status, member, url)
         try:
             done = await store.write(Txn([], [Assign(member_key(member), url.encode())]), Decided)
@@ -100,21 +102,23 @@ class Store:
             if error.reason_code == Refusal.OLD_MEMBER:
                 raise NotDone(f"waiting for an old member: {error.reason}") from error
             raise
-        store._registered = done.revision
-        await store._load()
-        await store.sync()
+        store._registered = store.watches.reported = done.revision
+        store._confirmed_at = time.monotonic()
         return store
 
     async def close(self) -> None:
         """End the watches, and close the client, which ends the other calls."""
         self.watches.close()
         await self.client.close()
-        await asyncio.gather(
-            *filter(None, (self._syncing, self._next_sync)), *self.renewals.batches, return_exceptions=True
-        )
+        await asyncio.gather(*filter(None, (self._syncing, self._next_sync)), return_exceptions=True)
+        await self.renewals.drain()
 
     def problem(self) -> str:
-        """Return why the gateway cannot serve requests; empty if it can."""
+        """Return why the gateway cannot serve all requests; empty if it can."""
+        return self.why_cut_off() or ("" if self.copied.is_set() else COPYING)
+
+    def why_cut_off(self) -> str:
+        """Return why the gateway cannot even renew leases; empty if it can."""
         if self.is_replaced:
             return "the cluster's data was replaced, and the gateway has not copied it yet"
         if (silent_s := time.monotonic() - self._confirmed_at) > SILENCE_S:
@@ -122,9 +126,9 @@ class Store:
         return ""
 
     def header(self, revision: int = 0) -> ResponseHeader:
-        """Return the header of a response; by default with the mirror's revision."""
+        """Return the header of a response; by default with the latest revision that the gateway has seen."""
         self.watches.reported = max(self.watches.reported, revision)
-        return ResponseHeader(self._cluster_id, self.member, revision or self.mirror.revision, self.status.term)
+        return ResponseHeader(self._cluster_id, self.member, revision or self.watches.latest, self.status.term)
 
     async def call(self, request: Request[T]) -> T:
         """Send a request, and return the answer if it comes from the store that the mirror has copied."""
@@ -190,23 +194,27 @@ class Store:
         """Read for `sync()`. Behind a burst of writes, it would time out and report an outage."""
         answer = await self._call_ahead(Read(0, kv.encode(query)))
         await self._verify()
+        # Each answer counts, because catching up or copying can take longer than SILENCE_S.
+        self._confirmed_at = time.monotonic()
         return expect(answer.result, expected)
 
     async def _sync_after(self, running: asyncio.Task[None] | None) -> None:
         if running is not None and not running.done():
             await asyncio.wait([running])
         self._syncing, self._next_sync = self._next_sync, None
+        if not self.copied.is_set():
+            await self._load()
         goal = None
         while goal is None or self.mirror.revision < goal:
             found = await replay_through(self._read_ahead, Replay(self.mirror.revision), 0)
             goal, self.lease_count = goal or found.revision, found.lease_count
             if not self._apply(found):
                 await self._load()
-            # Catching up with large writes can take longer than SILENCE_S.
-            self._confirmed_at = time.monotonic()
 
     async def follow(self) -> None:
         """Wait for the next changes, and apply them."""
+        if not self.copied.is_set():
+            await self.sync()
         if not self.watches.count:
             await asyncio.sleep(UNWATCHED_PAUSE_S)
         answer = await self.call(Watch(0, kv.encode(Replay(self.mirror.revision)), POLL_MS))
@@ -225,7 +233,8 @@ class Store:
         return True
 
     async def _load(self) -> None:
-        mirror = await load_mirror(self.read)
+        mirror = await load_mirror(self._read_ahead)
         if mirror.revision > self.mirror.revision:
             self.mirror = mirror
             self.watches.continue_in(mirror)
+        self.copied.set()

@@ -25,8 +25,14 @@ WATCHED_KEY_BYTES_MAX: Final = 4096
 PROGRESS_S: Final = 5.0
 FRESH_S: Final = 0.05
 """The watches that a stream creates within this time share one question to the leader."""
-REPLIES_MAX: Final = 64
-"""A stream reads no further requests while this many replies wait for its client."""
+REPLIES_MIN: Final = 64
+REPLIES_MAX: Final = 3 * WATCHERS_MAX
+ALL_REPLIES_MAX: Final = 10 * WATCHERS_MAX
+"""How many replies may wait before a stream reads no further requests: always, at most, and in all streams together.
+
+Go's client reads nothing while flow control holds back its request. So a stream needs room for the creation, a progress
+notification and the cancellation of every watch, or both sides would wait forever.
+"""
 SCANNED_MAX: Final = 1000
 BATCH_BYTES: Final = 256 * 1024
 """A response ends with the revision at which it has scanned this many changes, or has this many bytes."""
@@ -72,10 +78,17 @@ class Watches:
         self.pacer = Pacer()
         self.is_closed = False
         self.reported = 0
-        """The highest revision in any response of this gateway. A watch without `start_revision` begins after it."""
+        """The highest revision in any response of this gateway."""
+        self.replies = 0
+        """How many replies wait in all streams."""
         self._by_key: dict[bytes, set[Watcher]] = {}
         self._by_prefix: dict[bytes, set[Watcher]] = {}
         self._lengths: Counter[int] = Counter()
+
+    @property
+    def latest(self) -> int:
+        """The highest revision that the gateway has seen. A watch without `start_revision` begins after it."""
+        return max(self.mirror.revision, self.reported)
 
     def add(self, watcher: Watcher) -> None:
         """Wake this watcher from now on."""
@@ -155,6 +168,7 @@ class Stream:
     def close(self) -> None:
         """End all its watches."""
         self._watches.streams.remove(self)
+        self._watches.replies -= len(self._replies)
         for watcher in self.watchers.values():
             self._watches.remove(watcher)
 
@@ -195,7 +209,7 @@ class Stream:
             self._reply(watch_id=NO_WATCH, created=True, canceled=True, cancel_reason=reason)
             return
         number = request.watch_id or next(free for free in self._numbers if free not in self.watchers)
-        after = request.start_revision - 1 if request.start_revision else max(mirror.revision, self._watches.reported)
+        after = request.start_revision - 1 if request.start_revision else self._watches.latest
         watcher = self.watchers[number] = Watcher(self, number, request, span, after)
         self._watches.add(watcher)
         self._reply(watch_id=number, created=True)
@@ -228,10 +242,12 @@ class Stream:
             self.behind.pop(watcher, None)
             self._reply(watch_id=number, canceled=True, compact_revision=compact_revision)
 
-    def _reply(self, **fields: Any) -> None:
-        self._replies.append(etcd.WatchResponse(self._watches.header(self._watches.mirror.revision), **fields))
+    def _reply(self, revision: int = 0, **fields: Any) -> None:
+        """Queue a reply; by default with the latest revision."""
+        self._replies.append(etcd.WatchResponse(self._watches.header(revision), **fields))
+        self._watches.replies += 1
         self.has_work.set()
-        if len(self._replies) >= REPLIES_MAX:
+        if len(self._replies) >= (REPLIES_MAX if self._watches.replies < ALL_REPLIES_MAX else REPLIES_MIN):
             self._has_room.clear()
 
     # Responses.
@@ -240,15 +256,16 @@ class Stream:
         """Yield the replies, the events and the progress notifications."""
         while self._replies or self._error is None:
             if self._replies:
+                if len(self._replies) > REPLIES_MIN:
+                    await self._watches.pacer.wait()
+                self._watches.replies -= 1
                 yield self._replies.popleft()
             elif self.behind:
                 await self._watches.pacer.wait()
                 # A watch may have begun during that wait, and its reply must precede its events.
                 if self.behind and not self._replies and (response := self._read(next(iter(self.behind)))):
                     yield response
-            elif (response := self._progress()) is not None:
-                yield response
-            else:
+            elif not self._queue_progress():
                 await self._wait()
             if not self._replies:
                 self._has_room.set()
@@ -260,19 +277,19 @@ class Stream:
             async with asyncio.timeout_at(self._progress_at):
                 await self.has_work.wait()
 
-    def _progress(self) -> etcd.WatchResponse | None:
-        """Return a notification that is due. No watcher is behind, so each has been sent all its changes."""
+    def _queue_progress(self) -> bool:
+        """Queue the notifications that are due, and return whether there are any. No watcher may be behind."""
         revision = self._watches.mirror.revision
         # A client resumes after the revision of a notification, so a watch that begins later must get none.
         if self._owes_progress and all(watcher.after <= revision for watcher in self.watchers.values()):
             self._owes_progress = False
-            return etcd.WatchResponse(self._watches.header(revision), NO_WATCH)
+            self._reply(revision, watch_id=NO_WATCH)
         if self._progress_at is not None and _now() >= self._progress_at:
             self._progress_at = _now() + PROGRESS_S
             for watcher in self.watchers.values():
                 if watcher.wants_progress and watcher.after <= revision:
-                    self._reply(watch_id=watcher.number)
-        return self._replies.popleft() if self._replies else None
+                    self._reply(revision, watch_id=watcher.number)
+        return bool(self._replies)
 
     def _read(self, watcher: Watcher) -> etcd.WatchResponse | None:
         """Return a watcher's next events, of whole revisions, and give the turn to the next watcher."""

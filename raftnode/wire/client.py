@@ -245,6 +245,8 @@ class KeepAlive(Request["KeptAlive"], frozen=True, array_like=True, gc=False, ta
     The time to live begins again when the request arrives, also if there is no answer.
 
     Each of the `leases` is named with the owner that it must have; None: any.
+
+    With `without_log`, the answer waits for no log entry, and marks the renewals that need one.
     """
 
     right: ClassVar = Right.WRITE
@@ -254,6 +256,7 @@ class KeepAlive(Request["KeptAlive"], frozen=True, array_like=True, gc=False, ta
 
     keys: Annotated[list[tuple[bytes, int]], msgspec.Meta(max_length=KEPT_KEYS_MAX)]
     leases: Annotated[list[tuple[int, str | None]], msgspec.Meta(max_length=KEPT_KEYS_MAX)] = []
+    without_log: bool = False
 
 
 class AwaitLock(Request["LockTurn"], frozen=True, array_like=True, gc=False, tag=26):
@@ -733,10 +736,12 @@ class KeptAlive(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=75):
     """The time to live of each key and then of each lease, in milliseconds, in the order of the request.
 
     0: it has ended, or the key belongs to another holder or has no time to live. -1: the lease has another owner.
+    -2: send it again, and not `without_log`. `revision` is the store's latest; a node before 0.5.0 sends none.
     """
 
     id: int
     ttls_ms: list[int]
+    revision: int = 0
 
 
 class LockTurn(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=76):

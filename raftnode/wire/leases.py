@@ -16,6 +16,8 @@ LEASE: Final = b"\0etcd/lease/"
 OWNER_LENGTH_MAX: Final = 1024
 FOREIGN: Final = -1
 """The TTL in the answer to a renewal of a lease that has another owner."""
+NEEDS_LOG: Final = -2
+"""The TTL in the answer to a renewal `without_log`, if the TTL is long or its end is under way."""
 
 LeaseId = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
 

@@ -437,4 +437,4 @@ def test_a_renewal_is_sent_to_the_leader(nodes: FakeCluster, client: Client) -> 
     """Another node only names the leader."""
     nodes.leader = 2
     answer = client.call(wire.KeepAlive(0, [(b"k", 1)]))
-    assert answer == wire.KeptAlive(answer.id, [0])
+    assert answer.ttls_ms == [0]

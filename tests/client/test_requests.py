@@ -44,7 +44,7 @@ FIXED: list[tuple[Request[Any], str]] = [
     (Watch(7, b"query", 10_000), "941707c4057175657279cd2710"),
     (EvaluateWrite(7, b"command"), "931807c407636f6d6d616e64"),
     (AwaitLock(7, b"k", 2, 9, (3, 4), 5, True, 6), "991a07c4016b020992030405c306"),
-    (KeepAlive(7, [(b"k", 9)]), "9419079192c4016b0990"),
+    (KeepAlive(7, [(b"k", 9)]), "9519079192c4016b0990c2"),
     (GetTtl(7, b"k"), "941b07c4016bc2"),
     (GetStatus(7), "941e07c2c2"),
     (GetStatus(7, probe=True), "941e07c3c2"),

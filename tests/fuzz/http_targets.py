@@ -68,7 +68,7 @@ def _without_cluster(calls: dict[str, Call]) -> AbstractContextManager[object]:
 
 
 _STORE = SimpleNamespace(problem=str, lease_count=0, mirror=Mirror([], 0), watches=SimpleNamespace(count=0))
-_SERVICE = SimpleNamespace(store=_STORE, serving=nullcontext, outage=Outage(), is_refused=False)
+_SERVICE = SimpleNamespace(store=_STORE, serving=lambda *_: nullcontext(), outage=Outage(), is_refused=False)
 
 
 class _Transport(asyncio.Transport):

@@ -23,6 +23,7 @@ OUTCOMES: dict[str, Outcome] = {
     "no leader": "fail",
     UNAVAILABLE: "fail",
     "too many requests": "fail",
+    "the gateway is still copying the store": "fail",
     NOT_FOUND: "fail",
     "request timed out": "unknown",
 }

@@ -31,7 +31,7 @@ def connect_from(source: str) -> None:
 
 def reads_skip_the_barrier() -> None:
     async def read(store: Store, _: Any, request: etcd.RangeRequest) -> etcd.RangeResponse:
-        return Reading(store.mirror, store.header()).range(request)
+        return Reading(store.mirror, store.header(store.mirror.revision)).range(request)
 
     # The protocols are not imported yet, so they get this table.
     calls.CALLS = tuple(call._replace(handler=read) if call.name == "KV/Range" else call for call in calls.CALLS)
@@ -66,6 +66,11 @@ def watches_resume_at_the_present() -> None:
         create(stream, replace(request, start_revision=0))
 
     Stream.create = create_now
+
+
+def replies_have_the_mirrors_revision() -> None:
+    reply = Stream._reply
+    Stream._reply = lambda stream, _=0, **fields: reply(stream, stream._watches.mirror.revision, **fields)
 
 
 if __name__ == "__main__":

@@ -39,7 +39,7 @@ class Rig:
     def problem(self) -> str:
         return ""
 
-    def serving(self, needs_leader: bool) -> AbstractContextManager["Rig"]:
+    def serving(self, needs_leader: bool, needs_copy: bool) -> AbstractContextManager["Rig"]:
         return nullcontext(self)
 
     async def put(self, caller: Caller, request: m.PutRequest) -> m.PutResponse:

@@ -58,12 +58,14 @@ class Gateways:
         self.stack = stack
         self.events: list[str] = []
 
-    async def start(self, node: int = 1) -> Service:
+    async def start(self, node: int = 1, *, copied: bool = True) -> Service:
         address = self.cluster.nodes[node].address
         service = Service(
             lambda: AsyncClient(address), address, f"http://g{node}", lambda _, event, **__: self.events.append(event)
         )
         await service.open()
+        if copied:
+            await service.store.sync()
         self.stack.push_async_callback(_stop, asyncio.create_task(service.run()))
         # A task that is cancelled before its first step would not close the store.
         await asyncio.sleep(0)
@@ -188,13 +190,23 @@ async def grant(service: Service, lease: int = 0, caller: Caller = ANONYMOUS) ->
     return (await service.lease_grant(caller, etcd.LeaseGrantRequest(60, lease))).ID
 
 
-async def keep_alive(service: Service, caller: Caller, request: etcd.LeaseKeepAliveRequest) -> int:
-    """Renew a lease, and return the TTL."""
+def renewals(
+    service: Service, *leases: int, caller: Caller = ANONYMOUS, stays_open: bool = False, needs_leader: bool = False
+) -> Any:
+    """Return the responses of a stream that renews these leases."""
 
     async def requests() -> AsyncIterator[etcd.LeaseKeepAliveRequest]:
-        yield request
+        for lease in leases:
+            yield etcd.LeaseKeepAliveRequest(lease)
+        if stays_open:
+            await asyncio.Event().wait()
 
-    (response,) = [response async for response in service.lease_keep_alive(caller, requests())]
+    return service.lease_keep_alive(caller, requests(), needs_leader)
+
+
+async def keep_alive(service: Service, caller: Caller, request: etcd.LeaseKeepAliveRequest) -> int:
+    """Renew a lease, and return the TTL."""
+    (response,) = [response async for response in renewals(service, request.ID, caller=caller)]
     return response.TTL
 
 

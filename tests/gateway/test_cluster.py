@@ -3,7 +3,7 @@
 import asyncio
 from pathlib import Path
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from msgspec.structs import replace
@@ -181,3 +181,15 @@ def test_a_refusal_names_the_call_and_a_command_that_exists(method: str, path: s
         assert call in error.text
         assert f" raftctl {wanted}" in error.text
     assert f"# raftctl {wanted}\n" in (ROOT / "docs/reference/raftctl.md").read_text()
+
+
+@with_gateways
+async def test_a_gateway_registers_again_after_its_key_was_deleted(
+    gateways: Gateways, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # A new connection to a node would also reveal the deletion.
+    monkeypatch.setattr(store.Store, "_verify", AsyncMock())
+    service = await gateways.start()
+    gateways.write(kv.DeletePrefix(b""))
+    await until(lambda: "gateway.reloaded" in gateways.events)
+    assert (await service.member_list(ANONYMOUS, MemberListRequest())).members[0].clientURLs == ["http://g1"]

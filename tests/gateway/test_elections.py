@@ -10,6 +10,7 @@ from raftnode.gateway import messages as etcd
 from raftnode.gateway import watches
 from raftnode.gateway.caller import ANONYMOUS, Caller
 from raftnode.wire.identity import ROLES
+from raftnode.wire.txn import Assign, DeleteRange, Txn
 from tests.gateway.services import Gateways, Service, error_of, grant, keys, only, put, read, until, with_gateways
 
 Waiter = asyncio.Task[etcd.LockResponse]
@@ -115,3 +116,15 @@ async def test_an_election_from_its_first_leader_to_the_next(gateways: Gateways)
     for former in (own, replace(own, rev=0)):
         assert await error_of(service.proclaim(ANONYMOUS, etcd.ProclaimRequest(former))) == "election: not leader"
     assert await error_of(service.resign(ANONYMOUS, etcd.ResignRequest())) == '"leader" field must be provided'
+
+
+@with_gateways
+async def test_a_waiter_whose_key_was_created_again_has_lost_its_place(gateways: Gateways) -> None:
+    """Otherwise it would lead together with job/2, which is now the oldest key."""
+    service = await gateways.start()
+    await put(service, b"job/0")
+    waiting = await waiter(service, await grant(service, 1))
+    await put(service, b"job/2")
+    gateways.write(Txn([], [DeleteRange(b"job/0", b"job/2"), Assign(b"job/1", b"", 1)]))
+    assert await error_of(waiting) == "mutex: session is expired"
+    assert await keys(service) == [b"job/1", b"job/2"]

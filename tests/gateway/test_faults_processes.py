@@ -23,7 +23,7 @@ from tests.gateway.faults import (
 )
 from tests.gateway.links import LINKS
 from tests.gateway.processes import WAIT_S, wait_until
-from tests.gateway.watchers import Event, Watcher, stored_events
+from tests.gateway.watchers import Event, Newcomer, Watcher, stored_events
 from tests.gateway.workload import Client, Holder, Workload, Writer
 from tests.simulation.history import write_history
 from tests.simulation.linearizability import violations
@@ -46,7 +46,7 @@ class Run:
         self.clients = [
             kind(self.workload, node, LINKS[(node + number) % 2], random.Random(self.rng.random()))
             for node in NODES
-            for number, kind in enumerate((Client, Writer, Writer, Holder))
+            for number, kind in enumerate((Client, Writer, Writer, Holder, Newcomer))
         ]
         self._writers = [each for each in self.clients if isinstance(each, Writer)]
         self.watchers: list[Watcher] = []
@@ -102,6 +102,7 @@ class Run:
 
     def _wrong_watches(self, stored: list[Event]) -> list[str]:
         found = [watcher.problem(stored) for watcher in self.watchers]
+        found += [each.problem(stored) for each in self.clients if isinstance(each, Newcomer)]
         for watcher in self.watchers:
             if watcher.compacted and watcher.node not in self.deployment.restarted:
                 found.append(f"gateway {watcher.node} has run all the time, but lost {watcher.compacted}")
@@ -118,7 +119,7 @@ def test_no_fault_causes_a_wrong_answer(tmp_path: Path, seed: int) -> None:
     faults = (NODE_FAULTS + GATEWAY_FAULTS) * GATEWAY_FAULT_CYCLES
     with deployed(tmp_path) as deployment:
         run = Run(deployment, seed)
-        assert run.problems(run.rng.sample(faults, len(faults)), LEASE_STEPS) == []
+        assert run.problems(run.rng.sample(faults, len(faults)), (*LEASE_STEPS, "watch_and_read")) == []
     outcomes = Counter(operation.outcome for operation in run.workload.history)
     watches = [(len(watcher.events), watcher.streams, len(watcher.compacted)) for watcher in run.watchers]
     print(f"{dict(outcomes)}; events, streams and compactions of the watchers: {watches}")
@@ -129,6 +130,7 @@ BUGS = [
     (program.writes_ignore_changes_in_a_range, [freeze_gateway] * 3, (), "not linearizable"),
     (program.renewals_do_not_reach_the_leader, [], LEASE_STEPS, "/lock/"),
     (program.watches_resume_at_the_present, [kill_gateway], (), "the watcher at gateway"),
+    (program.replies_have_the_mirrors_revision, [freeze_gateway], ("watch_and_read",), "was created at revision"),
 ][: None if DEEP else 1]
 
 

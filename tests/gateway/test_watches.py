@@ -18,9 +18,10 @@ from raftnode.gateway.messages import (
     WatchCancelRequest,
     WatchCreateRequest,
     WatchProgressRequest,
+    WatchRequest,
 )
 from raftnode.wire import kv
-from tests.gateway.services import EVERYTHING, Gateways, grant, put, read, txn, under, with_gateways
+from tests.gateway.services import EVERYTHING, Gateways, grant, put, read, txn, under, until, with_gateways
 from tests.support.shared_machine import SharedMachine
 
 
@@ -196,3 +197,37 @@ async def test_a_revision_that_is_too_large_for_a_response_cancels_the_watch(
     revision = gateways.write(kv.DeletePrefix(b"p/"))
     assert (await large.next()).compact_revision > revision
     assert len(await small.events(10)) == 10
+
+
+@with_gateways
+async def test_a_client_can_create_and_cancel_many_watches_before_it_reads_a_reply(gateways: Gateways) -> None:
+    """etcd's Go client reads nothing while flow control holds back one of its requests."""
+    service = await gateways.start()
+    watching, numbers = await gateways.watch(service, key=b"a"), range(1, 10_001)
+    for number in numbers:
+        watching.requests.put_nowait(WatchRequest(WatchCreateRequest(b"b", watch_id=number)))
+    for number in numbers:
+        watching.requests.put_nowait(WatchRequest(cancel_request=WatchCancelRequest(number)))
+    await until(watching.requests.empty)
+    assert [(await watching.next()).watch_id for _ in range(2 * len(numbers))] == [*numbers, *numbers]
+    await put(service, b"a")
+    assert (await watching.next()).events
+
+
+@with_gateways
+async def test_unread_replies_are_bounded_for_each_stream_and_for_all(
+    gateways: Gateways, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name, limit in {"REPLIES_MIN": 2, "REPLIES_MAX": 5, "ALL_REPLIES_MAX": 8}.items():
+        monkeypatch.setattr(watches, name, limit)
+    service, streams = await gateways.start(), []
+    for read_ahead in (5, 3, 2):
+        streams.append(watching := await gateways.watch(service, key=b"a"))
+        for _ in range(10):
+            watching.requests.put_nowait(WatchRequest(WatchCreateRequest(b"b")))
+        await until(lambda: not any(stream._has_room.is_set() for stream in service.store.watches.streams))
+        assert watching.requests.qsize() == 10 - read_ahead
+    assert [(await streams[-1].next()).watch_id for _ in range(10)] == list(range(1, 11))
+    for watching in streams:
+        await watching.responses.aclose()
+    assert service.store.watches.replies == 0

@@ -1,16 +1,19 @@
 """Watchers of the gateways, and the comparison of their events with the history that the nodes keep."""
 
+from bisect import bisect_right
+from collections.abc import Callable
 from contextlib import closing, suppress
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from raftnode.client import Client
 from raftnode.client.keys.reading import expect
-from raftnode.gateway.messages import WatchCreateRequest, WatchRequest
+from raftnode.gateway.messages import RangeRequest, WatchCreateRequest, WatchRequest
 from raftnode.wire import kv
 from raftnode.wire.client import Read
 from tests.gateway.links import Failed, Json, Link, text
 from tests.gateway.services import under
 from tests.gateway.workload import THINK_S, Workload
+from tests.gateway.workload import Client as WorkloadClient
 
 
 class Event(NamedTuple):
@@ -84,6 +87,42 @@ class Watcher:
         for got, expected in zip([*self.events, None], [*wanted, None], strict=False):
             if got != expected:
                 return f"the watcher at gateway {self.node} got {got} instead of {expected}"
+        return ""
+
+
+class Newcomer(WorkloadClient):
+    """Begins a watch without a revision, and reads at the revision of its creation. Together they miss no change."""
+
+    timeout_s = 1.0
+
+    def __init__(self, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self._first_events: list[tuple[int, Event]] = []
+        self._reads: list[tuple[int, str, list[Json]]] = []
+
+    def choose(self) -> Callable[[], object]:
+        return self.watch_and_read
+
+    def watch_and_read(self) -> None:
+        request = WatchRequest(WatchCreateRequest(**under(self.workload.prefix.encode()), prev_kv=True))
+        with closing(self._link), closing(self._link.stream(request)) as responses:
+            created = int(next(responses)["header"]["revision"])
+            self._first_events += [(created, _event(event)) for event in next(responses).get("events", [])[:1]]
+        prefix, _ = self.workload.group()
+        for revision in (created, 0):
+            found = self.call(RangeRequest(**under(prefix.encode()), revision=revision))
+            self._reads.append((revision or int(found["header"]["revision"]), prefix, found.get("kvs", [])))
+
+    def problem(self, stored: list[Event]) -> str:
+        """Return the first response whose revision is not true; empty if there is none."""
+        revisions = [event.revision for event in stored]
+        for created, event in self._first_events:
+            if [event] != stored[bisect_right(revisions, created) :][:1]:
+                return f"a watch that was created at revision {created} began with {event}"
+        for revision, prefix, items in self._reads:
+            then = {e.key: e.value for e in stored[: bisect_right(revisions, revision)] if e.key.startswith(prefix)}
+            if {text(i, "key"): text(i, "value") for i in items} != {k: v for k, v in then.items() if v is not None}:
+                return f"a read at revision {revision} found {items} instead of {then}"
         return ""
 
 

@@ -9,7 +9,7 @@ from raftnode.core.node import RaftNode
 from raftnode.replica.requests.expiry import ExpiryHeap
 from raftnode.replica.requests.replies import Replies
 from raftnode.wire import client as wire
-from raftnode.wire.client import ErrorCode, KeepAlive, KeptAlive
+from raftnode.wire.client import ErrorCode, KeepAlive
 from raftnode.wire.kv import (
     KEY_BYTES_MAX,
     Clock,
@@ -55,7 +55,7 @@ def test_a_renewed_key_lives_on_without_a_log_entry() -> None:
     for _ in range(6):
         cluster.run_for(TTL / 3)
         answer = client.ask(leader, renewal(client, (b"lock", token), (b"none", 3), (b"lock", token - 1), (b"none", 0)))
-        assert answer == KeptAlive(answer.id, [6000, 0, 0, 0])
+        assert answer.ttls_ms == [6000, 0, 0, 0]
     assert cluster.replica(leader).node.last_log_index == last
     cluster.run_for(TTL - 1)
     ask(cluster, client, Put(b"lock", b"plain"))
@@ -64,7 +64,7 @@ def test_a_renewed_key_lives_on_without_a_log_entry() -> None:
     cluster.run_for(2.0)
     assert not is_there(cluster)
     answer = client.ask(leader, renewal(client, (b"lock", token)))
-    assert answer == KeptAlive(answer.id, [0])
+    assert answer.ttls_ms == [0]
 
 
 def test_after_a_change_of_the_leader_the_time_begins_again() -> None:
@@ -101,7 +101,7 @@ def test_a_renewal_during_an_election_keeps_the_lock() -> None:
 
     cluster.run_until(ask_the_new_leader, what="a leader")
     cluster.run_until(lambda: client.answer(asked[0]) is not None, what="an answer")
-    assert client.answer(asked[0]) == KeptAlive(asked[0], [6000])
+    assert client.answer(asked[0]).ttls_ms == [6000]
 
 
 def test_a_deposed_leader_answers_no_renewal_and_ends_no_key() -> None:
@@ -138,7 +138,7 @@ def test_after_a_pause_of_all_nodes_the_key_is_still_there() -> None:
     cluster.run_for(0.1)
     assert is_there(cluster)
     answer = client.ask(1, renewal(client, (b"lock", token)))
-    assert answer == KeptAlive(answer.id, [6000])
+    assert answer.ttls_ms == [6000]
 
 
 def test_a_renewal_waits_for_an_end_that_is_under_way() -> None:
@@ -160,7 +160,7 @@ def test_a_renewal_waits_for_an_end_that_is_under_way() -> None:
     for follower in cluster.followers(leader):
         make_room(cluster, follower)
     cluster.run_until(lambda: client.answer(request) is not None, what="an answer")
-    assert client.answer(request) == KeptAlive(request, [0])
+    assert client.answer(request).ttls_ms == [0]
     assert not is_there(cluster)
 
 
@@ -206,7 +206,7 @@ def test_a_long_time_is_renewed_in_the_log() -> None:
     leader = cluster.leader()
     before = machine_of(cluster, leader).times.find(b"session")
     answer = client.ask(leader, renewal(client, (b"session", token)))
-    assert answer == KeptAlive(answer.id, [700_000])
+    assert answer.ttls_ms == [700_000]
     assert machine_of(cluster, leader).times.find(b"session") > before
     assert Renew([(b"session", token)]) in commands(cluster)
 
@@ -306,7 +306,7 @@ def test_the_renewal_of_long_keys_fits_into_entries() -> None:
     keys = [(b"%02d" % number).ljust(KEY_BYTES_MAX) for number in range(17)]
     named = [(key, ask(cluster, client, PutExpiring(key, b"", 700_000))) for key in keys]
     answer = client.ask(1, renewal(client, *named, *named))
-    assert answer == KeptAlive(answer.id, [700_000] * 34)
+    assert answer.ttls_ms == [700_000] * 34
     assert [len(command.keys) for command in commands(cluster) if isinstance(command, Renew)] == [16, 1]
 
 
@@ -334,7 +334,7 @@ def test_with_a_full_disk_a_lock_is_renewed_and_ends_when_there_is_room() -> Non
     client.send(1, put(client, b"k"))
     cluster.run_for(TTL / 2)
     answer = client.ask(1, renewal(client, (b"lock", token)))
-    assert answer == KeptAlive(answer.id, [6000])
+    assert answer.ttls_ms == [6000]
     assert failed(client.ask(1, renewal(client, (b"session", long)))).code is ErrorCode.NO_SPACE
     cluster.run_for(2 * TTL)
     assert is_there(cluster)

@@ -6,7 +6,7 @@ from raftnode.machine.kv import lease_plans
 from raftnode.wire import kv
 from raftnode.wire.client import GetTtl, KeepAlive, Watch, Write
 from raftnode.wire.gateway import member_key
-from raftnode.wire.leases import FOREIGN, Grant
+from raftnode.wire.leases import FOREIGN, NEEDS_LOG, Grant
 from raftnode.wire.txn import Assign, Txn
 from tests.machine.kv_calls import query
 from tests.replica.locks import ask
@@ -114,3 +114,23 @@ def test_a_renewal_waits_for_an_end_that_is_under_way():
         make_room(cluster, follower)
     cluster.run_until(lambda: request in client.answers, what="the answer")
     assert client.answers[request][0].ttls_ms == [0]
+
+
+def test_a_renewal_without_the_log_is_answered_while_nothing_commits():
+    cluster = Cluster()
+    client = cluster.client()
+    for lease, ttl_ms in {7: 6000, 8: 900_000, 9: 8000}.items():
+        grant(cluster, client, lease, 1, ttl_ms)
+    leader = cluster.leader()
+    followers = [each for each in cluster.nodes if each != leader]
+    cluster.run_for(5.5)
+    for follower in followers:
+        fill(cluster, follower, room=0)
+    cluster.run_for(1.0)
+    leases = [(7, None), (8, None), (9, None), (7, "other"), (10, None)]
+    answer = client.ask(leader, KeepAlive(client.next_id(), [], leases, without_log=True))
+    assert (answer.ttls_ms, answer.revision) == ([NEEDS_LOG, NEEDS_LOG, 8000, FOREIGN, 0], store_of(cluster).revision)
+    for follower in followers:
+        make_room(cluster, follower)
+    cluster.run_for(5.0)
+    assert renew(cluster, client, *leases[:3]) == [0, 900_000, 8000]

@@ -7,6 +7,7 @@ from operator import attrgetter
 from raftnode.machine.sessions.machine import Applied
 from raftnode.wire import kv
 from raftnode.wire.client import Answer, KeepAlive, KeptAlive, ReadResult, Written
+from raftnode.wire.leases import NEEDS_LOG
 from tests.machine.lease_commands import DELETED_MAX, assert_state
 from tests.machine.lease_model import Model, name_of
 from tests.simulation.checks import reply_of
@@ -103,7 +104,9 @@ class LeaseRules(Observer):
         elif isinstance(answer, KeptAlive):
             model, (arrived, request) = self.model_at(node.running.node.last_applied), self._arrived[answer.id]
             expected = [model.renewal(*each) for each in request.leases]
-            assert answer.ttls_ms[len(request.keys) :] == expected, f"{request} gets {answer}, not {expected}"
+            for got, ttl_ms in zip(answer.ttls_ms[len(request.keys) :], expected, strict=True):
+                is_deferred = got == NEEDS_LOG and request.without_log and ttl_ms > 0
+                assert got == ttl_ms or is_deferred, f"{request} gets {answer}, not {expected}"
             names = [name for name, _ in request.keys] + [name_of(lease) for lease, _ in request.leases]
             for name, ttl_ms in zip(names, answer.ttls_ms, strict=True):
                 if ttl_ms > 1:

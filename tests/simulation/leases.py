@@ -44,7 +44,9 @@ class Gateway(Caller):
         elif chance < 0.22 and is_old:
             self._ask(KeepAlive(0, [(name_of(lease), model.revisions(name_of(lease))[0])]), self._go_on)
         elif chance < 0.22:
-            self._ask(KeepAlive(0, [], [(lease, rng.choice([None, *OWNERS]))]), self._go_on)
+            self._ask(
+                KeepAlive(0, [], [(lease, rng.choice([None, *OWNERS]))], without_log=bool(lease % 2)), self._go_on
+            )
         else:
             self._ask(self.write(self._commands.old() if is_old else self._commands.new(model.revision)), self._go_on)
 

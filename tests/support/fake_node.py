@@ -36,6 +36,7 @@ from raftnode.wire.hello import (
     Welcome,
     decode_hello,
 )
+from raftnode.wire.leases import NEEDS_LOG
 from raftnode.wire.tls import HANDSHAKE_BYTE, Credentials, TlsError, TlsStream
 from tests.support.shared_machine import SharedMachine
 
@@ -431,7 +432,9 @@ class FakeCluster:
                 found = ((key, self.machine.revisions(key)[0] == created) for key, created in request.keys)
                 with self.machine.lock:
                     leases = [self.machine.leases.ttl_for(*each) for each in request.leases]
-                return wire.KeptAlive(0, [self.ttl_ms(key) if held else 0 for key, held in found] + leases)
+                ttls = [self.ttl_ms(key) if held else 0 for key, held in found] + leases
+                ttls = [NEEDS_LOG if request.without_log and ttl > kv.SHORT_TTL_MS_MAX else ttl for ttl in ttls]
+                return wire.KeptAlive(0, ttls, self.machine.revision)
             case wire.AwaitLock():
                 return self._await_lock(request)
             case wire.GetTtl(key=key):

@@ -40,13 +40,14 @@ from raftnode.wire.kv import (
     CHANGED_KEY_BYTES_MAX,
     CHANGED_KEYS_MAX,
     KEY_BYTES_MAX,
+    SHORT_TTL_MS_MAX,
     Clock,
     Expire,
     Level2Command,
     Renew,
     encode,
 )
-from raftnode.wire.leases import lease_key, lease_named
+from raftnode.wire.leases import NEEDS_LOG, lease_key, lease_named
 
 STEP_MAX: Final = 0.5
 """The most seconds that pass for keys between two turns."""
@@ -245,6 +246,8 @@ class Expiry(Component):
         """
         if not self._leads():
             raise NotLeader(self._node.leader_id)
+        if request.without_log:
+            return 0
         machine = self._machine
         long = {
             key: created
@@ -278,7 +281,13 @@ class Expiry(Component):
             machine.times.find(key)[0] if created and machine.revisions(key)[0] == created else 0
             for key, created in request.keys
         ]
-        return KeptAlive(request.id, kept + [machine.leases.ttl_for(*each) for each in request.leases])
+        kept += [machine.leases.ttl_for(*each) for each in request.leases]
+        if request.without_log:
+            names = [key for key, _ in request.keys] + [lease_key(lease) for lease, _ in request.leases]
+            for at, name in enumerate(names):
+                if kept[at] > SHORT_TTL_MS_MAX or (kept[at] > 0 and name in self._under_way):
+                    kept[at] = NEEDS_LOG
+        return KeptAlive(request.id, kept, machine.revision)
 
     # The remaining time.
 

@@ -241,7 +241,8 @@ class Reads(Component):
         read.settled_in = self._node.current_term
         if later > self._node.last_applied:
             return later
-        self.serve(read.client, request)
+        # The answer is small, and must not be deferred: a deposed leader forgets which ends are under way.
+        self._replies.answer(read.client, self._answer_to(request, False))
         return 0
 
     def _fail_overdue(self, reads: list[WaitingRead], now: float, code: ErrorCode, message: str) -> None:
