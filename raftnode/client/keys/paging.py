@@ -7,6 +7,7 @@ so far. But a later revision is just as good while none of the unread keys has c
     a b c d e            f g h      If only a to e change up to revision 12, then f to h can be read at 12.
 
 So a slow reader follows the changes. Once an unread key changes, it reads all remaining pages while it still can.
+It can do neither during a step of its caller's loop, so it also stays READ_AHEAD_BYTES ahead.
 """
 
 from __future__ import annotations
@@ -22,6 +23,10 @@ from raftnode.wire.client import ErrorCode
 
 PAGE_KEYS: Final = 1000
 """How many keys are read at once."""
+
+READ_AHEAD_BYTES: Final = 32 << 20
+"""The memory for the pages after the current one. The last of them may exceed it."""
+ITEM_OVERHEAD_BYTES: Final = 200
 
 KEEP_ALIVE_S: Final = 0.05
 """How often a slow reader looks for changes. A node cannot apply enough in this time to drop the revision."""
@@ -50,6 +55,7 @@ class ListPage:
         self, items: list[kv.KeyValue], revision: int | None, start: bytes | None, left: int | None, read_at: int
     ) -> None:
         self.items = items
+        self.size_bytes = sum(len(item.key) + len(item.value) + ITEM_OVERHEAD_BYTES for item in items)
         self.untaken = iter(items)
         """Gives each key to one caller."""
         self.revision = revision
@@ -79,6 +85,8 @@ class Paginator:
         self._query = query
         self._page_keys = page_keys or PAGE_KEYS
         self._due_at: float | None = None
+        self._has_failed = False
+        """Whether the last page could not be read ahead. Trying again would delay each page by a timeout."""
 
     @property
     def is_due(self) -> bool:
@@ -97,9 +105,20 @@ class Paginator:
     async def follow(self, page: ListPage) -> bool:
         """Go to the page after `page`, unless another caller has done so, and return True."""
         following = await self._following(page)
+        await self._read_ahead(following)
         if self.page is page:
             self.page = following
         return True
+
+    async def _read_ahead(self, page: ListPage) -> None:
+        size = 0
+        while size < READ_AHEAD_BYTES and not (page.is_last or self._has_failed):
+            try:
+                page = await self._following(page)
+            except NotDone:
+                # The caller can still use the keys that were read. If the error lasts, the missing page raises it.
+                self._has_failed = True
+            size += page.size_bytes
 
     async def keep_alive(self) -> bool:
         """Move on to the store's newest revision, or read all remaining pages if that would change them."""
@@ -126,7 +145,7 @@ class Paginator:
         if page.following is None:
             following = await self._read_after(page)
             # A signal handler may have read this page while the call was interrupted.
-            page.following = page.following or following
+            page.following, self._has_failed = page.following or following, False
             if following.is_last:
                 self._due_at = None
             elif page.revision is None:

@@ -25,6 +25,7 @@ OLD = {b"k/%d" % number: b"old" for number in range(7)}
 def small_pages(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(paging, "PAGE_KEYS", 2)
     monkeypatch.setattr(paging, "KEEP_ALIVE_S", math.inf)
+    monkeypatch.setattr(paging, "READ_AHEAD_BYTES", 0)
 
 
 @pytest.fixture
@@ -157,3 +158,33 @@ def test_both_clients_list_a_past_revision_or_fail(nodes: FakeCluster, client: C
     nodes.machine.restore(list(nodes.machine.snapshot()))
     with pytest.raises(Compacted):
         next(client.list(revision=7, limit=limit))
+
+
+def test_a_list_within_the_budget_outlasts_any_step(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(paging, "READ_AHEAD_BYTES", 10_000)
+    nodes = Nodes()
+    first = next(nodes.listing)
+    nodes.write(kv.Put(b"k/6", b"new"), 2 * CHANGES_MAX)
+    assert values([first, *nodes.listing]) == OLD
+
+
+def test_a_longer_list_stays_ahead_by_the_budget(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(paging, "READ_AHEAD_BYTES", 1)
+    nodes = Nodes()
+    for _ in range(3):
+        run(nodes.pages.next())
+        assert nodes.pages.page.following.following is None
+
+
+def test_an_outage_while_reading_ahead_costs_one_request_and_no_key(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def read(query: kv.KvQuery, expected: Any) -> Any:
+        asked.append(query)
+        nodes.is_down = len(asked) == 4
+        return await nodes.read(query, expected)
+
+    monkeypatch.setattr(paging, "READ_AHEAD_BYTES", 10_000)
+    nodes, asked = Nodes(), []
+    listing = Listing(paging.Paginator(read, kv.List(b"k/")))
+    found = [next(listing) for _ in range(6)]
+    assert len(asked) == 4
+    assert values([*found, *listing]) == OLD
