@@ -8,7 +8,7 @@ txn.py, leases.py and replay.py have what came with feature level 4.
 
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
-from typing import Final, final
+from typing import Annotated, Final, final
 
 import msgspec
 
@@ -51,6 +51,9 @@ TRANSACT_BYTES_MAX: Final = VALUE_BYTES_MAX + 2 * KEY_BYTES_MAX
 """The most bytes of a whole Transact or Txn, and of the keys and values that a command of level 4 changes."""
 TRANSACT_READ_BYTES_MAX: Final = 64 * 1024
 """The most bytes that a Transact reads, because a session remembers them."""
+
+INTEGER_MIN: Final = -(2**63)
+INTEGER_MAX: Final = 2**63 - 1
 
 
 class KeyValue(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -282,9 +285,13 @@ class Changes(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=3):
 
 
 class WithTtls(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=4):
-    """Answer a List or a Changes, and add the time to live of each key in the result."""
+    """Answer a List or a Changes, and add the time to live of each key in the result.
+
+    With `keys`, a List may leave out all other keys. A node before 0.5.0 does not.
+    """
 
     query: List | Changes
+    keys: Annotated[list[bytes], msgspec.Meta(max_length=LIST_ITEMS_MAX)] | None = None
 
 
 KvQuery = Get | List | Changes | WithTtls | Scan | Replay | ListLeases
@@ -395,12 +402,15 @@ class TtlsResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=11)
 
     A time is in milliseconds; 0: the key had none, or did not exist. A leased key has that of its lease. A node before
     0.4.0 sends no `leases`, and its times are those at `revision`, also for a change or an item of a past revision.
+
+    From 0.5.0 on, `origins` has each `raftnode.wire.slots.Origin`. It is UNKNOWN for a value that was replaced.
     """
 
     result: ListResult | ChangesResult
     ttls_ms: list[int]
     revision: int
     leases: list[int] | None = None
+    origins: list[int] | None = None
 
 
 KvResult = (
@@ -447,6 +457,18 @@ def decode_query(data: bytes) -> KvQuery:
 def decode_result(data: bytes) -> KvResult:
     """Return the result in `data`. Raises SerializationError."""
     return decode_as(_results, data, "a key-value result")
+
+
+def incremented(record: KeyValue | None, delta: int) -> bytes | BadCommand:
+    """Return the value of a key after an Increment, or why there is none."""
+    text = b"0" if record is None else record.value
+    digits = text.removeprefix(b"-")
+    if len(digits) > 19 or not digits.isdigit():
+        return BadCommand(f"the value is not a decimal integer of at most 19 digits ({len(text)} bytes)")
+    number = int(text) + delta
+    if not INTEGER_MIN <= number <= INTEGER_MAX:
+        return BadCommand(f"the sum {number} is outside the range of a signed 64-bit integer")
+    return b"%d" % number
 
 
 def level_of(command: KvCommand) -> int:

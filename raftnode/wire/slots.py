@@ -25,7 +25,7 @@ class Origin(IntEnum):
     LOCK = 2
     """As KEY, by a holder with one slot."""
     SLOT = 3
-    """As KEY/1 or KEY/2, by a holder with several slots."""
+    """As KEY/1, KEY/2 and so on, by a holder with several slots."""
 
 
 def slot_key(key: bytes, number: int) -> bytes:
@@ -65,5 +65,10 @@ def origin_of(command: KvCommand) -> Origin:
             if guard in rivals(key, key):
                 return Origin.LOCK
             if guard in rivals(key.rpartition(b"/")[0], key):
+                return Origin.SLOT
+        case Transact([CreateRevisionIs(key, 0)], [PutExpiring(put)], []) if put == key:
+            # The slots from the third on have no rivals.
+            _, slash, number = key.rpartition(b"/")
+            if slash and number.isdigit() and len(number) <= len(str(SLOTS_MAX)) and 2 < int(number) <= SLOTS_MAX:
                 return Origin.SLOT
     return Origin.ORDINARY

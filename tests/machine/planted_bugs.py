@@ -6,7 +6,6 @@ contents is in tests/simulation/bugs.py.
 
 import msgspec
 
-from raftnode.machine.kv import effects
 from raftnode.machine.kv import machine as kv
 from raftnode.machine.kv.history import ChangeHistory
 from raftnode.machine.kv.pages import Pages, PagesLeft
@@ -91,8 +90,8 @@ def forgotten_changes_are_not_told(patch: Patch) -> None:
 
 @noticed_by("kv::test_a_sum_outside_64_bits_changes_nothing")
 def a_sum_has_no_limit(patch: Patch) -> None:
-    patch.setattr(effects, "INTEGER_MAX", 1 << 100)
-    patch.setattr(effects, "INTEGER_MIN", -(1 << 100))
+    patch.setattr("raftnode.wire.kv.INTEGER_MAX", 1 << 100)
+    patch.setattr("raftnode.wire.kv.INTEGER_MIN", -(1 << 100))
 
 
 @noticed_by("sessions::test_large_results_make_the_least_recently_used_sessions_go")

@@ -2,13 +2,14 @@
 
 import pytest
 
-from raftnode.machine.kv.effects import INTEGER_MAX, INTEGER_MIN
 from raftnode.machine.kv.history import SCANNED_MAX
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.protocol import CommandRefused, StateMachine
 from raftnode.wire.frame import FRAME_BYTES_MAX, encode_frame
 from raftnode.wire.kv import (
     ANSWER_BYTES_MAX,
+    INTEGER_MAX,
+    INTEGER_MIN,
     KEY_BYTES_MAX,
     LIST_ITEMS_MAX,
     VALUE_BYTES_MAX,

@@ -1,9 +1,11 @@
 """A list shows a past revision for as long as the history has the former records."""
 
 import random
+from unittest.mock import Mock
 
 import pytest
 
+from raftnode.machine.kv import history
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.wire import kv
 from raftnode.wire.leases import Grant, Revoke
@@ -91,3 +93,61 @@ def test_a_key_of_a_past_revision_has_the_ttl_that_it_had_then() -> None:
         apply(machine, index, command)
         if index >= 4:
             assert query(machine, kv.WithTtls(kv.List(b"", revision=4))).ttls_ms == [6000, 0, 9000]
+
+
+def rewritten(count: int, **limits: int) -> KvMachine:
+    """Return a machine whose keys were created up to the revision `count`, and then written again."""
+    machine = KvMachine(**limits)
+    for index in range(2 * count):
+        apply(machine, index + 1, kv.Put(b"%03d" % (index % count), b""))
+    return machine
+
+
+@pytest.mark.parametrize("step", [0, 1], ids=["one revision", "eight revisions"])
+def test_readers_that_take_turns_cost_no_more_than_one_after_another(
+    monkeypatch: pytest.MonkeyPatch, step: int
+) -> None:
+    machine = rewritten(300)
+    monkeypatch.setattr(history, "numbers_at", looks := Mock(wraps=history.numbers_at))
+    for page in range(0, 270, 3):
+        for reader in reversed(range(8)):
+            start = b"%03d" % (page + 3 * reader)
+            assert part(machine, start, 300 + step * reader).items[0].key == start
+    assert looks.call_count < 8 * 5 * 300
+
+
+def test_the_cache_for_past_revisions_is_bounded_and_ends_with_them() -> None:
+    machine = rewritten(300, changes_max=600)
+    for revision in range(1, 600):
+        part(machine, b"", revision)
+        cached = machine._history._replaced.values()
+        assert sum(len(each.records) for each in cached) <= history.CACHED_COPIES_MAX * 600
+    for revision in range(1, 600):
+        part(machine, b"", revision, b"absent")
+    assert len(machine._history._replaced) == history.CACHED_LISTS_MAX
+    for index in range(601, 1300):
+        apply(machine, index, kv.Put(b"k", b""))
+    assert not machine._history._replaced
+
+
+@pytest.mark.parametrize("is_restored", [False, True])
+def test_a_ttl_is_forgotten_with_its_record(is_restored: bool) -> None:
+    """Another record may get the same id(). An undo would then bring a permanent key back with a TTL."""
+    machine = KvMachine(changes_max=4)
+    machine.raise_level(2)
+    apply(machine, 1, kv.PutExpiring(b"a", b"", 6000))
+    record = machine._records.get(b"a")
+    apply(machine, 2, kv.Delete(b"a"))
+    assert machine._history.former_ttl(record) == 6000
+    if is_restored:
+        machine.restore(machine.snapshot())
+    for index in range(3, 10):
+        apply(machine, index, kv.Put(b"b", b""))
+    assert machine._history.former_ttl(record) == 0
+
+
+def test_named_keys_are_read_only_within_the_range_of_their_list() -> None:
+    """A caller's rights are checked for the prefix."""
+    named = [b"150", b"099", b"100", b"120", b"120", b"1999", b"200"]
+    found = query(rewritten(300), kv.WithTtls(kv.List(b"1", b"110"), named)).result
+    assert ([item.key for item in found.items], found.more) == ([b"120", b"150"], False)

@@ -1,8 +1,5 @@
 """What a command does to one key. Nothing here changes a machine."""
 
-import re
-from typing import Final
-
 from raftnode.machine.kv.record import unpack
 from raftnode.wire.kv import (
     KEY_BYTES_MAX,
@@ -17,11 +14,8 @@ from raftnode.wire.kv import (
     KeyValue,
     Put,
     PutExpiring,
+    incremented,
 )
-
-INTEGER_MIN: Final = -(2**63)
-INTEGER_MAX: Final = 2**63 - 1
-_INTEGER: Final = re.compile(rb"-?[0-9]{1,19}\Z")
 
 
 def over_limit(command: BasicCommand | PutExpiring | GetKey) -> str:
@@ -62,16 +56,7 @@ def effect_of(command: BasicCommand | PutExpiring, packed: bytes | None) -> byte
                 return value
             return ConflictResult("the key does not exist" if record is None else "the key has another value", record)
         case Increment(delta=delta):
-            return _sum(b"0" if record is None else record.value, delta)
-
-
-def _sum(text: bytes, delta: int) -> bytes | BadCommand:
-    if not _INTEGER.match(text):
-        return BadCommand(f"the value is not a decimal integer of at most 19 digits ({len(text)} bytes)")
-    number = int(text) + delta
-    if not INTEGER_MIN <= number <= INTEGER_MAX:
-        return BadCommand(f"the sum {number} is outside the range of a signed 64-bit integer")
-    return b"%d" % number
+            return incremented(record, delta)
 
 
 def _revision_conflict(record: KeyValue | None, expected: int | None) -> ConflictResult | None:

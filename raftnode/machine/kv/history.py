@@ -39,6 +39,10 @@ CHANGE_OVERHEAD_BYTES: Final = 128
 SCANNED_MAX: Final = 4096
 """How many changes one query scans at most: this bounds its time even if no key matches."""
 
+CACHED_LISTS_MAX: Final = 256
+CACHED_COPIES_MAX: Final = 16
+"""How many lists of past revisions keep their sorted records, and how often these may refer to the whole history."""
+
 _PACKED_OVERHEAD_BYTES: Final = CHANGE_OVERHEAD_BYTES - NUMBERS_BYTES - len(NAME_END)
 
 
@@ -48,11 +52,9 @@ def deletion(key: bytes, revision: int) -> bytes:
 
 
 class _Replaced(NamedTuple):
-    """The sorted records of `revision`, between two names, that the changes up to `through` have replaced."""
+    """The sorted records of a list, from the name `first` on, that the changes up to `through` have replaced."""
 
-    revision: int
     first: bytes
-    last: bytes
     through: int
     records: list[bytes]
 
@@ -77,8 +79,8 @@ class ChangeHistory:
         """For the last of these changes, the key's record before; empty: it did not exist."""
         self._former_ttls: dict[int, int] = {}
         """The TTLs that former records had, by their id()."""
-        self._replaced: _Replaced | None = None
-        """Kept from the latest read of a past revision, so that its next page need not sort them again."""
+        self._replaced: dict[tuple[int, bytes], _Replaced] = {}
+        """An LRU cache for the next pages of lists, by their revision and the end of their range."""
         self._bytes = self._former_bytes = 0
         self.lost_before = self.readable_from = 0
         self.leases_from = 0
@@ -123,7 +125,7 @@ class ChangeHistory:
 
     def restart(self, revision: int) -> None:
         """Forget everything: the state was replaced by that of `revision`."""
-        self._records, self._former, self._former_ttls, self._replaced = [], [], {}, None
+        self._records, self._former, self._former_ttls, self._replaced = [], [], {}, {}
         self._bytes = self._former_bytes = self.leases_from = 0
         self.lost_before = self.readable_from = revision
         self.waiting.wake_all(revision)
@@ -190,14 +192,19 @@ class ChangeHistory:
 
     def _replaced_since(self, revision: int, first: bytes, last: bytes) -> list[bytes]:
         """Return the records of a revision that were replaced later, in order. Some may lie before `first`."""
-        known = self._replaced
-        if known is None or (known.revision, known.last) != (revision, last) or first < known.first:
-            known = _Replaced(revision, first, last, revision, [])
-        later = self._former[len(self._former) - len(self._records) + self._position_after(known.through) :]
+        cache = self._replaced
+        known = cache.pop((revision, last), None)
+        if known is None or first < known.first:
+            known = _Replaced(first, revision, [])
+        first, through, records = known
+        later = self._former[len(self._former) - len(self._records) + self._position_after(through) :]
         in_range = [packed for packed in later if packed >= first and (packed < last or not last)]
-        added = [packed for packed in in_range if numbers_at(packed, NUMBERS_AT)[1] <= revision]
-        records = sorted(known.records + added) if added else known.records
-        self._replaced = _Replaced(revision, first, last, self.revision, records)
+        if added := [packed for packed in in_range if numbers_at(packed, NUMBERS_AT)[1] <= revision]:
+            records = sorted(records + added)
+        cache[revision, last] = _Replaced(first, self.revision, records)
+        size = sum(len(each.records) for each in cache.values())
+        while len(cache) > CACHED_LISTS_MAX or size > CACHED_COPIES_MAX * len(self._former):
+            size -= len(cache.pop(next(iter(cache))).records)
         return records
 
     def replay(self, query: Replay, lease_count: int) -> Replayed:
@@ -245,8 +252,7 @@ class ChangeHistory:
         if count := _covering(former, self._former_bytes - self._row_bytes, 0):
             self.readable_from = mod_revision(records[count - 1 - len(former)])
         self.readable_from = max(self.readable_from, self.lost_before)
-        if self._replaced is not None and self._replaced.revision < self.readable_from:
-            self._replaced = None
+        self._replaced = {key: known for key, known in self._replaced.items() if key[0] >= self.readable_from}
 
         count = self._position_after(self.readable_from) + len(former) - len(records)
         self._former_bytes -= sum(map(len, former[:count]))

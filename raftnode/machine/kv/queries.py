@@ -31,6 +31,7 @@ from raftnode.wire.kv import (
 )
 from raftnode.wire.leases import LeaseList, ListLeases, lease_key, lease_named
 from raftnode.wire.replay import Replay, Scan, Scanned
+from raftnode.wire.slots import Origin
 
 BulkQuery = List | Changes | WithTtls | Scan | Replay | ListLeases
 
@@ -49,8 +50,8 @@ def answer(query: BulkQuery, state: State, history: ChangeHistory) -> KvResult:
             return Scanned(list(map(whole_record, page)), more, state.revision)
         case ListLeases(start=first):
             return _leases(first, state)
-        case WithTtls(query=inner):
-            return _with_ttls(inner, state, history)
+        case WithTtls(query=inner, keys=keys):
+            return _with_ttls(inner, keys, state, history)
 
 
 def ttl_name(key: bytes, packed: bytes | None) -> bytes:
@@ -58,32 +59,39 @@ def ttl_name(key: bytes, packed: bytes | None) -> bytes:
     return lease_key(lease) if packed and (lease := lease_of(packed)) else key
 
 
-def _with_ttls(query: List | Changes, state: State, history: ChangeHistory) -> TtlsResult:
+def _with_ttls(query: List | Changes, keys: list[bytes] | None, state: State, history: ChangeHistory) -> TtlsResult:
     result: ListResult | ChangesResult
     if isinstance(query, List):
-        result, page = _list(query, state, history)
+        result, page = _list(query, state, history, keys)
     else:
         result = history.changes(query)
         page = history.records_of(result.changes, query.prefix)
-    times = [_ttl_and_lease(packed, state, history) for packed in page]
-    return TtlsResult(result, [ttl_ms for ttl_ms, _ in times], state.revision, [lease for _, lease in times])
+    rows = [_ttl_lease_and_origin(packed, state, history) for packed in page]
+    ttls_ms, leases, origins = ([row[column] for row in rows] for column in range(3))
+    return TtlsResult(result, ttls_ms, state.revision, leases, origins)
 
 
-def _ttl_and_lease(packed: bytes, state: State, history: ChangeHistory) -> tuple[int, int]:
+def _ttl_lease_and_origin(packed: bytes, state: State, history: ChangeHistory) -> tuple[int, int, int]:
     present = state.records.get(key := key_of(packed))
     # The upgrade attaches a key without a new revision, so the present record may be another object.
     if present is not None and (present is packed or mod_revision(present) == mod_revision(packed)):
-        return state.times.find(ttl_name(key, present))[0], lease_of(present)
-    return history.former_ttl(packed), lease_of(packed)
+        ttl_ms = state.times.find(ttl_name(key, present))[0]
+        return ttl_ms, lease_of(present), state.times.origin(key) if ttl_ms else Origin.ORDINARY
+    return history.former_ttl(packed), lease_of(packed), Origin.UNKNOWN
 
 
-def _list(query: List, state: State, history: ChangeHistory) -> tuple[ListResult, list[bytes]]:
+def _list(
+    query: List, state: State, history: ChangeHistory, keys: list[bytes] | None = None
+) -> tuple[ListResult, list[bytes]]:
     """Return the result, and the packed records of its items."""
     start, end, revision = max(query.prefix, query.start), prefix_end(query.prefix), state.revision
     records = state.records.between(start, end)
     if query.revision and history.readable_from <= query.revision < revision:
         revision = query.revision
         records = history.records_at(revision, start, end, records)
+    elif keys is not None:
+        in_range = {key for key in keys if key >= start and key.startswith(query.prefix)}
+        records = filter(None, map(state.records.get, sorted(in_range)))
     page, more = _page(records, min(query.limit, LIST_ITEMS_MAX), keys_only=query.keys_only)
     return ListResult(list(map(without_value if query.keys_only else unpack, page)), more, revision), page
 
