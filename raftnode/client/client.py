@@ -211,22 +211,33 @@ class Client:
         expected: Text | None,
         value: Text,
         *,
+        lease: HeldLease | int | None = None,
         locked: HeldLock | None = None,
         timeout: Duration | None = None,
     ) -> bool:
         """Set a key to `value` if its value is `expected` (None: no such key). Return whether it was set.
 
-        `locked` is as in `put()`.
+        `locked` and `lease` are as in `put()`.
         """
-        return run(self._operations.cas(key, expected, value, locked=locked, timeout=timeout))
+        return run(self._operations.cas(key, expected, value, lease=lease, locked=locked, timeout=timeout))
 
-    def incr(self, key: Text, by: int = 1, *, locked: HeldLock | None = None, timeout: Duration | None = None) -> int:
+    def incr(
+        self,
+        key: Text,
+        by: int = 1,
+        *,
+        lease: HeldLease | int | None = None,
+        locked: HeldLock | None = None,
+        timeout: Duration | None = None,
+    ) -> int:
         """Add to the decimal number at a key (a missing key counts as 0) and return the sum.
 
         Raises Refused if the value is not a number, or the sum is outside the range of a signed 64-bit integer.
-        `locked` is as in `put()`.
+
+        `locked` and `lease` are as in `put()`. With a lease, the client reads the number first, and tries again if
+        another write comes between. It raises NotDone if that lasts until the timeout.
         """
-        return run(self._operations.incr(key, by, locked=locked, timeout=timeout))
+        return run(self._operations.incr(key, by, lease=lease, locked=locked, timeout=timeout))
 
     def watch(
         self,

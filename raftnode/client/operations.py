@@ -16,8 +16,9 @@ from raftnode.client.arguments import (
     check_integer,
     require_integer,
 )
+from raftnode.client.backoff import Backoff
 from raftnode.client.deadline import Deadline
-from raftnode.client.errors import ClientError, Conflict, LockLost, NoNodeAnswers, OutcomeUnknown
+from raftnode.client.errors import ClientError, Conflict, LockLost, NoNodeAnswers, NotDone, OutcomeUnknown, Refused
 from raftnode.client.keys.history import History, read_history
 from raftnode.client.keys.transactions import Attachments, Condition, Operation, transaction
 from raftnode.client.locks.attaching import write_attached
@@ -26,7 +27,7 @@ from raftnode.client.locks.granting import HeldLease
 from raftnode.client.locks.lock import HeldLock
 from raftnode.client.store import Store
 from raftnode.wire import kv
-from raftnode.wire.client import GetTtl, MemberStatus, NodeStatus, Request
+from raftnode.wire.client import ErrorCode, GetTtl, MemberStatus, NodeStatus, Request
 from raftnode.wire.kv import KeyValue, PutResult, Transacted
 
 # Named here, because a method is called `list`.
@@ -34,6 +35,11 @@ Members = list[MemberStatus]
 Statuses = list[NodeStatus]
 Written = PutResult
 T = TypeVar("T")
+
+
+def _attaching(lease: HeldLease | int | None) -> Attachments | None:
+    """Return the leases of a transaction that only puts one key."""
+    return None if lease is None else Attachments({0: lease}, {})
 
 
 class Operations:
@@ -75,8 +81,7 @@ class Operations:
             command = kv.PutExpiring(name, content, as_ttl_ms(ttl), expected_revision)
         if locked is None and lease is None:
             return await self._store.write(command, PutResult, timeout)
-        leases = None if lease is None else Attachments({0: lease}, {})
-        return await self._write_guarded(command, PutResult, locked, timeout, leases)
+        return await self._write_guarded(command, PutResult, locked, timeout, _attaching(lease))
 
     async def _write_guarded(
         self,
@@ -198,17 +203,19 @@ class Operations:
         expected: Text | None,
         value: Text,
         *,
+        lease: HeldLease | int | None = None,
         locked: HeldLock | None = None,
         timeout: Duration | None = None,
     ) -> bool:
         """Set a key to `value` if its value is `expected` (None: no such key). Return whether it was set.
 
-        `locked` is as in `put()`.
+        `locked` and `lease` are as in `put()`.
         """
         old = None if expected is None else as_bytes("expected", expected)
         command = kv.CompareAndSet(as_bytes("key", key), old, as_bytes("value", value))
-        if locked is not None:
-            return (await self._transact_locked(as_transaction(command), locked, self._store.deadline(timeout))).held
+        if locked is not None or lease is not None:
+            deadline = self._store.deadline(timeout)
+            return (await self._transact_locked(as_transaction(command), locked, deadline, _attaching(lease))).held
         try:
             await self._store.write(command, PutResult, timeout)
         except Conflict:
@@ -216,18 +223,47 @@ class Operations:
         return True
 
     async def incr(
-        self, key: Text, by: int = 1, *, locked: HeldLock | None = None, timeout: Duration | None = None
+        self,
+        key: Text,
+        by: int = 1,
+        *,
+        lease: HeldLease | int | None = None,
+        locked: HeldLock | None = None,
+        timeout: Duration | None = None,
     ) -> int:
         """Add to the decimal number at a key (a missing key counts as 0) and return the sum.
 
         Raises Refused if the value is not a number, or the sum is outside the range of a signed 64-bit integer.
-        `locked` is as in `put()`.
+
+        `locked` and `lease` are as in `put()`. With a lease, the client reads the number first, and tries again if
+        another write comes between. It raises NotDone if that lasts until the timeout.
         """
         require_integer("by", by)
         command = kv.Increment(as_bytes("key", key), by)
+        if lease is not None:
+            return await self._incr_attached(command, lease, locked, self._store.deadline(timeout))
         if locked is None:
             return (await self._store.write(command, kv.IncrementResult, timeout)).value
         return (await self._write_guarded(command, kv.IncrementResult, locked, timeout)).value
+
+    async def _incr_attached(
+        self, command: kv.Increment, lease: HeldLease | int, locked: HeldLock | None, deadline: Deadline
+    ) -> int:
+        """Increment by compare-and-swap, because no command of the store both adds and attaches."""
+        backoff = Backoff()
+        while True:
+            found = await self.get(command.key, timeout=deadline.remaining())
+            if isinstance(value := kv.incremented(found, command.delta), kv.BadCommand):
+                raise Refused(value.reason, ErrorCode.BAD_REQUEST)
+            old = None if found is None else found.value
+            if await self.cas(command.key, old, value, lease=lease, locked=locked, timeout=deadline.remaining()):
+                return int(value)
+            # A write just before the deadline would have an unknown outcome.
+            if 2 * (delay := backoff.next_delay()) >= deadline.remaining():
+                raise NotDone(
+                    f"nothing was added, because other writes kept changing the key for {deadline.seconds:g} s"
+                )
+            await self._store.dispatcher.network.sleep(delay)
 
     async def txn(
         self,

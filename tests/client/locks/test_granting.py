@@ -16,6 +16,7 @@ from raftnode.client import (
     Increment,
     LeaseLost,
     LockLost,
+    NotDone,
     Put,
     Refused,
     Unchanged,
@@ -173,3 +174,32 @@ def test_a_cancelled_block_revokes_its_lease_and_a_loss_cancels_nothing(nodes: F
         assert has(nodes, b"k") == b"continued"
 
     asynchronously(nodes, story)
+
+
+def test_cas_and_incr_keep_a_key_in_its_lease(nodes: FakeCluster, client: Client) -> None:
+    with client.lease() as lease, client.lock(KEY) as lock:
+        assert [client.cas("c", old, "x", lease=lease) for old in (None, None, "y", "x")] == [True, False, False, True]
+        assert [client.incr("n", 5, lease=lease), client.incr("n", -1, lease=lease.id, locked=lock)] == [5, 4]
+        for key, by in (("c", 1), ("n", 2**63 - 1)):
+            with pytest.raises(Refused):
+                client.incr(key, by, lease=lease)
+    with pytest.raises(LeaseLost):
+        client.incr("n", lease=lease.id)
+    assert list(client.list()) == []
+
+
+def test_concurrent_increments_with_a_lease_each_count_once(nodes: FakeCluster) -> None:
+    async def story(client: AsyncClient) -> None:
+        async with client.lease() as lease:
+            sums = await asyncio.gather(*(client.incr("n", lease=lease, timeout=60) for _ in range(10)))
+        assert sorted(sums) == list(range(1, 11))
+
+    asynchronously(nodes, story)
+
+
+def test_an_increment_that_is_always_overtaken_is_not_done(nodes: FakeCluster, client: Client) -> None:
+    with client.lease() as lease:
+        nodes.interfere = lambda _, asked: change(nodes, kv.Increment(b"n", 2)) if type(asked) is wire.Write else None
+        with pytest.raises(NotDone):
+            client.incr("n", lease=lease, timeout=1)
+        assert int(client.get("n").value) % 2 == 0
