@@ -1,6 +1,7 @@
-"""raftctl kv import never shortens a time to live, because the key may be a lock."""
+"""raftctl kv import skips held locks. It never shortens a TTL, because a lock of 0.2.0 looks like any other key."""
 
 from collections.abc import Callable
+from contextlib import ExitStack
 from itertools import count
 from pathlib import Path
 from typing import Any
@@ -10,9 +11,12 @@ from msgspec.structs import replace
 
 from raftctl.commands.kv import import_selection
 from raftctl.commands.kv.export_file import Item
+from raftnode.client import Client
+from raftnode.machine.kv.ttl_table import TtlTable
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from raftnode.wire.leases import lease_key
+from raftnode.wire.slots import Origin
 from tests.raftctl.conftest import Cli
 from tests.raftctl.keys import apply, commands, contents, export_of
 from tests.support.fake_node import FakeCluster
@@ -207,3 +211,41 @@ def test_a_key_that_is_always_created_anew_fails_the_import_after_the_other_keys
     before_each_write(cluster, lambda _: apply(cluster, kv.Delete(b"job"), kv.Put(b"job", b"%d" % next(numbers))))
     got = cli(f"kv import {file}")
     assert (got.code, got.error, "'job'" in got.err, contents(cluster)[b"a"]) == (7, "E_CONFLICT", True, b"1")
+
+
+@pytest.mark.parametrize("slots", [1, 4])
+@pytest.mark.parametrize("ttl_ms", [0, 6000, 3_600_000])
+def test_held_locks_and_slots_are_skipped_and_counted(
+    cluster: FakeCluster, cli: Cli, file: Path, slots: int, ttl_ms: int
+) -> None:
+    cluster.machine.raise_level(2)
+    with Client(cluster.endpoints) as client, ExitStack() as stack:
+        held = [stack.enter_context(client.lock("job", value="new", slots=slots)).key for _ in range(slots)]
+        client.put("job/5", "new", ttl=30, expected_revision=0)
+        cluster.machine.restore(list(cluster.machine.snapshot()))
+        export_of(file, [Item(key, b"old", ttl_ms) for key in (*held, b"job/5")])
+        for dry_run in ("--dry-run", ""):
+            got = cli(f"kv import {file} {dry_run} -o json")
+            counts = [got.json.get(name) for name in ("written", "unchanged", "skipped", "held_locks")]
+            assert (got.code, counts) == (0, [1, 0, slots, slots])
+        assert contents(cluster) == dict.fromkeys(held, b"new") | {b"job/5": b"old"}
+        assert cli(f"kv import {file} --overwrite-expiring").code == 0
+        assert set(contents(cluster).values()) == {b"old"}
+
+
+def test_a_key_that_the_leader_cannot_tell_from_a_lock_keeps_its_value(
+    cluster: FakeCluster, cli: Cli, file: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    take_lock(cluster)
+    apply(cluster, kv.PutExpiring(b"a", b"", 3_600_000))
+    monkeypatch.setattr(TtlTable, "origin", lambda *_: Origin.UNKNOWN)
+    assert (cli(f"kv import {file}").code, contents(cluster)) == (8, {b"a": b"1", b"job": b"holder"})
+
+
+def test_each_batch_of_an_unsorted_file_takes_one_read(
+    cluster: FakeCluster, cli: Cli, file: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(import_selection, "BATCH_KEYS", 10)
+    export_of(file, [Item(b"%03d" % (number * 37 % 200), b"v") for number in range(200)])
+    assert [cli(f"kv import {file} -o json").json["written"] for _ in range(2)] == [200, 0]
+    assert cluster.count(wire.Read) == 2 * 20

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from raftnode.wire import client as wire
 from raftnode.wire import kv
+from raftnode.wire.gateway import COMPACTED, member_key
 from raftnode.wire.leases import Grant
 from raftnode.wire.txn import Assign, Txn
 from tests.raftctl.conftest import Cli
@@ -127,3 +128,20 @@ def test_an_old_leader_does_not_know_the_ttls_of_the_past(cluster: FakeCluster, 
 )
 def test_options_that_name_no_revision_are_refused(cluster: FakeCluster, cli: Cli, words: str) -> None:
     assert (cli(f"kv {words}").code, cluster.count(wire.Read)) == (2, 0)
+
+
+@pytest.mark.parametrize("level", [3, 4])
+@pytest.mark.parametrize("prefix", [b"", b"\0"])
+def test_deleting_all_keys_spares_those_of_the_gateways(
+    cluster: FakeCluster, cli: Cli, paste: Paste, monkeypatch: pytest.MonkeyPatch, prefix: bytes, level: int
+) -> None:
+    status, cluster.machine.level = cluster.status, level
+    monkeypatch.setattr(cluster, "status", lambda node: replace(status(node), level=level))
+    own = {member_key(1, level): b"http://g1", COMPACTED: b"1"}
+    before = own | {b"\0" + bytes([byte]): b"" for byte in range(200)}
+    apply(cluster, *(kv.Put(key, value) for key, value in before.items()))
+    line = "kv delete --prefix --all --yes -o json --hex"
+    planned, done, again = [cli(line, prefix.hex(), *more).json for more in (["--dry-run"], [], [])]
+    assert (planned["count"], done["count"], again["changed"], contents(cluster)) == (200, 200, False, own)
+    paste(done["undo"])
+    assert contents(cluster) == before

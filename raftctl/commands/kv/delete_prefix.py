@@ -5,7 +5,7 @@ from raftctl.cli.options import confirm, require_yes
 from raftctl.cluster import Cluster
 from raftctl.commands.kv.paging import count_keys, read_past
 from raftctl.commands.kv.revisions import FROM_BACKUP
-from raftctl.commands.kv.store import resolve_prefix, stopped_halfway
+from raftctl.commands.kv.store import read, resolve_prefix, stopped_halfway
 from raftctl.commands.kv.values import decode_key, kv_result
 from raftctl.output.report import Report
 from raftctl.output.text import bytes_field, escape_key
@@ -15,6 +15,9 @@ from raftnode.cli_common.interrupts import tell_if_interrupted
 from raftnode.client.deadline import Deadline
 from raftnode.wire import kv
 from raftnode.wire.counted import counted
+from raftnode.wire.gateway import OWN
+from raftnode.wire.leases import LEASE_LEVEL
+from raftnode.wire.txn import DeleteRange
 
 UNDO = "to undo this, while the history has the keys: "
 
@@ -34,16 +37,17 @@ def delete_prefix(ctx: CommandContext, word: str, *, all_: bool, yes: bool, hex_
     undo = None
     with ctx.cluster() as cluster:
         prefix = resolve_prefix(cluster, prefix, "linearizable", hex_=hex_)
+        spared = _count_gateway_keys(ctx, cluster, prefix)
         # Without a question, it is enough to know that there is a key.
-        count, revision = count_keys(
-            ctx, cluster, kv.List(prefix), "linearizable", limit=1 if yes and not dry_run else None
-        )
+        limit = spared + 1 if yes and not dry_run else None
+        count, revision = count_keys(ctx, cluster, kv.List(prefix), "linearizable", limit=limit)
+        count = max(count - spared, 0)
         if count and not dry_run:
             if not yes:
                 which = f"with the prefix '{escape_key(prefix)}'" if prefix else "(all keys)"
                 name = cluster.leader_status(ctx.timeout).cluster_name
                 confirm(f"Delete {counted(count, 'key')} {which} from cluster {name}? An undo may not be possible.")
-            count, revision, batches = _delete(ctx, cluster, prefix)
+            count, revision, batches = _delete(ctx, cluster, prefix, spares_gateways=spared > 0)
             if batches and _is_in_history(ctx, cluster, prefix, batches[0] - 1):
                 undo = _undo_line(prefix, batches)
     text = f"{counted(count, 'key')} {'to delete' if dry_run else 'deleted'}  revision {revision}"
@@ -54,6 +58,13 @@ def delete_prefix(ctx: CommandContext, word: str, *, all_: bool, yes: bool, hex_
         ctx.note(UNDO + undo)
     elif count and not dry_run:
         ctx.note("warning: this cannot be undone, because the leader's history does not hold the keys", FROM_BACKUP)
+
+
+def _count_gateway_keys(ctx: CommandContext, cluster: Cluster, prefix: bytes) -> int:
+    """Count the gateways' own keys that a prefix covers without naming them."""
+    if prefix == OWN or not OWN.startswith(prefix):
+        return 0
+    return count_keys(ctx, cluster, kv.List(OWN), "linearizable", limit=None)[0]
 
 
 def _undo_line(prefix: bytes, batches: list[int]) -> str:
@@ -80,7 +91,9 @@ def _is_in_history(ctx: CommandContext, cluster: Cluster, prefix: bytes, revisio
     return True
 
 
-def _delete(ctx: CommandContext, cluster: Cluster, prefix: bytes) -> tuple[int, int, list[int]]:
+def _delete(
+    ctx: CommandContext, cluster: Cluster, prefix: bytes, *, spares_gateways: bool
+) -> tuple[int, int, list[int]]:
     """Return how many keys were deleted, the last revision, and those of the batches. Raises CommandError."""
     progress, again = ctx.progress(), "run it again for the rest: " + ctx.command_line()
     count = 0
@@ -98,7 +111,7 @@ def _delete(ctx: CommandContext, cluster: Cluster, prefix: bytes) -> tuple[int, 
         while True:
             cluster.deadline = Deadline(ctx.timeout)
             try:
-                deleted = kv_result(cluster.write(kv.encode(kv.DeletePrefix(prefix))).result, kv.Deleted)
+                deleted = _delete_batch(cluster, prefix, spares_gateways=spares_gateways)
             except CommandError as error:
                 if count:
                     raise stopped_halfway(f"the deletion stopped {done()}", error, advice()) from error
@@ -109,3 +122,16 @@ def _delete(ctx: CommandContext, cluster: Cluster, prefix: bytes) -> tuple[int, 
             if not deleted.more:
                 return count, deleted.revision, batches
             progress(f"deleting: {counted(count, 'key')}")
+
+
+def _delete_batch(cluster: Cluster, prefix: bytes, *, spares_gateways: bool) -> kv.Deleted:
+    if not spares_gateways:
+        return kv_result(cluster.write(kv.encode(kv.DeletePrefix(prefix))).result, kv.Deleted)
+    if cluster.leader_status(cluster.deadline.seconds).level >= LEASE_LEVEL:
+        return kv_result(cluster.write(kv.encode(DeleteRange(prefix, kv.prefix_end(prefix)))).result, kv.Deleted)
+    # A DeleteRange would raise the feature level, and so shut out the gateways of 0.3.0.
+    queries = [kv.List(prefix, start, kv.OPERATIONS_MAX // 2, keys_only=True) for start in (b"", kv.prefix_end(OWN))]
+    pages = [read(cluster, query, kv.ListResult, "linearizable")[0] for query in queries]
+    keys = sorted({item.key for page in pages for item in page.items if not item.key.startswith(OWN)})
+    done = kv_result(cluster.write(kv.encode(kv.Transact([], [*map(kv.Delete, keys)]))).result, kv.Transacted)
+    return kv.Deleted(done.revision, done.results.count(kv.DeleteResult(done.revision, True)), bool(keys))

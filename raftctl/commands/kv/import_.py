@@ -32,7 +32,7 @@ EXPIRING = Opt(
 )
 OVERWRITE_EXPIRING = Opt(
     "--overwrite-expiring",
-    "Also shorten or remove TTLs; may break a lock.",
+    "Also write held locks, and shorten or remove TTLs.",
 )
 
 
@@ -71,13 +71,13 @@ def import_(
     The keys are written in batches, so other clients can see a partial import. Keys that already have their value are
     not written, unless the export has a TTL for them. So if an import stops, run it again.
 
-    A key that has a TTL in the cluster may be a lock. It gets the file's value, and the longer of the two TTLs. If the
-    file has no TTL, the key keeps its own. --expiring permanent does not remove a TTL of 10 minutes or less from the
-    cluster, and a key that has a lease there is never written. If that leaves a key stale, the exit code is 8.
-    In JSON, unchanged_expiring counts the unchanged keys that have a TTL.
+    Held locks and slots are skipped. Another key that has a TTL in the cluster gets the file's value, and the longer of
+    the two TTLs. If the file has no TTL, the key keeps its own. --expiring permanent does not remove a TTL of 10
+    minutes or less from the cluster, and a key that has a lease there is never written. If that leaves a key stale, the
+    exit code is 8. In JSON, held_locks counts the skipped locks, and unchanged_expiring the unchanged keys with a TTL.
 
-    --overwrite-expiring also shortens and removes TTLs, and detaches leased keys. A held lock can then get a second
-    holder.
+    --overwrite-expiring also writes held locks, shortens and removes TTLs, and detaches leased keys. A lock can then
+    get a second holder.
 
     An import creates no leases: a key that was exported with a lease gets that lease's TTL. The gateways' own keys are
     skipped.
@@ -119,29 +119,34 @@ def import_(
             )
             run.write_all(chosen)
     _warn_of_expiring(ctx, run)
-    unchanged, left_alone = run.seen - run.written, run.unchanged_expiring
+    locks, left_alone = run.held_locks.count, run.unchanged_expiring
+    unchanged, skipped = run.seen - run.written - locks, chosen.skipped + locks
     counts: dict[str, Any] = {
         "written": run.written,
         "unchanged": unchanged,
         "unchanged_expiring": left_alone,
-        "skipped": chosen.skipped,
+        "skipped": skipped,
     }
+    if locks:
+        counts["held_locks"] = locks
     if run.still_expiring.count:
         counts["still_expiring"] = run.still_expiring.count
     text = f"{counted(run.written, 'key')} {'to write' if dry_run else 'written'}, {unchanged} unchanged"
     text += f" ({left_alone} with a TTL)" if left_alone else ""
-    text += f", {chosen.skipped} skipped" if chosen.skipped else ""
+    text += f", {skipped} skipped" if skipped else ""
     ctx.output.emit(Report("kv.import", *ctx.changed(run.written > 0, text, **counts, export_revision=reader.revision)))
     if (keys := run.stale).count:
         raise ConflictError(
             f"the import leaves {counted(keys.count, 'key')} with an old TTL or value",
-            f"a possible lock keeps its TTL, and a leased key its value; first: '{escape_key(keys.first)}'",
+            f"such a key has a lease, or may be a lock; first: '{escape_key(keys.first)}'",
             "if none of them is a lock, overwrite them: " + ctx.command_line(overwrite_expiring=True),
         )
 
 
 def _warn_of_expiring(ctx: CommandContext, run: Importer) -> None:
     """Warn of the keys that have a time to live in the cluster."""
+    if (keys := run.held_locks).count:
+        ctx.note(f"warning: the import skips {counted(keys.count, 'held lock')}; first: '{escape_key(keys.first)}'")
     if (keys := run.not_shortened).count:
         ctx.note(
             f"warning: the import does not shorten the TTL of {counted(keys.count, 'key')}",

@@ -1,8 +1,9 @@
 """Compares the keys of `raftctl kv import` with the cluster's keys, and writes the keys that differ.
 
-A key with a time to live (TTL) may be a lock. Its holder relies on that TTL, but not on the value. So the import writes
-the value, and never shortens the TTL. No condition of a write can test a TTL, so the import reads it together with the
-key's revision, and writes only if the key still has that revision. After a conflict it reads the key again.
+A held lock is not written, because its value names the holder. A lock of a client of 0.2.0 looks like any key with a
+time to live (TTL), and its holder relies on that TTL. So the import never shortens a TTL. No condition of a write can
+test a TTL, so the import reads it together with the key's revision, and writes only if the key still has that revision.
+After a conflict it reads the key again.
 
 A busy key, such as a counter, may have a new revision at every try. The later tries therefore require only that the key
 was not created again. That still protects locks, because acquiring a lock always creates its key. Feature level 1 has
@@ -35,6 +36,7 @@ from raftnode.client.deadline import Deadline
 from raftnode.wire import kv
 from raftnode.wire.counted import counted
 from raftnode.wire.leases import LEASE_LEVEL
+from raftnode.wire.slots import Origin
 
 ENTRY_KEYS: Final = 100
 """How many keys one transaction writes."""
@@ -64,6 +66,15 @@ class _Write(NamedTuple):
     create_revision: int = 0
     mod_revision: int = 0
     ttl_ms: int = 0
+
+
+class _Present(NamedTuple):
+    """A key of the cluster."""
+
+    record: kv.KeyValue
+    ttl_ms: int
+    lease: int
+    origin: int
 
 
 class Importer:
@@ -96,10 +107,12 @@ class Importer:
         self.seen = self.written = 0
         self.unchanged_expiring = 0
         """The keys that were not written, and have a time to live in the cluster."""
+        self.held_locks = KeyCount()
+        """The locks and slots that were skipped."""
         self.not_shortened = KeyCount()
         """The keys that keep a longer time to live than the file has."""
         self.stale = KeyCount()
-        """The possible locks that are not made permanent, and the leased keys that keep another value."""
+        """The possible locks and the leased keys that keep another value, or are not made permanent."""
         self.still_expiring = KeyCount()
         """The keys that have a time to live in the cluster, but not in the file."""
 
@@ -203,21 +216,15 @@ class Importer:
     def _needed(self, items: dict[bytes, Item]) -> list[_Write]:
         """Return the writes that these keys need now, and count the keys that need none."""
         writes = {key: _Write(self._put_of(item, 0)) for key, item in items.items()}
-        for found, ttl_ms, lease in self._present(sorted(items)):
+        for present in self._present(sorted(items)):
+            found, ttl_ms, lease, _ = present
             if (item := items.get(found.key)) is None:
                 continue
             if lease and self._overwrite_expiring:
                 # The write detaches the key, so it gets the file's TTL, as a new key does.
                 continue
-            if (lease or (item.key in self._marked and not ttl_ms)) and not (
-                self._overwrite_expiring or self._if_absent
-            ):
+            if not (self._overwrite_expiring or self._if_absent) and self._spare(item, present):
                 del writes[item.key]
-                self.unchanged_expiring += 1
-                if item.value != found.value or self._permanent:
-                    self.stale.add(item.key)
-                elif not item.ttl_ms:
-                    self.still_expiring.add(item.key)
                 continue
             put = self._put_of(item, ttl_ms)
             writes[item.key] = _Write(put, found.create_revision, found.mod_revision, ttl_ms)
@@ -226,6 +233,26 @@ class Importer:
                 self.unchanged_expiring += bool(ttl_ms)
                 self._count_kept_ttl(item, writes.pop(item.key))
         return list(writes.values())
+
+    def _spare(self, item: Item, present: _Present) -> bool:
+        """Return whether a key must stay as it is, because it may have another owner. If so, count it."""
+        found, ttl_ms, lease, origin = present
+        differs = item.value != found.value
+        if origin in (Origin.LOCK, Origin.SLOT):
+            self.held_locks.add(item.key)
+            if self._permanent and item.ttl_ms:
+                self.stale.add(item.key)
+            return True
+        is_leased = lease or (item.key in self._marked and not ttl_ms)
+        may_be_lock = origin == Origin.UNKNOWN and 0 < ttl_ms <= kv.SHORT_TTL_MS_MAX
+        if not (is_leased or (may_be_lock and differs)):
+            return False
+        self.unchanged_expiring += 1
+        if differs or self._permanent:
+            self.stale.add(item.key)
+        elif not item.ttl_ms:
+            self.still_expiring.add(item.key)
+        return True
 
     def _put_of(self, item: Item, ttl_ms: int) -> kv.Put | kv.PutExpiring:
         """Return the write for a key that has `ttl_ms` in the cluster. A plain Put keeps that TTL, and restarts it."""
@@ -238,20 +265,20 @@ class Importer:
             return kv.PutExpiring(item.key, value, item.ttl_ms)
         return kv.Put(item.key, value)
 
-    def _present(self, keys: list[bytes]) -> Iterator[tuple[kv.KeyValue, int, int]]:
-        """Give those of these sorted keys that the cluster has, and perhaps others, each with its TTL and lease."""
+    def _present(self, keys: list[bytes]) -> Iterator[_Present]:
+        """Give those of these sorted keys that the cluster has. A leader before 0.5.0 adds the keys between them."""
         # The caller may have the right to read only some prefixes, so no read may span two of them.
         for _, group in groupby(keys, lambda key: next(filter(key.startswith, self._prefixes), b"")):
             yield from self._present_in_range(list(group))
 
-    def _present_in_range(self, keys: list[bytes]) -> Iterator[tuple[kv.KeyValue, int, int]]:
+    def _present_in_range(self, keys: list[bytes]) -> Iterator[_Present]:
         prefix = commonprefix([keys[0], keys[-1]]) or b""  # noqa: RUF071
         while keys:
             self._cluster.deadline = Deadline(self._ctx.timeout)
             query = kv.List(prefix, keys[0], len(keys), self._if_absent)
-            part, ttls_ms, leases, *_ = read_with_ttls(self._cluster, query, kv.ListResult)
-            yield from zip(part.items, ttls_ms, leases, strict=True)
-            keys = [key for key in keys if part.more and key > part.items[-1].key]
+            part = read_with_ttls(self._cluster, query, kv.ListResult, keys)
+            yield from map(_Present, part.result.items, part.ttls_ms, part.leases, part.origins)
+            keys = [key for key in keys if part.result.more and key > part.result.items[-1].key]
 
     # Writing.
 

@@ -19,6 +19,7 @@ from raftnode.client.keys.paging import Paginator
 from raftnode.wire import kv
 from raftnode.wire.client import ErrorCode
 from raftnode.wire.counted import counted
+from raftnode.wire.slots import Origin
 
 L = TypeVar("L", kv.ListResult, kv.ChangesResult)
 R = TypeVar("R")
@@ -89,12 +90,15 @@ class Timed(NamedTuple, Generic[L]):
     revision: int
     knows_past: bool
     """Whether a replaced value comes with the TTL that it had. Otherwise all TTLs are those at `revision`."""
+    origins: list[int]
 
 
-def read_with_ttls(cluster: Cluster, query: kv.List | kv.Changes, expected: type[L]) -> Timed[L]:
-    """Return a result with the time to live and the lease of each key. Raises CommandError."""
+def read_with_ttls(
+    cluster: Cluster, query: kv.List | kv.Changes, expected: type[L], keys: list[bytes] | None = None
+) -> Timed[L]:
+    """Return a result with the TTL and the lease of each key. It may have only `keys`. Raises CommandError."""
     try:
-        found, _ = read(cluster, kv.WithTtls(query), kv.TtlsResult, "linearizable")
+        found, _ = read(cluster, kv.WithTtls(query, keys), kv.TtlsResult, "linearizable")
     except UsageError as error:
         if not isinstance(error.__cause__, Refused) or error.__cause__.code is not ErrorCode.BAD_REQUEST:
             raise
@@ -105,7 +109,8 @@ def read_with_ttls(cluster: Cluster, query: kv.List | kv.Changes, expected: type
         else:
             found = kv.TtlsResult(plain, [0] * len(plain.changes), plain.through)
     leases = found.leases or [0] * len(found.ttls_ms)
-    return Timed(cast(L, found.result), found.ttls_ms, leases, found.revision, found.leases is not None)
+    origins = found.origins or [Origin.UNKNOWN] * len(found.ttls_ms)
+    return Timed(cast(L, found.result), found.ttls_ms, leases, found.revision, found.leases is not None, origins)
 
 
 def read_past(cluster: Cluster, query: kv.List) -> Timed[kv.ListResult]:

@@ -66,7 +66,7 @@ def delete(
     key: Annotated[str, Arg("KEY", "The key.")],
     *,
     prefix: Annotated[bool, Opt("--prefix", "Remove all keys that begin with KEY.")] = False,
-    all_: Annotated[bool, Opt("--all", "Allow an empty prefix, which removes every key.")] = False,
+    all_: Annotated[bool, Opt("--all", "Allow an empty prefix, which spares only the gateways' keys.")] = False,
     yes: Annotated[bool, YES] = False,
     if_exists: Annotated[bool, Opt("--if-exists", "Do not fail if the key does not exist.")] = False,
     expected_revision: Annotated[int | None, EXPECTED] = None,
@@ -77,8 +77,9 @@ def delete(
     """Remove a key. If it does not exist, the exit code is 3.
 
     With --prefix, it shows the number of keys, and needs confirmation. If no key has the prefix, the exit code is 0.
-    Keys are removed in byte order, in batches of 1,000 with one revision each. If the command stops, run it again. The
-    first use of --prefix raises the feature level, which prevents a downgrade. --locked works only without --prefix.
+    Keys are removed in byte order, in batches of usually 1,000 with one revision each. If the command stops, run it
+    again. The first use of --prefix raises the feature level, which prevents a downgrade. --locked works only without
+    --prefix.
 
     In JSON, `undo` is the line that brings a prefix back, or null if the history does not hold its keys. See UNDO A
     DELETION in raft-operations(7).
