@@ -12,6 +12,7 @@ from raftnode.machine.kv.pages import Pages, PagesLeft
 from raftnode.machine.sessions import machine as sessions
 from raftnode.machine.sessions.machine import Applied, SessionMachine
 from raftnode.machine.sessions.session import Session
+from raftnode.wire import kv as wire_kv
 from raftnode.wire.entries import OpenEntry, WriteEntry, read_entry
 from raftnode.wire.kv import KvCommand
 from tests.support.planted import Patch, PlantedBugs, replace
@@ -90,8 +91,8 @@ def forgotten_changes_are_not_told(patch: Patch) -> None:
 
 @noticed_by("kv::test_a_sum_outside_64_bits_changes_nothing")
 def a_sum_has_no_limit(patch: Patch) -> None:
-    patch.setattr("raftnode.wire.kv.INTEGER_MAX", 1 << 100)
-    patch.setattr("raftnode.wire.kv.INTEGER_MIN", -(1 << 100))
+    patch.setattr(wire_kv, "INTEGER_MAX", 1 << 100)
+    patch.setattr(wire_kv, "INTEGER_MIN", -(1 << 100))
 
 
 @noticed_by("sessions::test_large_results_make_the_least_recently_used_sessions_go")

@@ -19,7 +19,8 @@ NUMBERS = ["1", "2", "3"]
 
 @pytest.fixture(autouse=True)
 def fast_reader(monkeypatch: pytest.MonkeyPatch) -> None:
-    """These tests count requests, and a slow reader sends more."""
+    """These tests count requests, and a slow reader sends more. Their lists are longer than what is read ahead."""
+    monkeypatch.setattr("raftnode.client.keys.paging.READ_AHEAD_BYTES", 0)
     monkeypatch.setattr("raftnode.client.keys.paging.KEEP_ALIVE_S", float("inf"))
 
 
