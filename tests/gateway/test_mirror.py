@@ -81,3 +81,21 @@ def test_a_page_reads_only_its_own_keys(options, revision, count):
     page = Reading(mirror, ResponseHeader(revision=2)).range(RangeRequest(b"k", b"l", revision=revision, **options))
     assert (len(page.kvs), page.count) == (options.get("limit", 0), count)
     assert mirror.keys.reads < 10
+
+
+def test_a_key_that_is_deleted_after_the_last_page_keeps_its_past(monkeypatch):
+    """Former records can be larger than the new ones, and then take more answers."""
+    monkeypatch.setattr(history, "ANSWER_BYTES_MAX", 1000)
+    machine = KvMachine()
+    machine.raise_level(4)
+    apply(machine, 1, Txn([], [Assign(b"a", bytes(900)), Assign(b"b", bytes(900))]))
+    machine.restore(machine.snapshot())
+
+    async def read(question, _):
+        answer = query(machine, question)
+        for key in (b"a", b"b"):
+            apply(machine, machine.revision + 1, DeleteRange(key))
+        return answer
+
+    mirror = asyncio.run(load_mirror(read))
+    assert [mirror.scan(Span(b"a", b""), revision, {})[0] for revision in (1, 2, 3)] == [2, 1, 0]
