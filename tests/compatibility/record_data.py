@@ -1,7 +1,7 @@
 """Write data with the imported release, and keep what its raftctl prints about it: python record_data.py FOLDER
 
 record.py runs this with the release's Python. FOLDER/data gets a key-value store, FOLDER/gateway a store with etcd
-leases, and FOLDER/embedded an embedded node. README.md lists the files.
+leases, FOLDER/embedded an embedded node, and FOLDER/deployment a deployment. README.md lists the files.
 """
 
 import asyncio
@@ -22,6 +22,7 @@ from zoneinfo import ZoneInfo
 import tomli_w
 from gateway import call, contents, running_gateway
 from inventory import Inventory, InventoryV1, Item, state_of
+from record_deployment import record_deployment
 
 from raftnode.client import Absent, Client, Delete, Increment, Put
 from raftnode.embedded import Node
@@ -102,7 +103,6 @@ def write_leases(first: int) -> None:
         call(GATEWAY, "kv/put", key=b"%d/detached" % lease, value=b"permanent")
     call(GATEWAY, "lease/revoke", ID=first + 2)
     call(GATEWAY, "lease/grant", ID=first + 3, TTL=600)
-    # A comparison of a range raises the feature level to 3.
     is_empty = {"key": b"x", "range_end": b"z", "target": "VERSION", "version": 0}
     call(GATEWAY, "kv/txn", compare=[is_empty], success=[{"request_put": {"key": b"last", "value": b"%d" % first}}])
 
@@ -170,6 +170,8 @@ def main() -> None:
         record_gateway()
     with recording(folder / "embedded"):
         asyncio.run(record_embedded())
+    with recording(folder / "deployment"):
+        record_deployment(ADDRESS)
 
 
 if __name__ == "__main__":

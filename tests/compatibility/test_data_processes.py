@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 import tomli_w
 
+from raftctl.main import run
 from raftnode.client import Client
 from raftnode.embedded import Node
 from raftnode.testing.cluster import running_node
@@ -25,7 +26,7 @@ from tests.compatibility.releases import HERE
 from tests.support.processes import free_ports, python_module
 
 STORES, EMBEDDED = sorted(HERE.glob("*/data")), sorted(HERE.glob("*/embedded"))
-GATEWAYS = sorted(HERE.glob("*/gateway"))
+GATEWAYS, DEPLOYMENTS = sorted(HERE.glob("*/gateway")), sorted(HERE.glob("*/deployment"))
 
 
 def name_of(path: Path) -> str:
@@ -64,7 +65,7 @@ def lines(text: str) -> list[dict[str, Any]]:
     return [json.loads(line) for line in text.splitlines()]
 
 
-@pytest.mark.parametrize("old", STORES + EMBEDDED + GATEWAYS, ids=name_of)
+@pytest.mark.parametrize("old", STORES + EMBEDDED + GATEWAYS + DEPLOYMENTS, ids=name_of)
 def test_a_directory_is_read_as_its_release_read_it(old: Path, copy: Path) -> None:
     """Identity, hard state, every entry, the snapshot and the events: every field that was printed, in its order."""
     entries = lines((old / "export.jsonl").read_text())[0]
@@ -107,13 +108,19 @@ def running(folder: Path, address: str) -> Iterator[None]:
     assert node.returncode == 0, (folder / "n1.log").read_text()
 
 
-@pytest.fixture
-def address(old: Path, copy: Path) -> Iterator[str]:
+@contextlib.contextmanager
+def running_copy(old: Path, copy: Path) -> Iterator[str]:
     """Run a node on the copy; return where it listens."""
     address = f"127.0.0.1:{free_ports(1)[0]}"
     with (copy / "n1" / "node.toml").open("a") as settings:
         settings.write(f'\n[node]\nlisten = "{address}"\n')
     with held_addresses(old), running(copy, address):
+        yield address
+
+
+@pytest.fixture
+def address(old: Path, copy: Path) -> Iterator[str]:
+    with running_copy(old, copy) as address:
         yield address
 
 
@@ -207,3 +214,39 @@ def test_an_embedded_node_goes_on_with_what_it_had(old: Path, copy: Path) -> Non
 def test_a_backup_of_an_embedded_node_is_restored(backup: Path, tmp_path: Path) -> None:
     restore(backup, tmp_path)
     asyncio.run(go_on(Node(tmp_path / "n1", Inventory(), name="n1"), backup.with_suffix(".json")))
+
+
+@pytest.fixture
+def deployed(old: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Return a copy of the operator's directory, beside the node's. ssh reaches no machine."""
+    shutil.copytree(old, tmp_path, dirs_exist_ok=True)
+    (tmp_path / "ssh").write_text("#!/bin/sh\nexit 255\n")
+    # Git does not keep the modes of keys and their directories.
+    for path in tmp_path.rglob("*"):
+        path.chmod(0o700)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    monkeypatch.setenv("RAFTCTL_CONFIG", str(tmp_path / "contexts.toml"))
+    monkeypatch.setenv("RAFTCTL_CREDENTIALS", str(tmp_path / "prod" / "pki" / "admin"))
+    return tmp_path / "prod"
+
+
+@pytest.mark.parametrize("old", DEPLOYMENTS, ids=name_of)
+def test_a_deployment_keeps_its_ca_its_clients_and_its_revocations(old: Path, deployed: Path) -> None:
+    raftctl(deployed, "tls", "client", "new", "--role", "reader")
+    raftctl(deployed, "tls", "renew", "billing", "--days", "1")
+    with running_copy(old, deployed.parent) as address:
+
+        def get(client: str, key: str) -> int:
+            return run(["kv", "get", key, "-e", address, "--credentials", f"{deployed}/pki/{client}", "--timeout=60s"])
+
+        assert raftctl(deployed, "kv", "get", "billing/1", "-e", address) == "paid\n"
+        assert [get(client, "billing/1") for client in ("new", "billing", "intern")] == [0, 0, 9]
+        assert get("billing", "other") == 9
+    assert (deployed / "pki" / "access.toml").read_text() == (old / "n1" / "tls" / "access.toml").read_text()
+
+
+@pytest.mark.parametrize("old", DEPLOYMENTS, ids=name_of)
+def test_deploy_reads_the_directory_and_misses_only_the_machine(old: Path, deployed: Path) -> None:
+    """A file that it cannot read gives the exit code 2."""
+    with held_addresses(old):
+        assert run(["deploy", str(deployed / "cluster.toml"), "--dry-run"]) == 4

@@ -1,0 +1,101 @@
+"""Deploy a node with the imported release: prod/ is the operator's directory, and n1/ the node's data directory.
+
+The node is real. `LocalMachine` replaces ssh and systemd, so it must know the steps of the release that is recorded.
+"""
+
+import hashlib
+import json
+import os
+import subprocess
+import sys
+import tempfile
+from contextlib import ExitStack
+from datetime import timedelta
+from pathlib import Path
+from typing import Any
+from unittest.mock import patch
+
+from raftctl.deploy.machine.report import identity, text
+from raftctl.main import run
+from raftnode import __version__
+
+DATA, FILE = Path("n1"), Path("prod/cluster.toml")
+PACKAGE, PLATFORM = f"{__version__}+1", ("wheels", "3.11", "x86_64")
+RAFTNODE = (sys.executable, "-m", "raftnode")
+LIFETIMES = {
+    "raftctl.pki.NODE_DAYS": 365_000,
+    "raftctl.pki.CLIENT_DAYS": 365_000,
+    "raftctl.pki.certificates.CA_DAYS": 365_000,
+    "raftctl.pki.certificates.BACKDATED": timedelta(days=3650),
+}
+"""With these constants, the tests of the certificates do not depend on the date."""
+
+
+class LocalMachine:
+    """Takes the steps of a deployment in the working directory. `stack` stops the node."""
+
+    def __init__(self, stack: ExitStack) -> None:
+        self._stack = stack
+        self._is_installed = self._is_running = False
+
+    def run(self, _place: object, files: dict[str, Any], step: str, *_words: str) -> bytes:
+        match step:
+            case "report":
+                return json.dumps(self._report()).encode()
+            case "install":
+                self._is_installed = True
+            case "certificate" | "settings":
+                (DATA / "tls").mkdir(0o700, parents=True, exist_ok=True)
+                for name in files.keys() - {"cluster.toml"}:
+                    # tls/deployed-from has the path of the cluster file.
+                    (DATA / name).write_bytes(files[name].replace(os.getcwdb(), b"/home/admin"))
+                    (DATA / name).chmod(0o600)
+            case "format":
+                subprocess.check_call([*RAFTNODE, "format", "--cluster-file", FILE, "--name", "n1", "--data-dir", DATA])
+            case "start":
+                node = self._stack.enter_context(subprocess.Popen([*RAFTNODE, "run", "--data-dir", DATA]))
+                self._stack.callback(node.terminate)
+                self._is_running = True
+            case "reload":
+                if self._is_running:
+                    subprocess.check_call([*RAFTNODE, "config", "reload", "--data-dir", DATA])
+            case _:
+                raise NotImplementedError(f"the recorder lacks the step {step}")
+        return b""
+
+    def _report(self) -> dict[str, object]:
+        tls = {file.name: hashlib.sha256(file.read_bytes()).hexdigest() for file in DATA.glob("tls/*")}
+        return {
+            "platform": PLATFORM,
+            "has_programs": self._is_installed,
+            "package": PACKAGE if self._is_installed else "",
+            "has_data": identity(DATA) is not None,
+            "has_run": self._is_running,
+            "identity": identity(DATA),
+            "settings": text(DATA / "node.toml"),
+            "authorities": text(DATA / "tls" / "ca.crt"),
+            "node": {"is_enabled": self._is_running, "is_running": self._is_running, "tls": tls},
+        }
+
+
+def record_deployment(address: str) -> None:
+    FILE.parent.mkdir()
+    FILE.write_text(f'[cluster]\nname = "prod"\n\n[[node]]\nid = 1\nname = "n1"\naddress = "{address}"\n')
+    FILE.with_name("node.toml").write_text('[storage]\nsegment_bytes = "64KiB"\n')
+    with tempfile.TemporaryDirectory() as wheels, tempfile.TemporaryDirectory() as home, ExitStack() as stack:
+        Path(wheels, "VERSION").write_text(" ".join((PACKAGE, *PLATFORM[1:])) + "\n")
+        for name, value in LIFETIMES.items():
+            stack.enter_context(patch(name, value))
+        stack.enter_context(patch.dict(os.environ, RAFTCTL_CONFIG=f"{home}/contexts.toml"))
+        stack.enter_context(patch("raftctl.deploy.ssh.Machines.run", LocalMachine(stack).run))
+        for line in (
+            f"deploy {FILE} --package {wheels}",
+            f"tls client billing --role writer --prefix billing/ -f {FILE}",
+            f"tls client intern --role writer -f {FILE}",
+            f"tls revoke intern -f {FILE}",
+            f"deploy {FILE}",
+            "kv put billing/1 paid",
+            "snapshot trigger",
+        ):
+            if run(line.split()):
+                sys.exit(f"raftctl {line} failed")
