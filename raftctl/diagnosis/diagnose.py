@@ -34,6 +34,7 @@ HEALTH: Final[tuple[Check, ...]] = (
     members.cluster_findings,
     damage.find_damaged_files,
     event_checks.find_failed_snapshots,
+    nodes.find_machine_warnings,
     nodes.find_large_data,
 )
 """The checks of `cluster health`."""

@@ -240,3 +240,12 @@ def find_undescribed(facts: Facts) -> Iterator[Finding]:
             why, next_step = advice[0], raftctl("", *advice[1:])
         text = f"the disk, clock and settings of {', '.join(sorted(names))} were not checked: {why}"
         yield Finding(Severity.NOTE, "node.unchecked", names[0] if len(names) == 1 else "", text, next_step)
+
+
+def find_machine_warnings(facts: Facts) -> Iterator[Finding]:
+    """Embedded nodes that have warned about their class or its values."""
+    advice = ("the program's log has the details; see VALUES in raftnode-embedded(7)",)
+    for name, node in facts.nodes.items():
+        if warnings := node.details.machine_warnings:
+            text = f"{name} warns about its embedded machine: {'; '.join(warnings)}"
+            yield Finding(Severity.WARNING, "machine.inexact", name, text, "man raftnode-embedded", evidence=advice)

@@ -11,7 +11,7 @@ from pathlib import Path
 from raftnode.cli_common.text import printable
 from raftnode.config.settings import SETTINGS, NodeSettings, SettingsError
 from raftnode.config.system import machine_id
-from raftnode.daemon.host import SettingsSource
+from raftnode.daemon.host import Host, SettingsSource
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.loop import Runtime
 from raftnode.replica.replica import Replica
@@ -31,6 +31,7 @@ class SelfDescription:
         log: LogWriter,
         replica: Replica,
         runtime: Runtime,
+        host: Host,
     ) -> None:
         self._data_dir = os.path.abspath(data_dir)
         self._tls_dir = tls_dir
@@ -38,6 +39,7 @@ class SelfDescription:
         self._controls = controls
         self._log = log
         self._replica, self._runtime = replica, runtime
+        self._host = host
         self._machine = machine_id()
 
     def __call__(self, log_lines: int) -> NodeDetails:
@@ -82,6 +84,7 @@ class SelfDescription:
             tls_dir=self._tls_dir,
             peer_tls_dirs=self._runtime.peer_tls_directories(),
             backup_at="" if backup is None else backup.ts,
+            machine_warnings=self._host.machine_warnings(),
         )
 
     def _file(self) -> tuple[dict[str, str], list[str], str]:

@@ -38,6 +38,9 @@ class Host(Protocol):
     def paused_seconds(self, since: float) -> float:
         """Return for how many seconds this process did not run since a time of BOOT_CLOCK."""
 
+    def machine_warnings(self) -> list[str]:
+        """Return the warnings about an embedded machine."""
+
     def attach(self, runtime: Runtime, replica: Replica, on_settings: Callable[[NodeSettings], None]) -> SettingsSource:
         """Called once when the node's files and its port are open. `on_settings` takes settings that changed."""
 

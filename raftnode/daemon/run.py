@@ -101,6 +101,9 @@ class Daemon:
     def paused_seconds(self, since: float) -> float:
         return self._pause_monitor.seconds_since(since)
 
+    def machine_warnings(self) -> list[str]:
+        return []
+
     def attach(self, runtime: Runtime, replica: Replica, on_settings: Callable[[NodeSettings], None]) -> SettingsSource:
         self._controls = Controls(
             runtime,

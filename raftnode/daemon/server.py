@@ -162,6 +162,7 @@ class Server(Process):
             log=self._log,
             replica=self._replica,
             runtime=self._runtime,
+            host=self._host,
         )
         self._http = HttpServer(Probes(self._replica, self._describe), self._log)
         await self._http.open(self._settings.http_listen)

@@ -32,6 +32,7 @@ from raftnode.embedded.notices import Losses, warn
 from raftnode.embedded.signature import Signature
 from raftnode.embedded.snapshot import Dump, StateLoader, piece_chunks
 from raftnode.embedded.structure import encode
+from raftnode.embedded.undeclared import filled_slots, move_state
 from raftnode.embedded.values import Codec
 from raftnode.embedded.version import Version, version_of
 from raftnode.machine.errors import MachineFailed
@@ -95,6 +96,8 @@ class Adapter(Generic[M]):
         }
         """The commands that an earlier version declares in another way."""
         self._machine = machine
+        self._local_slots = set(filled_slots(machine))
+        """The program has filled them before the start, so they are not state."""
         self._version: Version | None = None
         """The version of the state; None: no call was applied yet."""
         self._state: Machine = machine
@@ -104,7 +107,14 @@ class Adapter(Generic[M]):
         self._dumps: list[weakref.ref[Dump]] = []
         """The dumps that read `_state` itself."""
         self._failure = ""
-        _warn_of_surroundings(newest)
+        self._hazards = list(_hazards(newest))
+        for hazard in self._hazards:
+            warn(hazard)
+
+    def warnings(self) -> list[str]:
+        """Return what this process has logged about the class and its values, for `raftctl doctor`."""
+        losses = [self.losses, *(signature.losses for signature in self._signatures.values())]
+        return [*self._hazards, *(summary for each in losses for summary in each.summaries())]
 
     # The caller's side.
 
@@ -311,7 +321,7 @@ class Adapter(Generic[M]):
         needs_copy = self._has_own_migrate(wanted) or self._version.has_own_dump or self.level < EXACT_LEVEL
         self.is_migrating = True
         try:
-            state = self._version.copy(self._state) if needs_copy else self._state
+            state = self._version.copy(self._state, with_slots=True) if needs_copy else self._state
             for number in range(self._version.number + 1, wanted.number + 1):
                 state, previous = self._versions[number].new(), state
                 state.migrate(previous)
@@ -329,8 +339,7 @@ class Adapter(Generic[M]):
             self._state = self._machine
 
     def _show(self, state: Machine) -> None:
-        for name in state.__struct_fields__:
-            setattr(self._machine, name, getattr(state, name))
+        move_state(state, self._machine)
         self._is_shown = True
 
     def evaluate(self, command: bytes) -> bytes:
@@ -360,7 +369,7 @@ class Adapter(Generic[M]):
         header = ExactHeader if self.level >= EXACT_LEVEL else MachineHeader
         if self._version is None:
             return piece_chunks(header(self.id.name, 0, 0), ())
-        dump = Dump(self._version, self._state, self.level, self.losses, self.keep_alive)
+        dump = Dump(self._version, self._state, self.level, self.losses, self.keep_alive, self._local_slots)
         if dump.reads_state:
             self._dumps = [*(each for each in self._dumps if each()), weakref.ref(dump)]
         return piece_chunks(header(self.id.name, self.version, self._version.shape), dump)
@@ -398,11 +407,11 @@ class Adapter(Generic[M]):
         yield from ()
 
 
-def _warn_of_surroundings(version: Version) -> None:
+def _hazards(version: Version) -> Iterator[str]:
     for field in version.shared_defaults():
-        warn(f"all instances share the mutable default of {field}, so nodes can differ: use field(default_factory=...)")
+        yield f"all instances share the mutable default of {field}, so nodes can differ: use field(default_factory=...)"
     if repr(decimal.DefaultContext) != repr(DECIMAL_CONTEXT):
-        warn("commands do not use this program's decimal.DefaultContext: use decimal.localcontext() in them")
+        yield "commands do not use this program's decimal.DefaultContext: use decimal.localcontext() in them"
 
 
 def _pieces(machine: Machine) -> list[bytes]:

@@ -5,10 +5,12 @@ from collections.abc import Callable
 from typing import Any
 
 from raftnode.embedded.equality import differences
+from raftnode.embedded.fields import codecs_of
 from raftnode.embedded.isolation import isolated
 from raftnode.embedded.machine import Machine
 from raftnode.embedded.notices import warn
 from raftnode.embedded.structure import encode
+from raftnode.embedded.undeclared import find_dropped
 from raftnode.embedded.version import Version
 from raftnode.wire.calls import EXACT_LEVEL
 
@@ -30,12 +32,20 @@ class DirectCalls:
         try:
             result = method(copied, *given[0], **given[1])
         finally:
-            if self._content(copied) != before or differences(given, (args, kwargs)):
+            if self._content(copied) != before or differences(given, (args, kwargs)) or self._differs(machine, copied):
                 raise TypeError(_refusal(title, args, kwargs))
         if title not in self._warned:
             self._warned.add(title)
             warn(f"each direct call of the command {title} copies the state: read through a method without @command")
         return result
+
+    def _differs(self, machine: Machine, copied: Machine) -> bool:
+        """Return whether the copy has other data in an undeclared attribute, which `_content()` does not show."""
+        return not self._version.has_own_dump and any(
+            any(find_dropped(getattr(copied, name), getattr(machine, name)))
+            for name, codec in codecs_of(type(machine)).items()
+            if not codec.is_plain(getattr(copied, name))
+        )
 
     def _content(self, machine: Machine) -> list[bytes]:
         return list(map(bytes, machine.dump())) if self._version.has_own_dump else [encode(machine)]

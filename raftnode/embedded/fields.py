@@ -17,8 +17,9 @@ import msgspec
 from raftnode.embedded.corrections import Correction
 from raftnode.embedded.equality import aliases, differences, is_equal
 from raftnode.embedded.notices import BELOW_LEVEL, Losses, warn
-from raftnode.embedded.structure import Path, changed, children, encode, ordered, place_of
-from raftnode.embedded.values import UNFIT, Codec, Inexact, Packed, Use
+from raftnode.embedded.structure import Path, changed, children, encode, place_of
+from raftnode.embedded.undeclared import set_attribute, stored_attributes
+from raftnode.embedded.values import UNFIT, Codec, Inexact, Packed, Use, refuse_dropped
 from raftnode.wire.calls import EXACT_LEVEL
 
 ITEMS_AT_ONCE: Final = 1024
@@ -53,8 +54,8 @@ def dump_fields(
 ) -> Iterator[bytes]:
     """Give the fields as they are at this call, whatever changes later. Raises ValueError, now or later.
 
-    It notes in `losses` what the pieces lack. Without `losses`, it refuses such a state from EXACT_LEVEL on.
-    Below that level, it gives and refuses just what version 0.2.0 does.
+    It refuses to drop data, and notes in `losses` what else the pieces lack, such as a type. Without `losses`, it
+    refuses that too from EXACT_LEVEL on. Below that level, it then gives and refuses just what version 0.2.0 does.
     Until it returns, it calls `keep_alive` every few milliseconds.
     """
     is_exact, codecs = level >= EXACT_LEVEL, codecs_of(type(machine))
@@ -62,7 +63,7 @@ def dump_fields(
     parts: list[Iterable[bytes]] = []
     for name, codec in codecs.items():
         value = getattr(machine, name)
-        if codec.has_immutable_items(value):
+        if _can_wait(codec, value, keep_alive):
             parts.append(_dump(name, codec, copy.copy(value), pack))
         else:
             for piece in _dump(name, codec, value, pack):
@@ -70,8 +71,6 @@ def dump_fields(
                 keep_alive()
     if is_exact or (losses is not None and losses.is_new(_SHARED)):
         shared = aliases(machine, [name for name, codec in codecs.items() if not codec.is_flat], keep_alive)
-        if shared and is_exact and losses is not None:
-            shared = _loadable(machine, shared, {name for name in codecs if not losses.is_new(f"the field {name}")})
         if shared and is_exact:
             parts.append([encode(("", False, shared))])
         elif shared and losses is not None:
@@ -80,20 +79,16 @@ def dump_fields(
     return chain.from_iterable(parts)
 
 
-def _loadable(machine: msgspec.Struct, shared: dict[Path, Path], inexact: set[str]) -> dict[Path, Path]:
-    """Return `shared` without the places that the fields `inexact` lose, such as a further field of a subclass."""
-    codecs = codecs_of(type(machine))
-
-    @cache
-    def inside(path: Path) -> dict[Any, Any]:
-        if not path:
-            return {name: codecs[name].decode(encode(ordered(getattr(machine, name)))) for name in inexact}
-        return children(inside(path[:-1]).get(path[-1]))
-
-    def exists(path: Path) -> bool:
-        return path[0] not in inexact or path[-1] in inside(path[:-1])
-
-    return {path: first for path, first in shared.items() if exists(path) and exists(first)}
+def _can_wait(codec: Codec, value: object, keep_alive: Callable[[], None]) -> bool:
+    """Return whether a shallow copy can be saved while commands go on."""
+    if not codec.has_immutable_items(value):
+        return False
+    # __post_init__() may give a frozen object a list.
+    for batch in _batches(codec, value) if codec.has_initializers else ():
+        if codec.has_mutable_attributes(batch):
+            return False
+        keep_alive()
+    return True
 
 
 def reload_inexact(machine: msgspec.Struct) -> None:
@@ -146,9 +141,10 @@ def _pack_inexact(losses: Losses | None, name: str, codec: Codec, value: object,
     loaded, what = codec.decode(encode(value)), f"the field {name}"
     if not is_equal(value, loaded) and (wrong := next((d for d in differences(value, loaded) if d.is_unequal), None)):
         raise ValueError(f"the value{wrong.text(value, start)} after loading")
-    is_wanted = losses is not None and losses.is_new(what) and not codec.is_plain(value)
-    if losses is not None and is_wanted and (loss := _first_loss(value, loaded, start)):
-        losses.note(what, f"{loss} after loading", BELOW_LEVEL)
+    if losses is not None and not codec.is_plain(value):
+        refuse_dropped(value, loaded, Use.STATE, start)
+        if losses.is_new(what) and (loss := _first_loss(value, loaded, start)):
+            losses.note(what, f"{loss} after loading", BELOW_LEVEL)
     return codec.encode(loaded), ()
 
 
@@ -175,10 +171,12 @@ def _batches(codec: Codec, value: Any) -> Iterator[object]:
         return
     items = iter(value.items() if isinstance(value, dict) else value)
     if type(value) not in (list, dict):
-        # The first batch has the type of the whole, such as Counter.
+        # The first batch has the type of the whole, such as Counter, and its attributes.
         first = copy.copy(value)
         first.clear()
         _extend(first, islice(items, ITEMS_AT_ONCE))
+        for name, item in stored_attributes(value).items():
+            set_attribute(first, name, item)
         yield first
     while batch := list(islice(items, ITEMS_AT_ONCE)):
         yield dict(batch) if isinstance(value, dict) else batch

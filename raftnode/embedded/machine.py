@@ -16,6 +16,7 @@ from raftnode.embedded.fields import dump_fields, load_field
 from raftnode.embedded.isolation import LOSSES, bypassed_owner, current_level
 from raftnode.embedded.notices import Losses
 from raftnode.embedded.signature import Signature, declared_parameters
+from raftnode.embedded.undeclared import move_state
 
 Method = TypeVar("Method", bound=Callable[..., Any])
 
@@ -115,8 +116,7 @@ class Machine(msgspec.Struct):
 
         The default copies all fields. Override it if a field is removed, renamed or changes its type.
         """
-        for name in previous.__struct_fields__:
-            setattr(self, name, getattr(previous, name))
+        move_state(previous, self)
 
     def dump(self) -> Iterator[bytes]:
         """Yield the state in pieces. Override it together with `load()` for a large state, or for fields of any type.

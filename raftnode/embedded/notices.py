@@ -26,6 +26,10 @@ class Losses:
         """Return whether a loss of `what` would be logged. Otherwise it is not worth looking for one."""
         return what not in self._warned
 
+    def summaries(self) -> list[str]:
+        """Return the warnings so far without their values, which may be secret. Any thread may call it."""
+        return [f"{what} is not kept exactly" for what in sorted(self._warned)]
+
     def note(self, what: str, loss: str, advice: str = "correct the annotation or the value") -> None:
         """Log what a value loses, unless that was done."""
         if self.is_new(what):

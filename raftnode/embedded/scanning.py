@@ -46,37 +46,39 @@ _COLLECTIONS: Final[dict[type, type]] = {
 }
 
 
-def scanner_of(kind: kinds.Type) -> Scanner:
-    """Return the scanner for the values of a type."""
-    check = _check_of(kind, {})
+def scanner_of(kind: kinds.Type, *, trusting: bool = False) -> Scanner:
+    """Return the scanner for the values of a type. If `trusting`, it assumes `__post_init__()` changes nothing."""
+    check = _check_of(kind, {}, trusting)
     return (lambda value: () if type(value) is check else None) if isinstance(check, type) else check
 
 
-def _check_of(kind: kinds.Type, records: dict[int, Scanner]) -> _Check:
+def _check_of(kind: kinds.Type, records: dict[int, Scanner], trusting: bool) -> _Check:
     """`records` has the scanners that are being built, because a class may contain itself."""
     if is_json(kind):
         return _scan_json
     match kind:
         case kinds.Metadata():
-            return _check_of(kind.type, records)
+            return _check_of(kind.type, records, trusting)
         case kinds.EnumType():
             return kind.cls
         case kinds.LiteralType():
             return _union([type(value) for value in kind.values])
         case kinds.UnionType():
-            return _union([_check_of(part, records) for part in kind.types])
+            return _union([_check_of(part, records, trusting) for part in kind.types])
         case kinds.DateTimeType():
             return _times(datetime, (None, UTC))
         case kinds.TimeType():
             return _times(time, (None,))
         case kinds.CollectionType():
-            return _collection(_COLLECTIONS[type(kind)], [_check_of(kind.item_type, records)])
+            return _collection(_COLLECTIONS[type(kind)], [_check_of(kind.item_type, records, trusting)])
         case kinds.TupleType():
-            return _collection(tuple, [_check_of(part, records) for part in kind.item_types])
+            return _collection(tuple, [_check_of(part, records, trusting) for part in kind.item_types])
         case kinds.DictType():
-            return _collection(dict, [_check_of(kind.key_type, records), _check_of(kind.value_type, records)])
+            return _collection(
+                dict, [_check_of(kind.key_type, records, trusting), _check_of(kind.value_type, records, trusting)]
+            )
         case kinds.StructType() | kinds.DataclassType() | kinds.NamedTupleType() | kinds.TypedDictType():
-            return records.get(id(kind)) or _record(kind, records)
+            return records.get(id(kind)) or _record(kind, records, trusting)
     return _CLASSES[type(kind)]
 
 
@@ -138,7 +140,7 @@ def _collection(cls: Any, checks: list[_Check]) -> Scanner:
     return scan
 
 
-def _record(kind: Any, records: dict[int, Scanner]) -> Scanner:
+def _record(kind: Any, records: dict[int, Scanner], trusting: bool) -> Scanner:
     cls = get_origin(kind.cls) or kind.cls
     names = [field.name for field in kind.fields]
     declared, has_dict = set(names), bool(cls.__dictoffset__)
@@ -171,10 +173,10 @@ def _record(kind: Any, records: dict[int, Scanner]) -> Scanner:
     slots = {name for base in cls.__mro__ for name in vars(base).get("__slots__", ())} - {"__dict__", "__weakref__"}
     may_have_more = not slots <= declared or (has_dict and isinstance(kind, kinds.NamedTupleType))
     # msgspec skips the private fields of attrs.
-    if initializer_of(cls) or may_have_more or hasattr(cls, "__attrs_attrs__"):
+    if (initializer_of(cls) and not trusting) or may_have_more or hasattr(cls, "__attrs_attrs__"):
         return lambda value: None
     records[id(kind)] = scan
-    checks |= {field.name: _check_of(field.type, records) for field in kind.fields}
+    checks |= {field.name: _check_of(field.type, records, trusting) for field in kind.fields}
     return scan
 
 

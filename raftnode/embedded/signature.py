@@ -40,7 +40,7 @@ class Signature:
         self.name = name
         self.method = method
         self._title = title = method.__qualname__
-        self._losses = Losses()
+        self.losses = Losses()
         self._signature = inspect.signature(method)
         parameters = declared_parameters(method)
         hints = typing.get_type_hints(method, include_extras=True)
@@ -159,7 +159,7 @@ class Signature:
         try:
             return codec.pack(value, Use.ARGUMENT)
         except Inexact as loss:
-            self._losses.note(f"the argument {name} of {self._title}", str(loss))
+            self.losses.note(f"the argument {name} of {self._title}", str(loss))
             return loss.nearest
         except (*UNFIT, RecursionError, ZoneMissing) as error:
             wanted = "Json" if is_json(codec.kind) else inspect.formatannotation(codec.annotation)

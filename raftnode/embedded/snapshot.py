@@ -14,6 +14,7 @@ from raftnode.embedded.isolation import LOSSES, isolated
 from raftnode.embedded.machine import Machine
 from raftnode.embedded.notices import Losses
 from raftnode.embedded.structure import encode
+from raftnode.embedded.undeclared import Dropped, filled_slots
 from raftnode.embedded.version import Version
 from raftnode.machine.errors import MachineFailed, StateNotSaved
 from raftnode.machine.stream import CHUNK_BYTES
@@ -48,7 +49,13 @@ class Dump:
     """The pieces of a state. If it `reads_state`, call `read_ahead()` before the state changes."""
 
     def __init__(
-        self, version: Version, state: Machine, level: int, losses: Losses, keep_alive: Callable[[], None]
+        self,
+        version: Version,
+        state: Machine,
+        level: int,
+        losses: Losses,
+        keep_alive: Callable[[], None],
+        local_slots: set[str],
     ) -> None:
         self._title = str(version.header)
         self._error: Exception | None = None
@@ -61,6 +68,8 @@ class Dump:
                 copy = run(state.frozen_copy)
                 self.reads_state = copy is None
                 pieces = run((state if copy is None else copy).dump)
+            elif slots := run(filled_slots, state).keys() - local_slots:
+                raise ValueError(str(Dropped(f".{min(slots)}", None)))
             else:
                 pieces = run(dump_fields, state, level, losses, keep_alive)
             self._pieces = chain([encode(version.declarations)] if level >= EXACT_LEVEL else [], pieces)

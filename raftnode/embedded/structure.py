@@ -36,12 +36,12 @@ ABSENT: Final = object()
 """Stands for an attribute or a key that a value lacks."""
 
 
-def _per_class(function: Callable[[Any], T]) -> Callable[[type], T]:
+def per_class(function: Callable[[Any], T]) -> Callable[[type], T]:
     """`functools.cache`, whose own annotation does not take classes."""
     return cache(function)
 
 
-@_per_class
+@per_class
 def fields_of(cls: type) -> tuple[str, ...] | None:
     """Return the declared fields of a Struct, a dataclass or a class of attrs; None: it is another class."""
     if issubclass(cls, msgspec.Struct):
@@ -52,14 +52,14 @@ def fields_of(cls: type) -> tuple[str, ...] | None:
     return None if declared is None else tuple(field.name for field in declared)
 
 
-@_per_class
+@per_class
 def is_frozen(cls: type) -> bool:
     """Return whether a class is a frozen Struct or a frozen dataclass."""
     options = getattr(cls, "__struct_config__", None) or getattr(cls, "__dataclass_params__", None)
     return options is not None and bool(options.frozen)
 
 
-@_per_class
+@per_class
 def initializer_of(cls: type) -> Callable[[Any], None] | None:
     """Return the method that msgspec calls on an object that it has loaded; None: the class has none."""
     return getattr(cls, "__post_init__", None) or getattr(cls, "__attrs_post_init__", None)
@@ -71,7 +71,13 @@ def is_mutable(value: object) -> bool:
     return isinstance(value, CONTAINERS) or (fields_of(cls) is not None and not is_frozen(cls))
 
 
-@_per_class
+def ignored_attributes(cls: type) -> frozenset[str]:
+    """Return the attributes that are not state. Any reader may fill a cached property, and only on its own node."""
+    caches = {name for base in cls.__mro__ for name, each in vars(base).items() if isinstance(each, cached_property)}
+    return frozenset({*caches, "__dict__", "__weakref__", "__orig_class__"})
+
+
+@per_class
 def _layout(cls: Any) -> tuple[tuple[str, ...], frozenset[str]] | None:
     """Return the fields and slots of a class, and the attributes that do not count; None: it has no attributes."""
     slots = tuple(name for base in cls.__mro__ for name in vars(base).get("__slots__", ()) if hasattr(base, name))
@@ -81,9 +87,7 @@ def _layout(cls: Any) -> tuple[tuple[str, ...], frozenset[str]] | None:
         is_plain_object = cls.__repr__ is object.__repr__ and bool(slots or cls.__dictoffset__)
         if not is_plain_object or issubclass(cls, enum.Enum):
             return None
-    # Any reader may fill a cached property, and only on its own node.
-    caches = {name for base in cls.__mro__ for name, each in vars(base).items() if isinstance(each, cached_property)}
-    ignored = frozenset({*caches, "__dict__", "__weakref__", "__orig_class__"})
+    ignored = ignored_attributes(cls)
     return tuple(name for name in dict.fromkeys((*(fields or ()), *slots)) if name not in ignored), ignored
 
 
@@ -136,7 +140,7 @@ def ordered(value: Any) -> Any:
     if fields := children(value):
         value = copy.copy(value)
         for name, item in fields.items():
-            _assign(value, name, ordered(item))
+            assign(value, name, ordered(item))
     return value
 
 
@@ -154,7 +158,7 @@ def changed(value: Any, changes: Iterable[tuple[Path, Change]], after: Callable[
             own.append(change)
     if below and (named := attributes(value)) is not None:
         for step, inner in below.items():
-            _assign(value, str(step), changed(named[str(step)], inner, after))
+            assign(value, str(step), changed(named[str(step)], inner, after))
         if after is not None:
             after(value)
     elif below:
@@ -182,7 +186,7 @@ def _with_items(value: Any, each: Iterator[Any]) -> Any:
     return value
 
 
-def _assign(record: Any, name: str, item: object) -> None:
+def assign(record: Any, name: str, item: object) -> None:
     """Set a field, also of a frozen class."""
     (msgspec.structs.force_setattr if isinstance(record, msgspec.Struct) else object.__setattr__)(record, name, item)
 

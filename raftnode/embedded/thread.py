@@ -224,6 +224,9 @@ class NodeThread:
     def paused_seconds(self, since: float) -> float:
         return self._pause_monitor.seconds_since(since)
 
+    def machine_warnings(self) -> list[str]:
+        return self._adapter.warnings()
+
     def attach(self, runtime: Runtime, replica: Replica, on_settings: Callable[[NodeSettings], None]) -> SettingsSource:
         assert isinstance(runtime, LocalRuntime)
         self._runtime, self._replica = runtime, replica

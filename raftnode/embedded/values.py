@@ -3,8 +3,9 @@
 import enum
 from collections.abc import Sequence
 from datetime import datetime, time
+from decimal import Decimal
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, get_origin
 
 import msgspec
 from msgspec import inspect as kinds
@@ -13,6 +14,7 @@ from raftnode.embedded.corrections import Correction, corrected, correction_of, 
 from raftnode.embedded.equality import Difference, differences, is_equal
 from raftnode.embedded.kinds import (
     JSON_DEPTH_MAX,
+    RECORDS,
     SETS,
     always_loads,
     find_not_json,
@@ -23,12 +25,26 @@ from raftnode.embedded.kinds import (
     within,
 )
 from raftnode.embedded.scanning import scanner_of
-from raftnode.embedded.structure import ABSENT, encode, extras, fields_of, is_mutable, ordered, place_of
+from raftnode.embedded.structure import (
+    ABSENT,
+    CONTAINERS,
+    encode,
+    extras,
+    fields_of,
+    initializer_of,
+    is_frozen,
+    is_mutable,
+    ordered,
+    place_of,
+)
+from raftnode.embedded.undeclared import RESOURCES, find_dropped, reachable, stored_attributes
 
 PATH_SHOWN_MAX: Final = 20
 
 UNFIT: Final = (msgspec.MsgspecError, TypeError, ValueError, ArithmeticError)
 """What a Codec raises for a value that it cannot write, or that does not fit its type."""
+
+_MAY_BE_EMPTY: Final = (*CONTAINERS, tuple, frozenset, str, bytes, int, float, Decimal)
 
 Packed = tuple[bytes, Sequence[Correction]]
 """A value in msgpack, and what restores the rest of it."""
@@ -64,6 +80,7 @@ class Codec:
         shape: The type as a text that does not depend on the names of classes, nor on the version of Python.
         simple_class: The annotation, if msgpack keeps every instance of exactly that class; else None.
         is_flat: Whether all types inside this type are immutable.
+        has_initializers: Whether a class in this type has a `__post_init__()`.
         is_divisible: Whether each part of a value fits the type too: a list or dict without a limit of its length.
     """
 
@@ -76,6 +93,7 @@ class Codec:
             raise TypeError(f"{what} has a type that cannot be replicated: {error}") from None
         self.annotation = annotation
         self._scan = scanner_of(self.kind)
+        self._scan_declared = scanner_of(self.kind, trusting=True)
         self.simple_class = annotation if annotation in (type(None), bool, int, float, str, bytes) else None
         self.has_sets = any(isinstance(kind, SETS) for kind in within(self.kind))
         self.has_floats = any(isinstance(kind, kinds.FloatType) for kind in within(self.kind))
@@ -87,6 +105,8 @@ class Codec:
             for part in parts(self.kind)
             for kind in within(part)
         )
+        classes = [get_origin(kind.cls) or kind.cls for kind in within(self.kind) if isinstance(kind, RECORDS)]
+        self.has_initializers = any(map(initializer_of, classes))
         self.is_divisible = isinstance(self.kind, kinds.ListType | kinds.DictType) and (
             self.kind.min_length is None and self.kind.max_length is None
         )
@@ -98,7 +118,7 @@ class Codec:
     def pack(self, value: object, use: Use, first_index: int = 0) -> Packed:
         """Return what `unpack()` turns into the same value. Raises those in UNFIT, with the path and the reason.
 
-        The error is Inexact if the loaded value would at least be equal, or if it is a result that fits its type.
+        The error is Inexact if the loaded value would be equal and have its data, or is a result that fits its type.
         If the value is a part of a list, `first_index` is where that part begins.
         """
         if type(value) is self.simple_class:
@@ -119,16 +139,18 @@ class Codec:
         cause = None
         try:
             packed, loaded, lost = self._compare(value, data, loaded, use)
-            if lost is None:
-                return packed
-            loss = f"the value{lost.text(value, first_index)} {use.value}"
+            loss = None if lost is None else f"the value{lost.text(value, first_index)} {use.value}"
         except (*UNFIT, NotImplementedError) as error:
             # An undeclared attribute may allow no comparison, like an array of numpy. A tzinfo may lack tzname().
             packed, loss, cause = (data, ()), str(error), error
         equals = partial(is_equal, value, any_sequence=use is Use.ARGUMENT)
-        if use is Use.RESULT or equals(loaded) or equals(self.decode(data)):
+        if loss is not None and not (use is Use.RESULT or equals(loaded) or equals(self.decode(data))):
+            raise ValueError(loss)
+        if use is not Use.RESULT and (loss is not None or (use is Use.STATE and self._scan_declared(value) is None)):
+            refuse_dropped(value, loaded, use, first_index)
+        if loss is not None:
             raise Inexact(loss, packed) from cause
-        raise ValueError(loss)
+        return packed
 
     def _compare(self, value: object, data: bytes, loaded: object, use: Use) -> tuple[Packed, Any, Difference | None]:
         """Return the value with its corrections, what that loads as, and a loss that remains."""
@@ -145,6 +167,11 @@ class Codec:
         if corrections:
             loaded = corrected(loaded, corrections)
             found = differences(value, loaded)
+        if use is Use.STATE:
+            # A reader may hold a lock.
+            found = [
+                each for each in found if not (isinstance(each.one, RESOURCES) and type(each.one) is type(each.other))
+            ]
         losses = (each for each in found if use is Use.STATE or not _is_conversion(each, use))
         lost = next(losses, None)
         if lost is not None and use is not Use.RESULT and not lost.is_unequal:
@@ -153,8 +180,17 @@ class Codec:
         return (data, corrections), loaded, lost
 
     def has_immutable_items(self, value: object) -> bool:
-        """Return whether a shallow copy is safe from later changes. A bytearray or a set may pose as immutable."""
-        return self.is_flat and not (self._has_mutable_twins and self._scan(value) is None)
+        """Return whether a shallow copy is whole, and safe from later changes. A set may pose as a frozenset."""
+        if not self.is_flat or stored_attributes(value):
+            return False
+        return not (self._has_mutable_twins and self._scan(value) is None)
+
+    def has_mutable_attributes(self, value: object) -> bool:
+        """Return whether a frozen object in a flat value has an undeclared attribute that can change."""
+        return self._scan_declared(value) is None and not all(
+            each is value or is_frozen(type(each)) or isinstance(each, (tuple, frozenset, *RESOURCES))
+            for each in reachable(value)
+        )
 
     def is_plain(self, value: object) -> bool:
         """Return whether the value surely loses nothing in msgpack. It may break a constraint."""
@@ -168,6 +204,17 @@ class Codec:
         """Return a packed value. Raises those in UNFIT, and ZoneMissing."""
         value = self.decode(data)
         return corrected(value, corrections) if corrections else value
+
+
+def refuse_dropped(value: object, loaded: object, use: Use, first_index: int) -> None:
+    """Raise ValueError if loading drops data.
+
+    An argument is the same on all nodes, and its attributes may be the caller's own, or be recomputed. So it is refused
+    only if the command would find an empty or zero attribute in place of the caller's data.
+    """
+    for dropped in find_dropped(value, loaded, first_index):
+        if use is Use.STATE or (isinstance(dropped.loaded, _MAY_BE_EMPTY) and not dropped.loaded):
+            raise ValueError(str(dropped))
 
 
 def _is_conversion(found: Difference, use: Use) -> bool:

@@ -1,12 +1,11 @@
 """One version of a machine: its class, checked, with what a node needs to run it."""
 
-import copy
 import inspect
 import operator
 from collections.abc import Iterator, MutableMapping, MutableSequence, MutableSet
 from contextlib import suppress
 from functools import cache, reduce
-from typing import Any, Final
+from typing import Any, Final, get_origin
 
 import msgspec
 
@@ -16,7 +15,8 @@ from raftnode.embedded.isolation import current_level
 from raftnode.embedded.kinds import RECORDS, within
 from raftnode.embedded.machine import Machine, commands_of, unguarded
 from raftnode.embedded.signature import Signature, shape_of
-from raftnode.embedded.structure import children, is_mutable
+from raftnode.embedded.structure import children, fields_of, is_mutable
+from raftnode.embedded.undeclared import filled_slots, whole_copy
 from raftnode.embedded.values import Codec
 from raftnode.wire.calls import EXACT_LEVEL, MachineHeader
 from raftnode.wire.frame import UNREADABLE
@@ -84,7 +84,7 @@ class Version:
             _copy_fields(machine, machine)
         return machine
 
-    def copy(self, machine: Machine) -> Machine:
+    def copy(self, machine: Machine, *, with_slots: bool = False) -> Machine:
         """Return a machine with the same state that shares nothing with this one."""
         copied = self.new()
         try:
@@ -95,10 +95,14 @@ class Version:
                 raise
             # No snapshot can hold this state exactly. The next version may repair it.
             _copy_fields(machine, copied)
+        # The slots of the program's own machine may hold anything, so they are copied only for a migration.
+        if with_slots and not self.has_own_dump:
+            for name, item in whole_copy(filled_slots(machine)).items():
+                setattr(copied, name, item)
         return copied
 
     def shared_defaults(self) -> list[str]:
-        """Return the fields of nested classes whose default is a mutable object, which all their instances share."""
+        """Return the attributes of nested classes whose default is a mutable object that all instances share."""
         codecs = [*self._codecs().values()]
         codecs += [codec for each in self.commands.values() for codec in each.parameters.values()]
         records = {id(kind): kind for codec in codecs for kind in within(codec.kind) if isinstance(kind, RECORDS)}
@@ -107,6 +111,10 @@ class Version:
             for kind in records.values()
             for field in kind.fields
             if _can_change(field.default)
+        }
+        classes = {get_origin(kind.cls) or kind.cls for kind in records.values()}
+        found |= {
+            f"{cls.__name__}.{name}" for cls in classes if fields_of(cls) for name in _unannotated_containers(cls)
         }
         return sorted(found)
 
@@ -186,7 +194,7 @@ class Version:
         return [self, *(self.previous.history() if self.previous else ())]
 
 
-def _unannotated_containers(cls: type[Machine]) -> list[str]:
+def _unannotated_containers(cls: type) -> list[str]:
     """Return the class attributes that were probably meant as fields. A name in capitals stands for a constant."""
     return [
         name
@@ -199,7 +207,7 @@ def _unannotated_containers(cls: type[Machine]) -> list[str]:
 
 
 def _copy_fields(source: Machine, target: Machine) -> None:
-    for name, value in copy.deepcopy(children(source)).items():
+    for name, value in whole_copy(children(source)).items():
         setattr(target, name, value)
 
 

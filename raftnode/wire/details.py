@@ -112,6 +112,8 @@ class NodeDetails(msgspec.Struct, frozen=True, array_like=True):
     """The same for the other members, by id, as each last said; also of members that are down."""
     backup_at: str = ""
     """When a client last saved a backup from this node (RFC 3339, UTC); empty: its events record none."""
+    machine_warnings: list[str] = []
+    """The warnings about an embedded machine, such as a field that a snapshot does not keep exactly."""
 
 
 def encode_details(details: NodeDetails) -> bytes:

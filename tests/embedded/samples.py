@@ -104,3 +104,11 @@ class Correct(Machine):
     def pay(self, who: uuid.UUID, amount: decimal.Decimal, count: Annotated[int, msgspec.Meta(gt=5000)]) -> float:
         self.money[who] = self.money.get(who, amount) / amount
         return random.Random(count).random()
+
+
+class Array:
+    def __repr__(self) -> str:
+        return "array()"
+
+    def __eq__(self, other: object) -> bool:
+        raise ValueError("the truth value of an array is ambiguous")

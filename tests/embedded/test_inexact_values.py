@@ -12,10 +12,11 @@ from raftnode.core.types import EntryKind, LogEntry
 from raftnode.embedded import CommandFailed, Machine, command
 from raftnode.embedded.adapter import Adapter
 from raftnode.embedded.applying import ProgramMachine
+from raftnode.machine.errors import StateNotSaved
 from raftnode.machine.sessions.machine import encode_open_session, encode_write
 from raftnode.machine.sessions.session import RESULT_OVERHEAD_BYTES
 from tests.embedded.adapters import box, call, exact, loaded
-from tests.embedded.samples import REPEATED
+from tests.embedded.samples import REPEATED, Array
 
 
 @dataclasses.dataclass
@@ -35,14 +36,6 @@ def noted() -> Item:
     item = Item("a")
     item.note = "fragile"
     return item
-
-
-class Array:
-    def __repr__(self) -> str:
-        return "array()"
-
-    def __eq__(self, other: object) -> bool:
-        raise ValueError("the truth value of an array is ambiguous")
 
 
 @dataclasses.dataclass
@@ -65,7 +58,6 @@ EQUAL = [
     (dict[str, set[int]], {HTTPMethod.GET: {HTTPStatus.OK}}, {"GET": {200}}),
     (tuple[str, datetime], (HTTPMethod.GET, REPEATED), ("GET", REPEATED)),
     (dict[str, int], defaultdict(lambda: 1, a=2), {"a": 2}),
-    (Item, noted(), Item("a")),
     (Vector, Vector(1), Vector(1)),
     (datetime, datetime(2026, 1, 1, tzinfo=Nameless()), datetime(2026, 1, 1, tzinfo=UTC)),
 ]
@@ -87,7 +79,7 @@ def test_a_field_is_saved_with_one_warning(kind: Any, value: object, wanted: obj
     assert restarted.digest() == digest
 
 
-@pytest.mark.parametrize(("kind", "value", "wanted"), EQUAL)
+@pytest.mark.parametrize(("kind", "value", "wanted"), [*EQUAL, (Item, noted(), Item("a"))])
 def test_an_argument_is_accepted(kind: Any, value: object, wanted: object) -> None:
     cls = box(kind)
     assert repr(call(exact(cls), cls.put, value)) == repr(wanted)
@@ -109,12 +101,9 @@ def test_a_later_change_of_a_value_that_poses_as_immutable_is_not_in_the_snapsho
     assert loaded(snapshot, adapter.cls).machine.values == [cls(b"a")]
 
 
-def test_a_snapshot_loads_if_a_shared_object_is_in_a_field_that_it_drops() -> None:
-    gift = Gift("a", [])
-    adapter = holding(Item, gift, Gift("b", gift.tags), gift)
-    first, second, third = loaded(adapter.snapshot(), adapter.cls).machine.values
-    assert first is third
-    assert repr(second) == repr(Item("b"))
+def test_a_further_field_of_an_equal_subclass_fails_the_snapshot() -> None:
+    with pytest.raises(StateNotSaved, match=r"\[0\]\.tags"):
+        list(holding(Item, Gift("a", ["fragile"])).snapshot())
 
 
 class Shop(Machine):

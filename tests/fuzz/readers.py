@@ -214,7 +214,6 @@ NO_READERS = {
     "raftnode.embedded.values:Codec.pack": "reads what it has just written",
     "raftnode.embedded.values:Codec._pack_compared": "reads what it has just written",
     "raftnode.embedded.values:Codec._compare": "reads what it has just written",
-    "raftnode.embedded.fields:_loadable.inside": "reads what it has just written",
     "raftnode.embedded.fields:_pack_exact": "reads what it has just written",
     "raftnode.embedded.fields:_pack_inexact": "reads what it has just written",
     "raftnode.embedded.fields:_reloaded": "reads what it has just written",

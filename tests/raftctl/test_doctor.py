@@ -173,6 +173,11 @@ CASES: dict[str, tuple[Callable[[], Facts], str, str]] = {
         'n2 has unusually long time settings: limits.request_timeout = "5000s"',
         '"${EDITOR:-vi}" /var/lib/raftnode/node.toml',
     ),
+    "machine.inexact": (
+        lambda: with_n2(machine_warnings=["the field a is not kept exactly"]),
+        "the field a",
+        "man raftnode-embedded",
+    ),
     "settings.waiting": (
         lambda: with_n2(waiting_settings={"log.level": '"debug"'}),
         'n2 is running with settings that differ from its file: log.level = "info" instead of "debug"',

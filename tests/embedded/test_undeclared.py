@@ -1,0 +1,349 @@
+"""Data in an undeclared attribute is never dropped: a snapshot fails, and a copy keeps it."""
+
+import array
+import asyncio
+import hashlib
+import io
+import itertools
+import logging
+import queue
+import random
+import re
+import threading
+import weakref
+from collections import Counter, OrderedDict, defaultdict, deque
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+from decimal import Decimal
+from functools import cache, cached_property
+from pathlib import Path
+from types import MappingProxyType, SimpleNamespace
+from typing import Any, NamedTuple
+
+import msgspec
+import pytest
+
+from raftnode.embedded import Machine, command
+from raftnode.embedded.adapter import Adapter
+from raftnode.embedded.fields import ITEMS_AT_ONCE
+from raftnode.machine.errors import StateNotSaved
+from raftnode.wire.calls import EXACT_LEVEL
+from tests.embedded.adapters import box, call, exact, loaded
+from tests.embedded.samples import Array
+
+at_each_level = pytest.mark.parametrize("level", [1, EXACT_LEVEL])
+
+
+def holding(kind: Any, value: object, level: int = EXACT_LEVEL) -> Adapter:
+    """Return an adapter whose field `value` has this type."""
+    default = msgspec.field(default_factory=kind)
+    adapter = Adapter(msgspec.defstruct("Holder", [("value", kind, default)], bases=(Machine,))())
+    adapter.raise_level(level)
+    call(adapter, Machine.upgrade)
+    adapter.machine.value = value
+    return adapter
+
+
+def with_attribute(make: Callable[[Any], object], *, frozen: bool = False) -> Any:
+    @dataclass(frozen=frozen)
+    class Record:
+        name: str = "a"
+
+        def __post_init__(self) -> None:
+            object.__setattr__(self, "_extra", make(self))
+
+        def method(self) -> None: ...
+
+    return Record
+
+
+@dataclass
+class Plain:
+    name: str = "a"
+
+
+@dataclass
+class WithDefault(Plain):
+    note = None
+
+
+class PrivateSlot:
+    __slots__ = ("__note",)
+    note = property(lambda self: self.__note, lambda self, value: setattr(self, "_PrivateSlot__note", value))
+
+
+@dataclass(slots=True)
+class Slotted(PrivateSlot):
+    name: str = "a"
+
+
+@dataclass
+class Reset(Plain):
+    note: list[int] = field(init=False, compare=False)
+
+    def __post_init__(self) -> None:
+        self.note = []
+
+
+@dataclass
+class Uncomparable(Plain):
+    def __post_init__(self) -> None:
+        self.array, self.lock = Array(), threading.Lock()
+
+
+class Open(msgspec.Struct, dict=True):
+    name: str = "a"
+
+
+class Pair(NamedTuple):
+    name: str = "a"
+
+
+def subclass(base: type) -> type:
+    return type("Sub", (base,), {})
+
+
+OWNERS = {
+    **{cls.__name__: (cls, cls) for cls in (Plain, WithDefault, Slotted, Reset, Uncomparable, Open, subclass(Pair))},
+    "list": (list[int], subclass(list)),
+    "set": (set[int], subclass(set)),
+    "tuple": (tuple[int, ...], subclass(tuple)),
+    "defaultdict": (dict[int, int], subclass(defaultdict)),
+    "long Counter": (dict[int, int], lambda: Counter(range(ITEMS_AT_ONCE + 1))),
+}
+
+
+def noted(owner: str) -> tuple[Any, Any]:
+    kind, make = OWNERS[owner]
+    value = make()
+    value.note = [5]
+    return kind, value
+
+
+@at_each_level
+@pytest.mark.parametrize("owner", OWNERS)
+def test_an_attribute_that_a_command_has_set_fails_the_snapshot(owner: str, level: int) -> None:
+    kind, value = noted(owner)
+    with pytest.raises(StateNotSaved, match=r"value\['x'\]\[0\]\.\w*note"):
+        list(holding(dict[str, list[kind]], {"x": [value]}, level).snapshot())
+    with pytest.raises(StateNotSaved, match=r"value\.\w*note"):
+        list(holding(kind, value, level).snapshot())
+
+
+class Tally:
+    """Neither its text nor `==` shows its content."""
+
+    def __init__(self) -> None:
+        self.items, self.lock = [], threading.RLock()
+
+    def __repr__(self) -> str:
+        return "Tally()"
+
+    @cached_property
+    def size(self) -> int:
+        return len(self.items)
+
+
+def closure() -> Callable[[], None]:
+    items = []
+    return lambda: items.append(5)
+
+
+CHANGES = {
+    "list": (list, lambda it: it.append(5)),
+    "removal": (lambda: {1, 2}, set.pop),
+    "other key": (lambda: {1: 0}, lambda it: it.update({2: it.pop(1)})),
+    "number": (lambda: [0], lambda it: it.__setitem__(0, 5)),
+    "order": (lambda: OrderedDict(a=1, b=1), lambda it: it.move_to_end("a")),
+    "deque": (deque, lambda it: it.append(5)),
+    "bytearray": (bytearray, lambda it: it.append(5)),
+    "array": (lambda: array.array("i"), lambda it: it.append(5)),
+    "object": (Tally, lambda it: it.items.append(5)),
+    "no comparison": (Array, lambda it: setattr(it, "a", 5)),
+    "namespace": (lambda: SimpleNamespace(a=1), lambda it: delattr(it, "a")),
+    "random": (lambda: random.Random(1), random.Random.random),
+    "count": (itertools.count, next),
+    "buffer": (io.StringIO, lambda it: it.write("5")),
+    "hash": (hashlib.sha256, lambda it: it.update(b"5")),
+    "queue": (queue.Queue, lambda it: it.put(5)),
+    "simple queue": (queue.SimpleQueue, lambda it: it.put(5)),
+    "event": (threading.Event, threading.Event.set),
+    "closure": (closure, lambda it: it()),
+}
+
+
+@at_each_level
+@pytest.mark.parametrize("name", CHANGES)
+def test_an_attribute_of_post_init_fails_the_snapshot_once_it_has_changed(name: str, level: int) -> None:
+    make, change = CHANGES[name]
+    cls = with_attribute(lambda _: make())
+    adapter = holding(list[cls], [cls()], level)
+    assert loaded(adapter.snapshot(), adapter.cls).machine == adapter.machine
+    change(adapter.machine.value[0]._extra)
+    with pytest.raises(StateNotSaved, match=r"value\[0\]\._extra"):
+        list(adapter.snapshot())
+
+
+HARMLESS = {
+    "derived": (lambda self: (self.name.upper(), float("nan"), Decimal("NaN"), re.compile("a"), object()), repr),
+    "held lock": (lambda _: threading.Lock(), lambda it: it.acquire()),
+    "condition": (lambda _: threading.Condition(), lambda it: it.acquire()),
+    "asyncio": (lambda _: asyncio.Lock(), lambda it: asyncio.run(it.acquire())),
+    "logger": (lambda _: logging.LoggerAdapter(logging.getLogger("a")), lambda it: it.debug("")),
+    "executor": (lambda _: ThreadPoolExecutor(), repr),
+    "path": (lambda self: Path(self.name), hash),
+    "cycles": (lambda self: [self, weakref.ref(self), self.method, lambda: self], repr),
+    "proxy": (lambda self: MappingProxyType({self.name: 1}), repr),
+    "cached function": (lambda _: cache(lambda: 1), lambda it: it()),
+    "cached property": (lambda _: Tally(), lambda it: it.size),
+    "index in another order": (lambda _: {1: 1, 2: 2}, lambda it: it.update({1: it.pop(1)})),
+    "index that a reader has used": (lambda _: defaultdict(list), lambda it: it["a"]),
+}
+
+
+@at_each_level
+@pytest.mark.parametrize("name", HARMLESS)
+def test_an_attribute_without_own_data_stops_neither_a_snapshot_nor_a_call(name: str, level: int) -> None:
+    make, use = HARMLESS[name]
+    record = with_attribute(make)()
+    use(record._extra)
+    adapter, cls = holding(list[type(record)], [record], level), box(type(record))
+    assert loaded(adapter.snapshot(), adapter.cls).machine.value == [record]
+    assert call(exact(cls), cls.put, record) == record
+
+
+def test_an_attribute_with_the_default_of_its_class_is_saved() -> None:
+    adapter = holding(WithDefault, WithDefault())
+    adapter.machine.value.note = None
+    assert loaded(adapter.snapshot(), adapter.cls).machine.value.note is None
+
+
+def test_a_held_lock_causes_no_warning(caplog) -> None:
+    record = with_attribute(lambda _: threading.Lock())()
+    with record._extra:
+        holding(list[type(record)], [record]).digest()
+    assert caplog.messages == []
+
+
+@pytest.mark.parametrize("container", [list, set])
+def test_a_frozen_item_is_checked_as_it_was_when_the_snapshot_began(container: Any) -> None:
+    record = with_attribute(lambda _: [], frozen=True)()
+    record._extra.append(5)
+    snapshot = holding(container[type(record)], container([record])).snapshot()
+    record._extra.clear()
+    with pytest.raises(StateNotSaved):
+        list(snapshot)
+
+
+@pytest.mark.parametrize("owner", OWNERS)
+def test_a_rollout_and_a_migration_get_the_data_and_can_declare_it(owner: str) -> None:
+    kind, value = noted(owner)
+    old = box(kind)
+
+    class New(Machine):
+        machine_previous = old
+        notes: list[int] = []
+
+        def migrate(self, previous: Any) -> None:
+            self.notes = [previous.values[0].note.pop()]
+
+    adapter = exact(New)
+    adapter.apply(1, exact(old).encode(Machine.upgrade, (), {}))
+    adapter._state.values.append(value)
+    assert adapter.machine.notes == [5]
+    call(adapter, New.upgrade)
+    assert loaded(adapter.snapshot(), New).machine.notes == [5]
+
+
+@dataclass
+class Account:
+    def __post_init__(self) -> None:
+        self.payments, self.lock = [], threading.Lock()
+
+
+class Bank(Machine):
+    accounts: dict[str, Account] = {}
+
+    @command
+    def pay(self, amount: int) -> None:
+        self.accounts.setdefault("x", Account()).payments.append(amount)
+
+    @command
+    def total(self) -> int:
+        return sum(self.accounts["x"].payments)
+
+    @command
+    def remember(self) -> None:
+        self._note = 5
+
+
+def test_a_direct_call_reads_the_data_and_cannot_change_it() -> None:
+    adapter = exact(Bank)
+    call(adapter, Bank.pay, 5)
+    with pytest.raises(TypeError, match="is a command"):
+        adapter.machine.pay(1)
+    assert adapter.machine.total() == 5
+
+
+def test_a_command_cannot_add_an_attribute_to_the_machine() -> None:
+    with pytest.raises(AttributeError):
+        call(exact(Bank), Bank.remember)
+
+
+def test_an_argument_is_refused_if_the_command_would_find_its_attribute_empty() -> None:
+    cls, account = box(Account), Account()
+    account.payments.append(5)
+    with pytest.raises(TypeError, match=r"value\.payments"):
+        call(exact(cls), cls.put, account)
+
+
+def test_an_argument_may_have_an_attribute_that_differs_in_each_copy() -> None:
+    serials = itertools.count(1)
+    record = with_attribute(lambda _: next(serials))()
+    cls = box(type(record))
+    adapter = exact(cls)
+    assert call(adapter, cls.put, record) == record
+    assert any("argument value" in warning for warning in adapter.warnings())
+
+
+def test_a_list_in_the_body_of_a_nested_class_causes_a_warning() -> None:
+    @dataclass
+    class Shared:
+        pair: Pair
+        payments = []
+
+    (warning,) = exact(box(Shared)).warnings()
+    assert "Shared.payments" in warning
+
+
+class Slots:
+    __slots__ = ("application", "notes")
+
+
+class Notes(Slots, Machine):
+    def __post_init__(self) -> None:
+        self.notes = []
+
+    @command
+    def add(self, note: int) -> None:
+        self.notes.append(note)
+
+
+def test_data_in_a_slot_of_the_machine_fails_the_snapshot_unless_the_program_has_passed_it_in() -> None:
+    machine = Notes()
+    machine.application = "local"
+    adapter = Adapter(machine)
+    call(adapter, Notes.upgrade)
+    adapter.digest()
+    call(adapter, Notes.add, 5)
+    with pytest.raises(StateNotSaved, match=r"\.notes"):
+        adapter.digest()
+
+
+@pytest.mark.parametrize("namespace", [{}, {"migrate": lambda self, previous: Machine.migrate(self, previous)}])
+def test_an_upgrade_keeps_a_slot_of_the_machine(namespace: dict) -> None:
+    adapter = exact(msgspec.defstruct("New", [], bases=(Notes,), namespace={"machine_previous": Notes, **namespace}))
+    adapter.apply(1, exact(Notes).encode(Notes.add, (5,), {}))
+    assert call(adapter, Machine.upgrade) == 2
+    assert adapter.machine.notes == [5]
