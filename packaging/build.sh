@@ -8,6 +8,9 @@
 # Some dependencies are compiled, so a package fits one version of Python on one architecture. A package for other machines
 # than this one goes into a subdirectory, such as dist/python3.13-aarch64. If the source has not changed, nothing is built.
 #
+# The libraries are exactly those of packaging/requirements.txt. A version such as 0.5.0+20270102030405.level4.1a2b3c4d+py3.11
+# has the release, the time of the source, the highest feature level, a digest of that list, and the version of Python.
+#
 # usage: build.sh [OPTION...]
 #
 #   --wheels              for other distributions: build a directory of wheels, with an install.sh that needs no network
@@ -67,6 +70,8 @@ source_time() (
   fi
 )
 
+sha256() { sha256sum | cut -d ' ' -f 1; }
+
 find_pip() {
   pip=("$python" -m pip)
   if "${pip[@]}" --version >/dev/null 2>&1; then return; fi
@@ -77,11 +82,16 @@ find_pip() {
 
 # Puts the project's wheel and those of its dependencies into $work/wheels.
 fetch_wheels() {
+  local own
   # pip builds in the directory that it is given, so it gets a copy.
   mkdir "$work/source"
   tar -C "$checkout" --exclude __pycache__ --exclude "examples/*/pki" --exclude "examples/*/deployed" -c "${sources[@]}" | tar -C "$work/source" -x
   "${pip[@]}" wheel --no-deps --wheel-dir "$work" "$work/source" || return
-  "${pip[@]}" download "${target[@]}" --dest "$work/wheels" "$(echo "$work"/raftctl-*.whl)[$extras]" pip
+  # With the project among the requirements, pip refuses a list that does not satisfy pyproject.toml.
+  own=$(echo "$work"/raftctl-*.whl)
+  echo "${own}[$extras] --hash=sha256:$(sha256 <"$own")" >"$work/own.txt"
+  "${pip[@]}" download "${target[@]}" --dest "$work/wheels" --require-hashes \
+    --requirement "$work/own.txt" --requirement "$here/requirements.txt"
 }
 
 # Writes the files that both formats have besides the wheels. A completion script serves both programs.
@@ -107,7 +117,9 @@ build_wheels() {
 build_deb() {
   local root=$work/root program glibc wheel
   local packages=$root/usr/lib/raftctl/packages documents=$root/usr/share/doc/raftctl
-  "${pip[@]}" install "${target[@]}" --no-index --find-links "$work/wheels" --no-compile --target "$packages" "raftctl[$extras]"
+  # pip's configuration may name further directories, with newer wheels than the pinned ones.
+  PIP_CONFIG_FILE=/dev/null PIP_FIND_LINKS=$work/wheels \
+    "${pip[@]}" install "${target[@]}" --no-index --no-compile --target "$packages" "raftctl[$extras]"
   mv "$packages/share" "$root/usr/share"
   rm -r "${packages:?}/bin"
   find "$packages" -type f -exec chmod 644 {} +
@@ -134,8 +146,11 @@ build_deb() {
 
 SOURCE_DATE_EPOCH=$(source_time)
 export SOURCE_DATE_EPOCH PIP_QUIET=1 PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_ROOT_USER_ACTION=ignore
-# With the time in it, a later commit of the same release is an upgrade.
-version=$(sed -n 's/^__version__.* = "\(.*\)"$/\1/p' "$checkout/raftnode/__init__.py")+$(date -u -d "@$SOURCE_DATE_EPOCH" +%Y%m%d%H%M%S)
+release=$(sed -n 's/^__version__.* = "\(.*\)"$/\1/p' "$checkout/raftnode/__init__.py")
+level=$(sed -n 's/^FEATURE_LEVEL: Final = //p' "$checkout/raftnode/core/types.py")
+libraries=$(sha256 <"$here/requirements.txt")
+# The time comes first, so that a later commit of the same release is an upgrade.
+version=$release+$(date -u -d "@$SOURCE_DATE_EPOCH" +%Y%m%d%H%M%S).level$level.${libraries:0:8}+py$python_version
 if [ $format = none ]; then echo "$version" && exit 0; fi
 if [ $format = deb ]; then suffix=$architecture.deb; else suffix=wheels; fi
 result=$output/raftctl_${version}_$suffix
@@ -149,7 +164,8 @@ if [ ! -e "$result" ]; then
   for glibc in $(seq 17 "$(getconf GNU_LIBC_VERSION | cut -d . -f 2)"); do target+=(--platform "manylinux_2_${glibc}_$machine"); done
   find_pip
   say "building raftctl $version for Python $python_version on $machine"
-  fetch_wheels >&2 || fail "pip could not fetch the dependencies" "build on a machine that reaches PyPI, and copy the result"
+  fetch_wheels >&2 || fail "pip could not fetch the libraries of packaging/requirements.txt" \
+    "build on a machine that reaches PyPI, or see UPDATE THE LIBRARIES in raft-operations(7)"
   "build_$format" >&2
   # Only the newest build stays, so that a wildcard finds one.
   rm -rf "$output"/raftctl_*_"$suffix" "$result.part"

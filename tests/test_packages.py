@@ -1,14 +1,23 @@
-"""What is installed with the programs: pyproject.toml lists the documents, the manual pages and the examples."""
+"""What is installed with the programs: the documents, the manual pages, the examples and the pinned libraries."""
 
+import os
 import re
+import shutil
+import subprocess
 import tomllib
 from pathlib import Path
 
 import pytest
+from packaging.requirements import Requirement
 
+from raftnode import __version__
+from raftnode.core.types import FEATURE_LEVEL
 from tests.support.paths import ROOT
+from tests.support.scale import DEEP
 
-INSTALLED = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["setuptools"]["data-files"]
+PYPROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
+PINS = "packaging/requirements.txt"
+INSTALLED = PYPROJECT["tool"]["setuptools"]["data-files"]
 
 
 def files(folder: str) -> list[Path]:
@@ -40,3 +49,51 @@ def test_what_a_build_needs_is_copied_for_it(script: str) -> None:
     named = {pattern.split("/")[0] for patterns in INSTALLED.values() for pattern in patterns}
     needed = {"pyproject.toml", "LICENSE", "raftnode", "raftctl", *named}
     assert needed - copied == set()
+
+
+def test_each_dependency_is_pinned_with_hashes_and_without_an_index() -> None:
+    text = (ROOT / PINS).read_text()
+    assert "://" not in text
+    assert not re.search(r"python_(full_)?version|platform_machine", text), "pip evaluates markers for the build's host"
+    pins = {}
+    for line in text.replace("\\\n", "").splitlines():
+        if not line.lstrip().startswith("#"):
+            pin = re.fullmatch(r"([\w-]+)==(\S+)( ;[^-]+)?( +--hash=sha256:\w{64})+", line)
+            assert pin, line
+            pins[pin[1]] = pin[2]
+    project = PYPROJECT["project"]
+    extras = [line for extra in ("speed", "tls", "etcd") for line in project["optional-dependencies"][extra]]
+    for wanted in map(Requirement, [*project["dependencies"], *extras, *PYPROJECT["dependency-groups"]["installer"]]):
+        assert pins[wanted.name] in wanted.specifier, wanted
+
+
+@pytest.fixture
+def checkout(tmp_path: Path) -> Path:
+    ignored = shutil.ignore_patterns(".*", "tests", "build", "dist", "demo", "__pycache__")
+    return shutil.copytree(ROOT, tmp_path / "checkout", ignore=ignored)
+
+
+def build(checkout: Path, *options: str) -> str:
+    return subprocess.check_output([checkout / "packaging/build.sh", *options], text=True).strip()
+
+
+def test_the_version_has_the_feature_level_the_libraries_and_the_python(checkout: Path) -> None:
+    def version(python: str) -> str:
+        os.utime(checkout / PINS, (0, 0))
+        return build(checkout, "--print-version", "--python-version", python)
+
+    first = version("3.11")
+    assert re.fullmatch(rf"{__version__}\+\d{{14}}\.level{FEATURE_LEVEL}\.\w{{8}}\+py3\.11", first)
+    assert version("3.13") == first.replace("+py3.11", "+py3.13")
+    (checkout / PINS).write_text((ROOT / PINS).read_text().replace("protobuf==", "protobuf==1"))
+    assert version("3.11") != first
+
+
+@pytest.mark.skipif(not DEEP, reason="the deep run does this: it downloads packages")
+@pytest.mark.parametrize("flaw", [r"(?<=sha256:)\w{8}", r"\nprotobuf==[^#]+"], ids=["wrong hashes", "no protobuf"])
+def test_a_build_takes_no_library_that_the_list_lacks(checkout: Path, flaw: str, capfd) -> None:
+    (checkout / PINS).write_text(re.sub(flaw, "00000000", (ROOT / PINS).read_text()))
+    with pytest.raises(subprocess.CalledProcessError):
+        build(checkout, "--wheels")
+    assert "hashes" in capfd.readouterr().err
+    assert list((checkout / "dist").iterdir()) == []
