@@ -23,7 +23,7 @@ umask 022
 
 here=$(cd "$(dirname "$0")" && pwd)
 checkout=$(dirname "$here")
-. "$checkout/examples/clusters/common.bash"
+. "$checkout/raftctl/deploy/machine/common.bash"
 
 extras=speed,tls,etcd
 sources=(pyproject.toml README.md CHANGELOG.md CONTRIBUTING.md LICENSE docs examples man packaging raftnode raftctl)

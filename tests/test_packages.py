@@ -32,7 +32,7 @@ def test_a_file_is_installed_where_others_look_for_it(path: Path) -> None:
     """The examples keep their folders, because the scripts read each other; man(1) wants a folder for each section."""
     folder = path.relative_to(ROOT).parent
     target = f"share/man/man{path.suffix[1:]}" if folder.name == "man" else str("share/doc/raftctl" / folder)
-    assert any(path in ROOT.glob(pattern) for pattern in INSTALLED[target])
+    assert any(path.resolve() in ROOT.glob(pattern) for pattern in INSTALLED[target])
 
 
 @pytest.mark.parametrize(

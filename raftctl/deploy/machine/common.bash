@@ -1,1 +1,141 @@
-../../../examples/clusters/common.bash
+# What the operators' scripts have in common; they source it, so copy it along with them.
+
+script=${RAFT_SCRIPT:-$(basename "$0")}
+
+usage() { awk 'NR > 1 { if (!/^#/) exit; sub(/^# ?/, ""); print }' "$0"; } # the first lines of the script
+say() { printf '%s: %s\n' "$script" "$1" >&2; }
+fail() { # what happened, what to do next
+  printf '%s: %s\n  %s\n' "$script" "$1" "$2" >&2
+  exit 2
+}
+require() { # programs that the script needs
+  local program
+  for program; do
+    type -P "$program" >/dev/null || fail "$program is not found: the PATH is $PATH" "install it; nothing was changed"
+  done
+}
+quoted() { # as one may paste it into a shell
+  if [[ $1 == *' '* && $1 != *[\'[:cntrl:]]* ]]; then printf "'%s'" "$1"; else printf '%q' "$1"; fi
+}
+
+# Scripts that install the programs set $python to the one that has them.
+raftctl() {
+  local program
+  if [ -n "${python:-}" ]; then
+    "$python" -P -m raftctl "$@"
+  else
+    program=$(find_raftctl) || exit
+    "$program" "$@"
+  fi
+}
+
+# Prints where raftctl is: on the PATH, in venv beside the scripts, or where it was installed along with them.
+find_raftctl() {
+  local here program
+  here=$(dirname "${BASH_SOURCE[0]}")
+  for program in "$(type -P raftctl)" "$here/venv/bin/raftctl" "$here/../../../../../bin/raftctl"; do
+    if [ -x "$program" ]; then printf '%s\n' "$program" && return; fi
+  done
+  fail "raftctl is not found: the PATH is $PATH" \
+    "install it (see INSTALL in raft-operations(7)), or add its directory; for cron, begin the crontab with: PATH=/opt/raft/venv/bin:/usr/bin:/bin"
+}
+
+# Prints a Python that is new enough for the programs: $PYTHON, or one on the PATH.
+system_python() {
+  local name
+  for name in "${PYTHON:-python3}" python3.{14..11}; do
+    if "$name" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then type -P "$name" && return; fi
+  done
+  fail "Python 3.11 or newer is not found" "install it, or name it: PYTHON=/usr/bin/python3.12"
+}
+
+# A machine's prefix is the directory with its copy of the cluster file. With this one, the programs come from the package
+# and the data is in /var/lib/raftnode. Any other prefix, such as /opt/raft, also has the programs and the data.
+system_prefix=/etc/raftnode
+
+# Prints this machine's prefix: /opt/raft if it was installed there, or if no service can be installed.
+find_prefix() {
+  if [ -n "${RAFT_PREFIX:-}" ]; then
+    printf '%s\n' "$RAFT_PREFIX"
+  elif [ -e "$system_prefix/cluster.toml" ]; then
+    echo "$system_prefix"
+  elif [ -e /opt/raft/cluster.toml ] || [ ! -d /run/systemd/system ] || { [ -w /opt/raft ] && [ "$(id -u)" != 0 ]; }; then
+    echo /opt/raft
+  else
+    echo "$system_prefix"
+  fi
+}
+
+# Prints the Python of the Debian package or of the directory of wheels. Fails if neither is installed.
+packaged_python() {
+  local python
+  for python in /usr/{local/,}lib/raftctl/current/bin/python; do
+    if [ -x "$python" ]; then echo "$python" && return; fi
+  done
+  return 1
+}
+
+# Prints the Python that has this machine's programs. Fails if there is none.
+find_python() { # the prefix
+  local venv=$1/venv
+  if [ "$1" = "$system_prefix" ] || [ "$1" = /opt/raft ]; then
+    if packaged_python; then return; fi
+    venv=/opt/raft/venv
+  fi
+  [ -x "$venv/bin/raftnode" ] && printf '%s\n' "$venv/bin/python"
+}
+
+# Prints what a cluster file says of a node: what its data directory belongs to, its kind and address, the addresses of
+# the voters among the others, those of all nodes, and its data directory. Unless the file has an absolute path, that is
+# /var/lib/raftnode. Under another prefix than the system's, a relative path starts there, and the default is data/NAME.
+# $python is 3.11 or newer.
+read_node() { # the file, the node's name, the prefix
+  "$python" -P -c '
+import os, sys, tomllib
+path, name, prefix, system_prefix = sys.argv[1:]
+try:
+    # Editors on Windows put a byte order mark before the text.
+    with open(path, encoding="utf-8-sig") as file:
+        document = tomllib.loads(file.read())
+    nodes = {node["name"]: node for node in document["node"]}
+    cluster = document["cluster"]
+    addresses = {name: node["address"] for name, node in nodes.items()}
+except (OSError, ValueError, KeyError, TypeError) as error:
+    print(f"{path} is no cluster file: {error!r}\n  see what is wrong: raftctl cluster list -f {path}", file=sys.stderr)
+    sys.exit(2)
+if name not in nodes:
+    print(f"{path} has no node {name!r}\n  its nodes are {chr(44).join(nodes)}", file=sys.stderr)
+    sys.exit(3)
+own = nodes[name]
+print(cluster, own["address"])
+print(own.get("kind", "voter"))
+print(own["address"])
+print(",".join(node["address"] for node in nodes.values() if node is not own and node.get("kind", "voter") == "voter"))
+print(",".join(addresses.values()))
+data = os.path.expanduser(own.get("data_dir", f"data/{name}"))
+# Version 0.2.0 kept a relative directory under any prefix.
+if prefix == system_prefix and not os.path.isabs(data) and not os.path.isdir(os.path.join(prefix, data, "tls")):
+    data = "/var/lib/raftnode"
+print(os.path.normpath(os.path.join(prefix, data)))
+' "$1" "$2" "$3" "$system_prefix"
+}
+
+# Prints where a node has its data: the directory in the cluster file, unless an earlier release of these scripts has
+# formatted PREFIX/data/NAME, whatever the file said. A second directory would make a node forget its votes.
+data_directory() { # the output of read_node, the node's name, the prefix
+  local planned earlier=$3/data/$2
+  planned=$(sed -n 6p <<<"$1")
+  if [ ! -e "$planned/identity.json" ] && [ -e "$earlier/identity.json" ]; then planned=$earlier; fi
+  printf '%s\n' "$planned"
+}
+
+# Makes a node's data directory from a backup. A time at the end of the cluster's id says where the new log begins.
+restore_node() { # the backup, the cluster file, the node's name, its data directory, options
+  local skip=() dated="@[0-9]{8}T[0-9]{6}Z'"
+  if ! [[ $(python=${python:-$(system_python)} read_node "$2" "$3" / | sed -n 1p) =~ $dated ]]; then
+    skip=(--skip-indexes $((2 ** 40)))
+    say "warning: the id in $2 has no time, so the revisions and lock tokens of an earlier restore or recovery may be used again"
+    say "to rule that out, restore all nodes with id = \"$(date -u +restored@%Y%m%dT%H%M%SZ)\""
+  fi
+  raftctl snapshot restore "$1" -f "$2" --name "$3" --data-dir "$4" "${skip[@]}" "${@:5}"
+}

@@ -1,1 +1,191 @@
-../../../examples/clusters/machine.bash
+# Installs a machine's programs and service. scripted-bootstrap.sh and the steps.sh of `raftctl deploy` source this file,
+# and set the variables. It is also installed as a part of the Python package raftctl.
+# shellcheck shell=bash disable=SC2154
+
+unit_override=/etc/systemd/system/raftnode.service
+drop_in=$unit_override.d/paths.conf
+
+# Installs a result of packaging/build.sh, unless it is installed. Running nodes continue with their version.
+install_package() { # the package
+  local wanted output deadline=$((SECONDS + timeout))
+  if [ -d "$1" ]; then
+    if cmp -s "$1/VERSION" /usr/local/lib/raftctl/VERSION; then return; fi
+    say "installing ${1##*/}"
+    bash "$1/install.sh" >&2
+    return
+  fi
+  [ "$(package_format)" = deb ] ||
+    fail "this machine takes a directory of wheels, not a Debian package" "build one: packaging/build.sh --wheels"
+  wanted=$(dpkg-deb --field "$1" Version) || fail "$1 is not a Debian package" "build one: packaging/build.sh"
+  if [ "$(dpkg-query -W -f '${Status} ${Version}' raftctl 2>/dev/null)" = "install ok installed $wanted" ]; then return; fi
+  # dpkg would replace the files first, and check the dependencies afterward.
+  if type -P apt-get >/dev/null && output=$(LC_ALL=C apt-get --simulate install "$(realpath "$1")" 2>&1 | grep 'raftctl : Depends'); then
+    fail "${1##*/} does not fit this machine:${output#*:}" "build one that fits: packaging/build.sh --help"
+  fi
+  say "installing ${1##*/}"
+  # After its first boot, a machine often runs its automatic upgrades.
+  until output=$(LC_ALL=C dpkg --install "$1" 2>&1); do
+    if [[ $output != *'locked by another process'* ]] || [ $SECONDS -ge $deadline ]; then
+      fail "dpkg could not install ${1##*/}" "$output"
+    fi
+    sleep 2
+  done
+}
+
+# Installs into PREFIX/venv, from the directory of wheels or from the checkout.
+install_venv() {
+  local pip=("$prefix/venv/bin/python" -P -m pip install --quiet --disable-pip-version-check)
+  # pip comes last, so an environment without it was interrupted.
+  [ -x "$prefix/venv/bin/pip" ] || "$base_python" -P -m venv "$prefix/venv" >/dev/null ||
+    fail "$base_python cannot make a virtual environment" "install its venv, for example: sudo apt install python3-venv"
+  if [ -n "$package" ]; then
+    "${pip[@]}" --no-index --no-deps --force-reinstall "$package"/*.whl
+    return
+  fi
+  # pip builds in the directory that it is given, so it gets a copy.
+  cp -R "$checkout"/{pyproject.toml,README.md,CHANGELOG.md,CONTRIBUTING.md,LICENSE,docs,examples,man,raftnode,raftctl} "$work"
+  "${pip[@]}" "${work}[speed]" || fail "pip could not install the programs" "without PyPI, give --package: see $script --help"
+}
+
+# Sets $python to the one that has the programs, and installs them if necessary.
+install_programs() {
+  local format=()
+  if [ -n "$python" ]; then return; fi
+  if [ "$is_packaged" = yes ]; then
+    # A node that was installed by hand keeps its programs until it gets a package.
+    if [ -z "$package" ] && [ "$cluster_id" != - ] && python=$(find_python "$prefix"); then return; fi
+    if [ -z "$package" ] && ! packaged_python >/dev/null; then
+      [ -e "$checkout/pyproject.toml" ] || fail "the programs are not installed" "give --package, or run this in a checkout"
+      [ "$(package_format)" = deb ] || format=(--wheels)
+      package=$("$checkout/packaging/build.sh" "${format[@]}" --output "$work") || exit
+    fi
+    if [ -n "$package" ]; then install_package "$package"; fi
+    python=$(packaged_python)
+    [ "$(type -P raftnode)" -ef "${python%/*}/raftnode" ] ||
+      say "warning: another raftnode comes before the installed one on the PATH: $(type -P raftnode)"
+  elif [ -n "$package" ] || [ -e "$checkout/pyproject.toml" ]; then
+    install_venv
+    python=$prefix/venv/bin/python
+  else
+    python=$(find_python "$prefix" || packaged_python) ||
+      fail "the programs are not installed" "give --package, or run this in a checkout"
+  fi
+}
+
+package_format() { # which one this machine takes
+  # Programs in /usr/local would hide those of a Debian package. The example units keep their scripts there too.
+  if type -P dpkg >/dev/null && [ "$base_python" -ef /usr/bin/python3 ] && [ ! -e /usr/local/lib/raftctl/current ]; then
+    echo deb
+  else
+    echo wheels
+  fi
+}
+
+# Prints how a unit or a shell starts raftnode.
+node_command() {
+  if [ "${python:-$prefix/venv/bin/python}" = "$prefix/venv/bin/python" ]; then
+    printf '"%s"\n' "$prefix/venv/bin/raftnode"
+  elif [ "$python" = "$(packaged_python)" ]; then
+    printf '"%s"\n' "${python%/*}/raftnode"
+  else
+    printf '"%s" -P -m raftnode\n' "$python"
+  fi
+}
+
+# Prints systemd/raftnode.service with this node's paths, for a machine without the package. Its user is the owner of the
+# data directory, or else the user who prints the unit.
+print_unit() {
+  local line
+  while IFS= read -r line; do
+    case $line in
+      '# A node of a cluster as'* | '# directory, add a drop-in'* | StateDirectoryMode=*) continue ;;
+      ExecStart=*) line="ExecStart=$(node_command) run --data-dir \"$data\"" ;;
+      ExecReload=*) line="ExecReload=$(node_command) config reload --data-dir \"$data\"" ;;
+      User=*) line="User=$(stat -c %U "$data" 2>/dev/null || id -un)" ;;
+      After=*) line+=$'\n'"RequiresMountsFor=\"$data\"" ;;
+      StateDirectory=*) line="ReadWritePaths=\"$data\"" ;;
+    esac
+    printf '%s\n' "$line"
+  done <"$here/systemd/raftnode.service"
+}
+
+print_drop_in() {
+  cat <<UNIT
+# scripted-bootstrap.sh writes this file. Put your own changes into another one: systemctl edit raftnode
+[Unit]
+RequiresMountsFor="$data"
+
+[Service]
+ExecStart=
+ExecStart=$(node_command) run --data-dir "$data"
+ExecReload=
+ExecReload=$(node_command) config reload --data-dir "$data"
+StateDirectory=
+ReadWritePaths="$data"
+UNIT
+}
+
+unit_data() { # the data directory that the service has now, if its unit is not only the package's
+  cat "$unit_override" "$drop_in" 2>/dev/null | sed -nE 's/^ExecStart=.* --data-dir ("([^"]+)"|([^ ]+)).*/\2\3/p' | tail -n 1 || true
+}
+
+# Makes the service raftnode run these programs on this data directory, from its next start on. A unit that an earlier
+# release or an operator has put into /etc stays.
+install_service() {
+  id raft >/dev/null 2>&1 || useradd --system --user-group --no-create-home --shell /usr/sbin/nologin raft
+  # An operator's own unit may have another user.
+  if [ "$(stat -c %U "$data")" != raft ] && { [ -O "$data" ] || [ ! -e "$unit_override" ]; }; then chown -R raft: "$data"; fi
+  if [ "$python" != "$(packaged_python)" ]; then
+    if [ "$(unit_data)" = "$data" ]; then return; fi
+    print_unit >"$work/unit"
+    install -m 644 "$work/unit" "$unit_override"
+  elif [ "$data" != /var/lib/raftnode ] || [ -e "$unit_override" ] || [ -e "$drop_in" ]; then
+    if grep -qs '^ExecStart=.* --config' "$unit_override"; then
+      say "warning: $unit_override has its own --config and was not changed; make it run $(node_command)"
+      return
+    fi
+    print_drop_in >"$work/unit"
+    if cmp -s "$work/unit" "$drop_in"; then return; fi
+    install -D -m 644 "$work/unit" "$drop_in"
+  else
+    return 0
+  fi
+  systemctl daemon-reload
+}
+
+# These four characters have a meaning in a systemd unit, and no path needs them.
+check_paths() {
+  local path
+  for path in "$prefix" "$data"; do
+    case $path in *[\"\\\$%]*) fail "$path has one of the characters \" \\ \$ %" "choose another --prefix or data_dir" ;; esac
+  done
+}
+
+# A node with a second data directory would forget its votes.
+check_no_other_data() {
+  local path earlier
+  earlier=("$(python=$base_python read_node "$prefix/cluster.toml" "$name" "$prefix" 2>/dev/null | sed -n 6p || true)")
+  if [ "$is_packaged" = yes ]; then earlier+=("$(unit_data)" /var/lib/raftnode); fi
+  for path in "${earlier[@]}"; do
+    [ ! -e "$path/identity.json" ] ||
+      fail "this machine has a node's data in $path, not in $data" "if it is that of $name, write its path as data_dir into the cluster file"
+  done
+}
+
+# Fails unless other machines could reach a new node at its address.
+check_address() {
+  "$base_python" -P -c '
+import ipaddress, socket, sys
+host, _, port = sys.argv[1].rpartition(":")
+host = host.strip("[]")
+try:
+    family, kind, _, _, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
+    if ipaddress.ip_address(address[0]).is_loopback and host not in (address[0], "localhost"):
+        sys.exit(f"{host} is {address[0]} on this machine\n  correct /etc/hosts, or use an IP address in the cluster file")
+    with socket.socket(family, kind) as probe:
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        probe.bind(address)
+except OSError as error:
+    sys.exit(f"a node cannot listen on {sys.argv[1]}: {error.strerror}\n  use an address of this machine, with a free port")
+' "$address" || exit 2
+}
