@@ -335,7 +335,7 @@ def test_a_restore_finds_the_old_data_in_a_relative_directory(machines: Machines
     scripts = shutil.copytree(CLUSTERS, machines.path / "examples" / "clusters")
     if case == "system prefix":
         common = scripts / "common.bash"
-        common.write_text(common.read_text().replace("system_prefix=/etc/raftnode", f"system_prefix='{prefix}'"))
+        common.write_text(common.read_text().replace("$sysroot/etc/raftnode", f"'{prefix}'"))
     (machines.path / "a.snap").touch()
     options = ["--prefix", prefix, "--cluster-file", str(machines.cluster_file), "--background"]
     options += [] if case == "no venv" else ["--python", sys.executable]

@@ -68,7 +68,7 @@ class Machines:
     def output_of(self, place: Placement, files: Files, *words: str) -> Iterator[IO[bytes]]:
         """Run a step, and yield its output as a file. Raises MachineError."""
         script = (
-            f"d=$(mktemp -d {'/var/tmp' if words[0] in BULKY else '/run'}/raft-deploy.XXXXXX); "
+            f"d=$(mktemp -d $RAFT_ROOT{'/var/tmp' if words[0] in BULKY else '/run'}/raft-deploy.XXXXXX); "
             'trap "rm -rf $d" EXIT; trap "exit 1" HUP INT PIPE TERM; cd "$d"; tar -xmof -; '
             + shlex.join(["bash", "steps.sh", place.name, str(math.ceil(self._timeout)), *words])
         )

@@ -49,9 +49,13 @@ system_python() {
   fail "Python 3.11 or newer is not found" "install it, or name it: PYTHON=/usr/bin/python3.12"
 }
 
+# The directory that stands for / in the paths of a machine. Only tests set it.
+sysroot=${RAFT_ROOT:-}
+system_data=$sysroot/var/lib/raftnode
+
 # A machine's prefix is the directory with its copy of the cluster file. With this one, the programs come from the package
 # and the data is in /var/lib/raftnode. Any other prefix, such as /opt/raft, also has the programs and the data.
-system_prefix=/etc/raftnode
+system_prefix=$sysroot/etc/raftnode
 
 # Prints this machine's prefix: /opt/raft if it was installed there, or if no service can be installed.
 find_prefix() {
@@ -59,7 +63,7 @@ find_prefix() {
     printf '%s\n' "$RAFT_PREFIX"
   elif [ -e "$system_prefix/cluster.toml" ]; then
     echo "$system_prefix"
-  elif [ -e /opt/raft/cluster.toml ] || [ ! -d /run/systemd/system ] || { [ -w /opt/raft ] && [ "$(id -u)" != 0 ]; }; then
+  elif [ -e "$sysroot/opt/raft/cluster.toml" ] || [ ! -d "$sysroot/run/systemd/system" ] || { [ -w "$sysroot/opt/raft" ] && [ "$(id -u)" != 0 ]; }; then
     echo /opt/raft
   else
     echo "$system_prefix"
@@ -69,7 +73,7 @@ find_prefix() {
 # Prints the Python of the Debian package or of the directory of wheels. Fails if neither is installed.
 packaged_python() {
   local python
-  for python in /usr/{local/,}lib/raftctl/current/bin/python; do
+  for python in "$sysroot"/usr/{local/,}lib/raftctl/current/bin/python; do
     if [ -x "$python" ]; then echo "$python" && return; fi
   done
   return 1
@@ -80,7 +84,7 @@ find_python() { # the prefix
   local venv=$1/venv
   if [ "$1" = "$system_prefix" ] || [ "$1" = /opt/raft ]; then
     if packaged_python; then return; fi
-    venv=/opt/raft/venv
+    venv=$sysroot/opt/raft/venv
   fi
   [ -x "$venv/bin/raftnode" ] && printf '%s\n' "$venv/bin/python"
 }
@@ -92,7 +96,7 @@ find_python() { # the prefix
 read_node() { # the file, the node's name, the prefix
   "$python" -P -c '
 import os, sys, tomllib
-path, name, prefix, system_prefix = sys.argv[1:]
+path, name, prefix, system_prefix, system_data = sys.argv[1:]
 try:
     # Editors on Windows put a byte order mark before the text.
     with open(path, encoding="utf-8-sig") as file:
@@ -115,9 +119,9 @@ print(",".join(addresses.values()))
 data = os.path.expanduser(own.get("data_dir", f"data/{name}"))
 # Version 0.2.0 kept a relative directory under any prefix.
 if prefix == system_prefix and not os.path.isabs(data) and not os.path.isdir(os.path.join(prefix, data, "tls")):
-    data = "/var/lib/raftnode"
+    data = system_data
 print(os.path.normpath(os.path.join(prefix, data)))
-' "$1" "$2" "$3" "$system_prefix"
+' "$1" "$2" "$3" "$system_prefix" "$system_data"
 }
 
 # Prints where a node has its data: the directory in the cluster file, unless an earlier release of these scripts has

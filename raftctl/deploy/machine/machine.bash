@@ -1,15 +1,16 @@
 # Installs a machine's programs and service. scripted-bootstrap.sh and the steps.sh of `raftctl deploy` source this file,
-# and set the variables. It is also installed as a part of the Python package raftctl.
+# and set the variables.
 # shellcheck shell=bash disable=SC2154
 
-unit_override=/etc/systemd/system/raftnode.service
+wheels_root=$sysroot/usr/local/lib/raftctl
+unit_override=$sysroot/etc/systemd/system/raftnode.service
 drop_in=$unit_override.d/paths.conf
 
 # Installs a result of packaging/build.sh, unless it is installed. Running nodes continue with their version.
 install_package() { # the package
   local wanted output deadline=$((SECONDS + timeout))
   if [ -d "$1" ]; then
-    if cmp -s "$1/VERSION" /usr/local/lib/raftctl/VERSION; then return; fi
+    if cmp -s "$1/VERSION" "$wheels_root/VERSION"; then return; fi
     say "installing ${1##*/}"
     bash "$1/install.sh" >&2
     return
@@ -74,7 +75,7 @@ install_programs() {
 
 package_format() { # which one this machine takes
   # Programs in /usr/local would hide those of a Debian package. The example units keep their scripts there too.
-  if type -P dpkg >/dev/null && [ "$base_python" -ef /usr/bin/python3 ] && [ ! -e /usr/local/lib/raftctl/current ]; then
+  if type -P dpkg >/dev/null && [ "$base_python" -ef /usr/bin/python3 ] && [ ! -e "$wheels_root/current" ]; then
     echo deb
   else
     echo wheels
@@ -139,7 +140,7 @@ install_service() {
     if [ "$(unit_data)" = "$data" ]; then return; fi
     print_unit >"$work/unit"
     install -m 644 "$work/unit" "$unit_override"
-  elif [ "$data" != /var/lib/raftnode ] || [ -e "$unit_override" ] || [ -e "$drop_in" ]; then
+  elif [ "$data" != "$system_data" ] || [ -e "$unit_override" ] || [ -e "$drop_in" ]; then
     if grep -qs '^ExecStart=.* --config' "$unit_override"; then
       say "warning: $unit_override has its own --config and was not changed; make it run $(node_command)"
       return
@@ -165,7 +166,7 @@ check_paths() {
 check_no_other_data() {
   local path earlier
   earlier=("$(python=$base_python read_node "$prefix/cluster.toml" "$name" "$prefix" 2>/dev/null | sed -n 6p || true)")
-  if [ "$is_packaged" = yes ]; then earlier+=("$(unit_data)" /var/lib/raftnode); fi
+  if [ "$is_packaged" = yes ]; then earlier+=("$(unit_data)" "$system_data"); fi
   for path in "${earlier[@]}"; do
     [ ! -e "$path/identity.json" ] ||
       fail "this machine has a node's data in $path, not in $data" "if it is that of $name, write its path as data_dir into the cluster file"

@@ -8,6 +8,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+ROOT = os.environ.get("RAFT_ROOT", "")
 NODE_FILES = {"identity.json", "instances.json", "boots.json", "watermark-boot.json", "LOCK", "wal", "snapshots"}
 NOT_DATA = ("tls", "node.toml", "lost+found", "restore-")
 
@@ -34,9 +35,9 @@ def identity(data: Path) -> dict[str, object] | None:
 
 def package_version(python: str) -> str:
     """Return the version of the package that has this Python; "" if its installation did not finish."""
-    if python.startswith("/usr/local/lib/raftctl/"):
-        return text(Path("/usr/local/lib/raftctl/VERSION")).partition(" ")[0]
-    if python.startswith("/usr/lib/raftctl/"):
+    if python.startswith(f"{ROOT}/usr/local/lib/raftctl/"):
+        return text(Path(f"{ROOT}/usr/local/lib/raftctl/VERSION")).partition(" ")[0]
+    if python.startswith(f"{ROOT}/usr/lib/raftctl/"):
         return output("dpkg-query", "-W", "-f", "${Status} ${Version}", "raftctl").partition(" ok installed ")[2]
     return ""
 
@@ -69,7 +70,7 @@ def report(data: Path, prefix: Path, package_format: str, python: str) -> dict[s
         "settings": text(data / "node.toml"),
         "authorities": text(data / "tls" / "ca.crt"),
         "node": service("raftnode", python, data / "tls"),
-        "gateway": service("raftnode-gateway", python, Path("/etc/raftnode-gateway/tls")),
+        "gateway": service("raftnode-gateway", python, Path(f"{ROOT}/etc/raftnode-gateway/tls")),
     }
 
 

@@ -15,9 +15,9 @@ here=$PWD work=$PWD checkout=$PWD
 name=$1 timeout=$2 step=$3
 shift 3
 
-gateway_dir=/etc/raftnode-gateway
-gateway_options=/etc/default/raftnode-gateway
-backup=/var/lib/raftctl-backup.snap
+gateway_dir=$sysroot/etc/raftnode-gateway
+gateway_options=$sysroot/etc/default/raftnode-gateway
+backup=$sysroot/var/lib/raftctl-backup.snap
 
 raftnode() { "$python" -P -m raftnode "$@"; }
 has_unit() { systemctl cat "$1.service" >/dev/null 2>&1; }
@@ -168,10 +168,10 @@ step_set_aside() {
 
 step_start_gateway() {
   has_unit raftnode-gateway || fail "the installed programs have no gateway" "add --upgrade"
-  if grep -qs '^NODE=' $gateway_options; then
-    sed -i "s/^NODE=.*/NODE=$address/" $gateway_options
+  if grep -qs '^NODE=' "$gateway_options"; then
+    sed -i "s/^NODE=.*/NODE=$address/" "$gateway_options"
   else
-    echo "NODE=$address" >>$gateway_options
+    echo "NODE=$address" >>"$gateway_options"
   fi
   systemctl enable --quiet raftnode-gateway.service
   launch restart raftnode-gateway
@@ -185,9 +185,9 @@ step_examine() { raftctl recover "$data" -o json || [ $? = 3 ]; }
 # Prints the data directory without its keys. tar exits with 1 if a running node has changed a file.
 step_copy() { tar -C "$data/" --anchored --exclude ./tls --exclude ./lost+found --exclude ./events -chf - . || [ $? = 1 ]; }
 
-[ -d /run/systemd/system ] || fail "this machine does not run systemd" "see USE CLOUD-INIT OR ANSIBLE in raft-operations(7)"
+[ -d "$sysroot/run/systemd/system" ] || fail "this machine does not run systemd" "see USE CLOUD-INIT OR ANSIBLE in raft-operations(7)"
 # A step whose ssh connection broke may still be at work.
-exec 9>/run/raftctl-deploy.lock
+exec 9>"$sysroot/run/raftctl-deploy.lock"
 flock --timeout "$timeout" 9 || fail "an earlier step is still at work" "wait for it"
 
 prefix=$(find_prefix) is_packaged=yes package='' cluster_id=- address=''
@@ -200,7 +200,7 @@ if [ -e cluster.toml ]; then
   address=$(sed -n 3p <<<"$facts")
   [ "$data" = "$prefix/data/$name" ] || data=$(data_directory "$facts" "$name" "$prefix")
 fi
-data=${data:-/var/lib/raftnode}
+data=${data:-$system_data}
 check_paths
 
 # The login shell may print something too, or run nothing at all.

@@ -1,0 +1,107 @@
+"""Machines without root: each is a loopback address and a directory, with the real steps.sh and a real node.
+
+stand_ins/ plays ssh, systemctl and the installation of a package.
+"""
+
+import json
+import os
+import platform
+import shlex
+import shutil
+import signal
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from raftctl.main import run
+from raftnode.client import Client
+
+STAND_INS = Path(__file__).with_name("stand_ins")
+PROGRAMS = {"sudo": 'shift; exec "$@"', "journalctl": 'tail -n 8 "$RAFT_ROOT/journal"', "useradd": "", "chown": ""}
+NODE = '[[node]]\nid = {0}\nname = "n{0}"\naddress = "127.0.0.{0}:{1}"\nkind = "{2}"\n'
+FIRST = "0.5.0+1"
+"""The version of the package with which clusters are formed."""
+
+
+class Loopback:
+    """Four empty machines, 127.0.0.1 to 127.0.0.4, and the operator's commands in the working directory."""
+
+    def __init__(self, port: int, patch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+        self.port, self._capsys = port, capsys
+        self._machines, self.numbers = Path("machines").absolute(), range(1, 5)
+        for number in self.numbers:
+            for folder in ("run/systemd/system", "var/tmp", "var/lib"):
+                (self.root(number) / folder).mkdir(parents=True)
+        (self._machines / "bin").mkdir()
+        for name, line in PROGRAMS.items():
+            (self._machines / "bin" / name).write_text(f"#!/bin/sh\n{line}\n")
+            (self._machines / "bin" / name).chmod(0o755)
+        patch.setenv("PATH", str(STAND_INS), prepend=":")
+        patch.setenv("MACHINES", str(self._machines))
+        patch.setenv("PYTHON", sys.executable)
+        patch.setenv("RAFTCTL_CONFIG", os.path.abspath("contexts.toml"))
+        self.package(FIRST)
+
+    def root(self, number: int) -> Path:
+        return self._machines / f"127.0.0.{number}"
+
+    def data(self, number: int) -> Path:
+        return self.root(number) / "var/lib/raftnode"
+
+    def installed(self, number: int) -> list[str]:
+        """Return the versions that a machine has installed, in their order."""
+        return (self.root(number) / "installed").read_text().split()
+
+    def systemctl(self, number: int, words: str) -> str:
+        environment = {**os.environ, "RAFT_ROOT": str(self.root(number))}
+        return subprocess.check_output([STAND_INS / "systemctl", *words.split()], env=environment, text=True)
+
+    def process(self, number: int) -> int:
+        """Return the process of a machine's node; 0 if none runs."""
+        return int(self.systemctl(number, "show --value"))
+
+    def power_off(self, number: int) -> None:
+        (self.root(number) / "off").touch()
+        if process := self.process(number):
+            os.kill(process, signal.SIGKILL)
+            subprocess.run(["flock", self.data(number) / "LOCK", "true"], check=True)
+
+    def boot(self, number: int) -> None:
+        (self.root(number) / "off").unlink()
+        if (self.root(number) / "enabled").exists():
+            self.systemctl(number, "start")
+
+    def package(self, version: str, prelude: str = "") -> str:
+        """Make a package, whose path is its version. Its node first runs the line `prelude`."""
+        Path(version).mkdir()
+        Path(version, "VERSION").write_text(f"{version} 3.{sys.version_info.minor} {platform.machine()}\n")
+        Path(version, "prelude").write_text(prelude)
+        shutil.copy(STAND_INS / "install.sh", version)
+        return version
+
+    def write_file(self, *voters: int, learner: int = 0, directory: str = "prod", name: str = "prod") -> None:
+        kinds = dict.fromkeys(voters, "voter") | ({learner: "learner"} if learner else {})
+        nodes = "".join(NODE.format(number, self.port, kind) for number, kind in kinds.items())
+        Path(directory).mkdir(exist_ok=True)
+        Path(directory, "cluster.toml").write_text(f'[cluster]\nname = "{name}"\n{nodes}')
+
+    def form(self, *voters: int, learner: int = 0) -> None:
+        self.write_file(*voters, learner=learner)
+        self.deploy(f"--package {FIRST}")
+
+    def raftctl(self, line: str, code: int = 0) -> dict[str, Any]:
+        """Run a command, and return the fields of its result and of its error."""
+        self._capsys.readouterr()
+        found = run([*shlex.split(line), "-o", "json"])
+        out, err = self._capsys.readouterr()
+        assert found == code, out + err
+        return json.loads(out or "{}") | (json.loads(err) if code else {})
+
+    def deploy(self, options: str = "", code: int = 0, directory: str = "prod") -> dict[str, Any]:
+        return self.raftctl(f"deploy {directory}/cluster.toml {options}", code)
+
+    def client(self, number: int = 1, credentials: str = "prod/pki/admin") -> Client:
+        return Client(f"127.0.0.{number}:{self.port}", credentials=credentials, timeout=120)
