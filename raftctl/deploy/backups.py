@@ -14,12 +14,12 @@ from typing import Final, NamedTuple
 from raftctl.commands.snapshot.files import level_of, machine_of, opened, sha256_of
 from raftctl.deploy.facts import Facts
 from raftctl.deploy.site import Site, run_quietly
-from raftctl.deploy.ssh import MachineError
 from raftctl.deploy.state import Placement
 from raftctl.offline.data_dir import chunks_of, of_later_version, storage_errors
 from raftctl.offline.snapshot_contents import read_ttls
 from raftctl.recovery.dated_id import INDEXES_PER_S
 from raftctl.recovery.survivors import DAMAGED, Survivor, mark_reformatted, rank, read_survivor, remarks
+from raftctl.remote.ssh import MachineError
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import NotFound, RefusedError, Unreachable
 from raftnode.wire.kv import SHORT_TTL_MS_MAX

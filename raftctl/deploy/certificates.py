@@ -4,44 +4,37 @@ import hashlib
 import os
 import time
 from collections.abc import Collection, Mapping
-from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
-from raftctl.commands.tls.issued import certificate_host, client_identity
 from raftctl.deploy.facts import IssuedFiles, MachineReport, place_of
 from raftctl.deploy.steps import ADMIN
-from raftctl.pki import CLIENT_DAYS, DAY_S, NODE_DAYS
+from raftctl.pki.rules import CLIENT_DAYS, NODE_DAYS, certificate_host, is_due, lifetime_days
 from raftnode.cli_common.errors import UsageError
 from raftnode.config.access_file import render_revoked
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.wire.gateway import GATEWAY_SUFFIX, gateway_identity
-from raftnode.wire.identity import NODE, Identity
+from raftnode.wire.identity import CLIENT, NODE, Identity
 
 if TYPE_CHECKING:
     from raftctl.pki.directory import Pki
 
-RENEW_DAYS: Final = 30
-
 
 def files_of(pki: "Pki", name: str) -> dict[str, bytes]:
     """Return the TLS files for the machine of a node or gateway."""
-    paths: list[Path] = [path for path in (pki.directory / name).iterdir() if path.suffix in (".crt", ".key")]
-    return {path.name: pki.read(path) for path in (*paths, *([pki.access_file] if pki.access.digest else []))}
+    return {file: pki.read(path) for file, path in pki.files_of(name).items()}
 
 
 def issued_files(pki: "Pki") -> dict[str, IssuedFiles]:
     """Return the current certificates of nodes, gateways and the administrator, by name."""
     if not pki.exists:
         return {}
-    # No certificate outlasts the CA, so a renewal would not help one that ends with it.
-    limit = min(time.time() + RENEW_DAYS * DAY_S, max(authority.not_after for authority in pki.authorities))
-    issued, gateways = pki.issued, pki.gateways
+    issued, gateways, authorities = pki.issued, pki.gateways, pki.authorities
     return {
         name: IssuedFiles(
             current.serial,
             {file: hashlib.sha256(data).hexdigest() for file, data in files_of(pki, name).items()},
             tuple(sorted({c.serial for c in (*issued, current) if c.identity.name == name and not pki.is_revoked(c)})),
-            current.not_after < limit,
+            is_due(current, authorities, time.time()),
         )
         for name, current in pki.current.items()
         if current.identity.kind == NODE or name == ADMIN or name in gateways
@@ -86,11 +79,11 @@ def issue(pki: "Pki", file: ClusterFile, names: Collection[str]) -> None:
             elif node in hosts:
                 identity, days, own = gateway_identity(file.name, node), NODE_DAYS, [hosts[node], *pki.hosts_of(name)]
             else:
-                identity, days, own = client_identity(file.name, name, ["admin"], ()), CLIENT_DAYS, []
+                identity, days, own = Identity(file.name, CLIENT, name, ("admin",)), CLIENT_DAYS, []
             if name not in pki.current or pki.current[name].identity.kind != identity.kind:
                 pki.check_name(name)
             else:
-                identity = pki.current[name].identity
+                identity, days = pki.current[name].identity, lifetime_days(pki.current[name])
             pki.issue(identity, days, pki.signer, *dict.fromkeys(own))
 
 

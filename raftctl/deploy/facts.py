@@ -113,6 +113,8 @@ class Facts:
     """The version to upgrade to."""
     unrecorded: tuple[str, ...] = ()
     """The records on this machine that are out of date."""
+    revoked: frozenset[str] = frozenset()
+    """The serial numbers in access.toml."""
 
     @property
     def places(self) -> list[Placement]:

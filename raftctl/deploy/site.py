@@ -11,14 +11,15 @@ from raftctl.cli.parser import parse
 from raftctl.cluster import Cluster
 from raftctl.deploy.certificates import admin_credentials
 from raftctl.deploy.facts import place_of
+from raftctl.deploy.machines import Machines
 from raftctl.deploy.packages import Packages
 from raftctl.deploy.settings import wanted_settings
-from raftctl.deploy.ssh import Files, Machines
 from raftctl.deploy.state import DIRECTORY, Placement, State, load_state, save_state
 from raftctl.deploy.steps import ADMIN
 from raftctl.local.cluster_files import load_cluster_file
 from raftctl.local.credentials import load_credentials
 from raftctl.pki import open_pki_beside
+from raftctl.remote.ssh import Files
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import UsageError
 from raftnode.client.deadline import Deadline

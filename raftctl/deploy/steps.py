@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from raftctl.deploy.facts import Facts, MachineReport, Wishes
 from raftctl.deploy.state import Placement, State
+from raftctl.pki.rules import check_no_lockout
 from raftctl.recovery.rescue import DEPLOYED_FROM
 from raftnode.wire.gateway import GATEWAY_SUFFIX
 
@@ -166,6 +167,19 @@ class Planner:
             return not (is_marked and self.facts.certificates[name].files.items() <= found.items())
 
         self.plan.on(filter(lacks_files, places), Do.SEND_GATEWAY_CERTIFICATE if suffix else Do.SEND_CERTIFICATE)
+
+    def send_to_members(self, places: Collection[Placement], staying: Collection[str]) -> None:
+        """Send the TLS files that the nodes lack. Raises RefusedError if they revoke a member that is `staying`."""
+        facts, before = self.facts, len(self.plan.steps)
+        self.send_certificates(places)
+        if len(self.plan.steps) == before:
+            return
+        serials = {name: found.serial for name, found in facts.certificates.items() if name not in self._issued}
+        for member in facts.view.members if facts.view else ():
+            # A member that gets no files keeps its certificate, even if pki/ has a newer one.
+            if member.status and member.status.tls and all(place.name != member.name for place in places):
+                serials[member.name] = member.status.tls.serial
+        check_no_lockout({name: serials.get(name, "") for name in staying}, facts.revoked, ("-f", facts.file.path))
 
     def send_settings(self, places: Iterable[Placement]) -> None:
         """Send node.toml to nodes that do not run."""

@@ -13,9 +13,9 @@ from raftctl.deploy.plan import existing_cluster
 from raftctl.deploy.records import is_own_context, update_records
 from raftctl.deploy.settings import changed_keys
 from raftctl.deploy.site import Site
-from raftctl.deploy.ssh import MachineError
 from raftctl.deploy.state import Placement
 from raftctl.local.contexts import config_path, load_contexts
+from raftctl.remote.ssh import MachineError
 from raftctl.view.cluster_view import View
 from raftctl.view.fetch import POLL_S, ROUND_S, ask_details, view_when_led
 from raftnode.cli_common.advice import advise
@@ -37,7 +37,9 @@ def survey(site: Site, wishes: Wishes, failed: Mapping[str, str]) -> Facts:
     own = [facts.reports[place.host] for place in facts.places if place.host in facts.reports]
     cluster_id = existing_cluster(site.file, state, facts.reports, list(_traces(site, own)))
     check_authority(site.pki, site.file, own)
-    facts = replace(facts, cluster_id=cluster_id, certificates=issued_files(site.pki))
+    facts = replace(
+        facts, cluster_id=cluster_id, certificates=issued_files(site.pki), revoked=site.pki.access.revoked_serials
+    )
     facts = replace(facts, view=find_view(site, cluster_id))
     facts = with_reports(site, facts, facts.members)
     unrecorded = update_records(facts, dry_run=True) if facts.has_leader else ()

@@ -60,7 +60,7 @@ class UpkeepPlanner(Planner):
                 del self.members[removal.place.name]
             self._retire(removal)
         self.issue(places, self.joining)
-        self.send_certificates(self.kept)
+        self.send_to_members(self.kept, self._needed_members())
         self._await(self._start(self.kept))
         self._join()
         self._change_votes()
@@ -100,7 +100,7 @@ class UpkeepPlanner(Planner):
         places = [p for p in self.reachable if self._node_id(p) is not None and p.name not in barred]
         self.install((place for place in places if not self.report(place).node.is_running), ())
         self.issue(places, ())
-        self.send_certificates(places)
+        self.send_to_members(places, [p.name for p in plan.state.members if p.name not in self.wishes.remove])
         self._start(places)
         voters = {name for name, member in self.members.items() if member.kind == "voter"}
         voters = voters or {node.name for node in facts.file.voters}
@@ -116,6 +116,12 @@ class UpkeepPlanner(Planner):
                 + raftctl("deploy", facts.file.path, "--recover")
             )
         return plan
+
+    def _needed_members(self) -> list[str]:
+        """Return the members that must not be locked out: those that stay, and those that their quorum still needs."""
+        voters = [m for m in self.members.values() if m.kind == "voter"]
+        has_quorum = 2 * sum(m.up and not self.is_revoked(m.name) for m in voters) > len(voters)
+        return [name for name, m in self.members.items() if name not in self.removals or (m.up and not has_quorum)]
 
     def _node_id(self, place: Placement) -> int | None:
         """Return the id in the data directory on a machine, if it is this node's in this cluster."""

@@ -12,7 +12,8 @@ from typing import Final
 
 from raftctl.local.atomic_write import whole_file
 from raftctl.local.processes import POLL_S, Child, check_alive, lock_held, raftnode_command, start_node
-from raftctl.pki import NODE_DAYS, open_pki_beside
+from raftctl.pki import open_pki_beside
+from raftctl.pki.rules import NODE_DAYS
 from raftnode.cli_common.errors import UnknownOutcomeError, UsageError
 from raftnode.cli_common.text import quote
 from raftnode.client.deadline import Deadline

@@ -2,18 +2,13 @@
 
 import os
 import sys
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.text import quote
 
 if TYPE_CHECKING:
     from raftctl.pki.directory import Pki
-
-NODE_DAYS: Final = 365
-CLIENT_DAYS: Final = 90
-"""How long certificates last by default."""
-DAY_S: Final = 86400.0
 
 
 def open_pki_beside(cluster_file: str) -> "Pki":

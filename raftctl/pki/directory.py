@@ -166,6 +166,12 @@ class Pki:
             if found.identity.kind == CLIENT and name.endswith(GATEWAY_SUFFIX) and self.hosts_of(name)
         }
 
+    def files_of(self, name: str) -> dict[str, Path]:
+        """Return the files for the machine of a node or gateway. Its copies of the common ones may be out of date."""
+        own = [path for path in (self.directory / name).iterdir() if path.suffix in (".crt", ".key")]
+        common = [self.authorities_file, *([self.access_file] if self.access.digest else [])]
+        return {path.name: path for path in (*own, *common) if path.name not in (KEY_FILE, NEXT_KEY_FILE)}
+
     def is_valid(self, certificate: Certificate) -> bool:
         """Return whether a certificate has neither expired nor been revoked."""
         return certificate.not_after > time.time() and not self.is_revoked(certificate)

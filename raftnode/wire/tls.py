@@ -135,7 +135,11 @@ class Certificate(NamedTuple):
     @property
     def renew_at(self) -> float:
         """When to renew it: when less than SOON_S and less than a third of its lifetime are left."""
-        return self.not_after - min(SOON_S, (self.not_after - self.not_before) / 3)
+        return self.due_at(SOON_S)
+
+    def due_at(self, notice_s: float) -> float:
+        """Return when `notice_s` seconds are left, or a third of its lifetime if that is less."""
+        return self.not_after - min(notice_s, (self.not_after - self.not_before) / 3)
 
     def ends_soon(self, now: float) -> bool:
         """Return whether to renew it. False if it ends with its authority, because a new one would not last longer."""

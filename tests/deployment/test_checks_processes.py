@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from raftctl.commands.tls.ssh import unattended_ssh
+from raftctl.remote.ssh import unattended_ssh
 from tests.support.paths import ROOT
 
 CLUSTERS = ROOT / "examples" / "clusters"

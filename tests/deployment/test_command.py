@@ -9,13 +9,15 @@ import msgspec
 import pytest
 
 from raftctl.deploy import certificates
+from raftctl.deploy.machines import Machines
 from raftctl.deploy.records import update_records
 from raftctl.deploy.settings import changed_keys, wanted_settings
-from raftctl.deploy.ssh import MachineError, Machines
 from raftctl.deploy.state import Placement, only_run
 from raftctl.local.contexts import EndpointSource, changing_contexts, config_path, load_contexts
 from raftctl.main import run
 from raftctl.pki import open_pki
+from raftctl.pki.rules import DAY_S, is_due, lifetime_days
+from raftctl.remote.ssh import MachineError
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.wire.gateway import gateway_identity
 from tests.deployment.world import EMPTY, World, node
@@ -106,13 +108,16 @@ def test_a_node_gets_the_common_settings_and_its_own() -> None:
     assert changed_keys(wanted, '[log]\nlevel = "debug"') == {"http.listen", "raft.priority", "log.level"}
 
 
-def test_a_certificate_is_due_in_its_last_30_days_and_keeps_its_hosts() -> None:
+@pytest.mark.parametrize(("days", "due_after"), [(365, 335), (14, 9.3)])
+def test_a_renewal_keeps_the_hosts_and_the_lifetime(days: int, due_after: float) -> None:
     pki, file = open_pki("pki"), ClusterFile.load(FILE)
     certificates.issue(pki, file, ["admin", "n1"])
-    for name, days in (("n1", 29), ("n2", 31)):
-        pki.issue(gateway_identity("prod", name), days, pki.signer, "etcd.example.org")
-    assert [name for name, found in certificates.issued_files(pki).items() if found.is_due] == ["n1-gateway"]
+    old = pki.issue(gateway_identity("prod", "n1"), days, pki.signer, "etcd.example.org")
+    times = [old.not_before + (due_after + offset) * DAY_S for offset in (-0.2, 0.2)]
+    assert [is_due(old, pki.authorities, now) for now in times] == [False, True]
+    assert not any(found.is_due for found in certificates.issued_files(pki).values())
     certificates.issue(pki, file, ["n1-gateway"])
+    assert lifetime_days(pki.current["n1-gateway"]) == days
     assert set(pki.hosts_of("n1-gateway")) == {"m1", "etcd.example.org"}
     assert len(certificates.issued_files(pki)["n1-gateway"].valid_serials) == 2
 

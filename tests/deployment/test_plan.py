@@ -328,6 +328,20 @@ def test_a_revocation_is_not_undone(world: World) -> None:
     assert (len(world.deploy().left), world.did(Do.ISSUE)) == (1, [])
 
 
+@pytest.mark.parametrize("remove", [(), ("n2", "n3")])
+def test_members_are_not_locked_out(world: World, remove: tuple[str, ...]) -> None:
+    """Even their removal needs their votes."""
+    world.revoked = {"n2/0", "n3/0"}
+    world.nodes = [one for one in world.nodes if one.name not in remove]
+    assert refusal(world, remove=remove) == "E_REFUSED"
+
+
+def test_a_revoked_member_can_be_replaced(world: World) -> None:
+    world.revoked = {"n3/0"}
+    world.deploy(**replace_dead(world))
+    assert_matches(world)
+
+
 def test_a_restore_can_be_taken_back_only_before_its_new_id(world: World) -> None:
     early = copy.deepcopy(world)
     kill_after(early, Do.STOP, source="backup")

@@ -68,7 +68,7 @@ class World:
         self.machines[machine] = replace(self.machines[machine], **fields)
 
     def view(self, cluster_id: str) -> View | None:
-        members, status = [], SimpleNamespace(level=self.level)
+        members, status = [], SimpleNamespace(level=self.level, tls=None, version="0.5.0")
         for one in self.clusters.get(cluster_id, {}).values():
             machine = self.machines[place_of(one).host]
             is_own = machine.identity == DataOwner(cluster_id, "prod", one.id, one.name)
@@ -96,7 +96,7 @@ class World:
             for name, own in self.serials.items()
         }
         found = (cluster_id, self.view(cluster_id), certificates, dict(self.settings), self.version)
-        return Facts(self.file, self.state, reports, failures, *found)
+        return Facts(self.file, self.state, reports, failures, *found, revoked=frozenset(self.revoked))
 
     def deploy(self, kill_after: int = -1, **options: Any) -> Plan:
         """Carry out plans, one machine at a time, and return the last one."""

@@ -136,6 +136,16 @@ def test_a_key_never_goes_into_another_nodes_directory(cli: Cli, nodes: FakeClus
     assert list(map(is_installed, nodes.nodes)) == [True, False, True]
 
 
+@pytest.mark.parametrize("words", ["revoke 0123456789", "token ci --role reader", "node n1", "renew n2"])
+def test_an_earlier_revocation_of_members_is_not_installed(cli: Cli, nodes: FakeCluster, words: str) -> None:
+    for name in ("n2", "n3"):
+        assert cli(f"tls revoke {name}").code == 0
+    done = cli(f"tls {words} --install")
+    assert (done.code, Path("logins").exists()) == (6, False)
+    assert cli(done.advice[-1]).code == 0
+    assert (is_installed(2), is_installed(3)) == (True, True)
+
+
 def test_a_node_that_keeps_its_old_files_is_an_error(cli: Cli, nodes: FakeCluster) -> None:
     """And the rotation does not continue."""
     assert cli("tls init --rotate trust").code == 0

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Final
 from raftctl.cli.context import CommandContext
 from raftctl.local.atomic_write import whole_file
 from raftctl.local.contexts import EndpointSource, changing_contexts, config_path
-from raftctl.pki import CLIENT_DAYS, NODE_DAYS, open_pki_beside
+from raftctl.pki import open_pki_beside
+from raftctl.pki.rules import CLIENT_DAYS, NODE_DAYS
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import CommandError, RefusedError
 from raftnode.config import data_files

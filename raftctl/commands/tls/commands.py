@@ -12,13 +12,12 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.commands.tls.install import INSTALL, install, install_options
+from raftctl.commands.tls.install import INSTALL, USER, install, install_options
 from raftctl.commands.tls.issued import (
     DIRECTORY,
     DRY_RUN,
     PREFIX,
     ROLE,
-    certificate_host,
     check_new_client,
     client_identity,
     find_pki,
@@ -28,13 +27,12 @@ from raftctl.commands.tls.issued import (
     say_whose,
 )
 from raftctl.commands.tls.places import NodeMachine, NodeMachines, find_places, own_caller, own_cluster_file
-from raftctl.commands.tls.ssh import USER
 from raftctl.local.atomic_write import STANDARD_OUTPUT, destination
 from raftctl.local.cluster_files import CLUSTER_FILE
 from raftctl.output.report import Report
-from raftctl.pki import CLIENT_DAYS, DAY_S, NODE_DAYS
+from raftctl.pki.rules import CLIENT_DAYS, NODE_DAYS, certificate_host, check_no_lockout, lifetime_days
 from raftnode.cli_common.advice import advise, raftctl
-from raftnode.cli_common.errors import NotFound, RefusedError, UnknownOutcomeError, UsageError
+from raftnode.cli_common.errors import NotFound, UnknownOutcomeError, UsageError
 from raftnode.cli_common.text import did_you_mean, nearest
 from raftnode.client.deadline import Deadline
 from raftnode.config.access_file import Token, render_revoked, render_token
@@ -295,7 +293,7 @@ def renew(
             advise("if such a node will join, renew its certificate by name", "tls renew", *gone, *option),
             *(advise(f"if {name} is gone for good, revoke it", "tls revoke", name, *option) for name in gone),
         )
-    wanted = [(c.identity, days or max(1, int((c.not_after - c.not_before) // DAY_S))) for c in chosen]
+    wanted = [(c.identity, days or lifetime_days(c)) for c in chosen]
     if wanted or damage is None:
         renewed = {identity.name: () for identity, _ in wanted if identity.name in gateways}
         issue(ctx, authority, wanted, cluster_file, gateways=renewed, renews=True, installs=install_, dry_run=dry_run)
@@ -411,14 +409,9 @@ def _check_not_member(ctx: CommandContext, authority: "Pki", revoked: Certificat
     """Raise RefusedError if --install would lock out a member, which may cost the cluster its quorum."""
     name = revoked.identity.name
     if name in find_places(ctx, authority, file).found:
-        raise RefusedError(
-            f"revoking the current certificate of {name} would lock that member out",
-            "the other nodes would refuse it at once",
-            advise("remove the member, or first renew it", "tls renew", name, *install_options(ctx, authority))
-            + advise(
-                "; then revoke the old certificate", "tls revoke", revoked.serial, *install_options(ctx, authority)
-            ),
-        )
+        options = install_options(ctx, authority)
+        then = advise("; then revoke the old certificate", "tls revoke", revoked.serial, *options)
+        check_no_lockout({name: revoked.serial}, [revoked.serial], options, then)
 
 
 def _warn_if_member(

@@ -5,10 +5,9 @@ from typing import TYPE_CHECKING, Annotated
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.commands.tls.install import INSTALL, install, install_options
+from raftctl.commands.tls.install import INSTALL, USER, install, install_options
 from raftctl.commands.tls.issued import DIRECTORY, DRY_RUN, find_pki
 from raftctl.commands.tls.places import find_cluster_file, find_places, own_cluster_file
-from raftctl.commands.tls.ssh import USER
 from raftctl.local.cluster_files import CLUSTER_FILE
 from raftctl.output.report import Report
 from raftnode.cli_common.advice import advise

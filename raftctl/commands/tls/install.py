@@ -9,7 +9,9 @@ from typing import TYPE_CHECKING, Final
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.commands.tls.places import NodeMachine, NodeMachines, find_places, own_cluster_file, status_credentials
+from raftctl.pki.rules import check_no_lockout
 from raftctl.recovery.rescue import HOST
+from raftctl.remote.ssh import MachineError, Ssh
 from raftctl.view.fetch import UNKNOWN_TLS_DIR
 from raftnode.cli_common.advice import advise, join, raftctl
 from raftnode.cli_common.errors import UnknownOutcomeError
@@ -23,6 +25,7 @@ if TYPE_CHECKING:
     from raftctl.pki.directory import Pki
 
 INSTALL: Final = Opt("--install", "Install on the nodes over ssh, and check.")
+USER: Final = Opt("--user", "The ssh login on the nodes' machines.", "LOGIN", default_text="as in ~/.ssh/config")
 
 COPY_S: Final = 60.0
 POLL_S: Final = 0.5
@@ -58,6 +61,7 @@ def install(ctx: CommandContext, pki: "Pki", cluster_file: str, names: Sequence[
         ctx.use_credentials("")
         places = find_places(ctx, pki, file)
     targets = [places.place(name) for name in names or places.servers]
+    _check_members(ctx, pki, places, targets, files)
     with ThreadPoolExecutor() as pool:
         reasons = list(pool.map(lambda place: _copy(pki, place, files, places.user), targets))
     failed = {place.name: reason for place, reason in zip(targets, reasons, strict=True) if reason}
@@ -87,6 +91,20 @@ def install_options(ctx: CommandContext, pki: "Pki") -> tuple[object, ...]:
     return "--install", *(("--user", user) if user else ()), *pki.option
 
 
+def _check_members(
+    ctx: CommandContext, pki: "Pki", places: NodeMachines, targets: Collection[NodeMachine], files: str
+) -> None:
+    """Raise RefusedError if a node would get an access.toml that revokes a member, even by an earlier command."""
+    if files == pki.authorities_file.name or all(place.node or place.has(pki.access.digest) for place in targets):
+        return
+    issued = {name: found.serial for name, found in pki.current.items() if name in places.found}
+    in_use = issued | {name: place.tls.serial for name, place in places.found.items() if place.tls and place.tls.serial}
+    sent = {place.name: issued[place.name] for place in targets if files == "*" and place.name in issued}
+    # The advice also names the nodes of this command, because all revoked members need their files together.
+    others = [name for name, serial in sent.items() if serial != in_use[name]]
+    check_no_lockout(in_use | sent, pki.access.revoked_serials, (*others, *install_options(ctx, pki)))
+
+
 def _next_step(places: NodeMachines, failed: Collection[str], options: Sequence[object]) -> str:
     """Return the advice for the nodes and gateways that may not use the new files."""
     gateways = {name: name.removesuffix(GATEWAY_SUFFIX) for name in failed if name in places.gateways}
@@ -100,15 +118,25 @@ def _next_step(places: NodeMachines, failed: Collection[str], options: Sequence[
 
 
 def _copy(pki: "Pki", place: NodeMachine, files: str, user: str) -> str:
-    """Run the command that copies the files to a node. Return why it failed; "" if it did not."""
+    """Copy the files to a node. Return why that failed; "" if it did not."""
     if place.node is not None and place.host == HOST:
         return f"{place.node.name} is not a known member"
     if place.host == HOST or place.target == UNKNOWN_TLS_DIR:
         return "its machine or its TLS directory is unknown"
     if files == "*" and place.name not in pki.current:
         return f"it has no certificate in {pki.directory}"
-    source = pki.directory / place.name if files == "*" else pki.directory
-    command = ["bash", "-o", "pipefail", "-c", place.copy(str(source), files, user, cluster=pki.cluster)]
+    if place.is_here:
+        return _copy_here(place.copy(str(pki.directory / place.name if files == "*" else pki.directory), files))
+    sent = pki.files_of(place.name) if files == "*" else {files: pki.directory / files}
+    try:
+        Ssh(user, COPY_S).run(place.host, place.receiver(pki.cluster), sent)
+    except MachineError as error:
+        return str(error)
+    return ""
+
+
+def _copy_here(line: str) -> str:
+    command = ["bash", "-c", line]
     try:
         done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=COPY_S, check=False)
     except (OSError, subprocess.TimeoutExpired) as error:

@@ -1,6 +1,5 @@
 """Shared by the commands that make certificates and tokens."""
 
-import ipaddress
 import os
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext
@@ -14,6 +13,7 @@ from raftctl.commands.tls.places import find_places, own_cluster_file
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_key
 from raftctl.pki import open_pki, open_pki_beside
+from raftctl.pki.rules import certificate_host
 from raftctl.recovery.rescue import HOST
 from raftnode.cli_common.advice import raftctl
 from raftnode.cli_common.errors import RefusedError, UsageError
@@ -141,14 +141,6 @@ def issue(
         if (old := former[name]) is not None:
             revoke = raftctl("tls revoke", old.serial, *pki.option)
             ctx.note(f"the old certificate expires on {rfc3339(old.not_after)[:10]}; to revoke it now: " + revoke)
-
-
-def certificate_host(host: str) -> str:
-    """Return a host as a certificate has it."""
-    try:
-        return str(ipaddress.ip_address(host.strip("[]").partition("%")[0]))
-    except ValueError:
-        return host.rstrip(".")
 
 
 def _hosts(

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Any
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
-from raftctl.commands.tls import ssh
 from raftctl.local.cluster_files import NO_HOLDER, holder_of, is_of_this_machine, is_surely_here, load_cluster_file
 from raftctl.local.node import DATA_DIR, GATEWAY_DIR, OPT_DATA_DIRS
 from raftctl.recovery.rescue import HOST
+from raftctl.remote import ssh, tls_files
 from raftctl.view.fetch import (
     ROUND_S,
     UNKNOWN_DIR,
@@ -89,14 +89,11 @@ class NodeMachine:
         """The directory to which the node's TLS files go, or UNKNOWN_TLS_DIR."""
         return self.tls_dir or (UNKNOWN_TLS_DIR if self.is_embedded else self.default_tls_dir)
 
-    def copy(self, directory: str, files: str, user: str = "", *, cluster: str = "") -> str:
+    def copy(self, directory: str, files: str, user: str = "") -> str:
         """Return the command that copies `files`, a name or a pattern in `directory`, to the node.
 
         A directory in `credentials=` belongs to the program, and may have other files. So the command changes neither
         those files nor the directory's owner and mode.
-
-        With the name of the `cluster`, the command is for --install: it never prompts, and first looks for the node's
-        data directory on its machine.
         """
         source, target = f"{quote_path(directory)}/{files}", self.target
         is_default = target == self.default_tls_dir
@@ -110,16 +107,18 @@ class NodeMachine:
         names = " ".join(quote_path(path.name) for path in sorted(Path(directory).glob(files)))
         # A new embedded member has no data directory yet.
         enter = f"cd {shlex.quote(target if self.data_dir == UNKNOWN_DIR and not is_default else self.data_dir)}"
-        if cluster:
-            node = self.node or self
-            known = [] if node.data_dir == UNKNOWN_DIR else [node.data_dir]
-            candidates = list(dict.fromkeys((*known, DATA_DIR, f"{OPT_DATA_DIRS}/{node.name}")))
-            enter = ssh.enter_data_dir(candidates, cluster, node.name)
-            if self.node is not None:
-                enter += f"; {ssh.enter_gateway_dir(self.data_dir)}"
-        script = f"{enter}; {ssh.extract('' if is_default else target)}"
-        receive = ssh.as_root(self.host, user, script, unattended=bool(cluster))
-        return f"tar -C {quote_path(directory)} -cf - {names} | {receive}"
+        script = f"{enter}; {tls_files.extract('' if is_default else target)}"
+        return f"tar -C {quote_path(directory)} -cf - {names} | {ssh.as_root(self.host, user, script)}"
+
+    def receiver(self, cluster: str) -> str:
+        """Return the script of --install. It first looks for the node's data directory on its machine."""
+        node = self.node or self
+        known = [] if node.data_dir == UNKNOWN_DIR else [node.data_dir]
+        candidates = list(dict.fromkeys((*known, DATA_DIR, f"{OPT_DATA_DIRS}/{node.name}")))
+        lines = [tls_files.enter_data_dir(candidates, cluster, node.name)]
+        if self.node is not None:
+            lines.append(tls_files.enter_gateway_dir(self.data_dir))
+        return "; ".join((*lines, tls_files.extract("" if self.target == self.default_tls_dir else self.target)))
 
     def _install(self) -> str:
         """Return the beginning of a command that installs files on this machine for the node's user."""

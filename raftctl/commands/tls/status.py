@@ -9,7 +9,8 @@ from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.commands.tls.issued import certificate_record, grants
 from raftctl.output.report import Column, Report
-from raftctl.pki import DAY_S, open_pki
+from raftctl.pki import open_pki
+from raftctl.pki.rules import DAY_S
 from raftctl.view.certificates import (
     access_problem,
     certificate_problems,

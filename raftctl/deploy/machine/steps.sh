@@ -33,21 +33,8 @@ check_stopped() {
     fail "process $(cat "$data/LOCK") uses $data, and is not the service raftnode" "stop it"
 }
 
-# Replaces files when all new ones are on the disk. They get the owner of the directory.
-put_files() { # the directory, the files
-  rm -rf "$1/.new"
-  install -d -m 700 "$1/.new"
-  install -m 600 "${@:2}" "$1/.new"
-  chown --reference="$1" "$1"/.new/*
-  sync "$1"/.new/*
-  mv "$1"/.new/* "$1"
-  rmdir "$1/.new"
-}
-put_tls() { # the parent of the directory tls
-  install -d -m 700 "$1/tls"
-  chown --reference="$1" "$1/tls"
-  put_files "$1/tls" tls/*
-}
+# put-tls.sh is the script of `tls --install`, from remote/tls_files.py.
+put_tls() { (cd tls && tar -cf - -- *) | (cd "$1" && sh -e "$here/put-tls.sh"); } # the parent of the directory tls
 put_settings() { # the file
   install -m 600 "$1" "$data/node.toml.part"
   chown --reference="$data" "$data/node.toml.part"

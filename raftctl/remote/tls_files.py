@@ -3,42 +3,10 @@
 The files go through a pipe straight into the node's directory, so that no private key stays anywhere else.
 """
 
-import re
 import shlex
 from collections.abc import Sequence
-from typing import Final
 
-from raftctl.cli.command import Opt
-from raftnode.cli_common.text import quote, quote_path
 from raftnode.config import data_files
-
-USER: Final = Opt("--user", "The ssh login on the nodes' machines.", "LOGIN", default_text="as in ~/.ssh/config")
-
-
-def as_root(host: str, user: str, script: str, *, unattended: bool) -> str:
-    """Return the command that runs a script as root on a host. `unattended`: fail instead of prompting."""
-    if unattended:
-        return shlex.join(unattended_ssh(host, user, script))
-    sudo = "" if user == "root" else "sudo "
-    login = f" -l {quote(user)}" if user else ""
-    remote = f"{sudo}sh -ec {_quote_for_login(script)}"
-    # Double quotes are easier to read than nested single quotes.
-    word = f'"{remote}"' if remote.isprintable() and set(remote).isdisjoint('"$`\\!') else quote(remote)
-    return f"ssh{login} {quote_path(host.strip('[]'))} {word}"
-
-
-def unattended_ssh(host: str, user: str, script: str) -> list[str]:
-    """Return the arguments that run one line of sh as root on a host, and fail instead of prompting."""
-    options = ["-oBatchMode=yes", "-oConnectTimeout=10", "-oServerAliveInterval=15", *(["-l", user] if user else [])]
-    become_root = 'exec $([ "$(id -u)" = 0 ] || echo sudo -n) sh -ec "$0"'
-    if host.startswith(("-", "[-")):
-        options.append("--")
-    return ["ssh", "-T", *options, host.strip("[]"), f"sh -c '{become_root}' {_quote_for_login(script)}"]
-
-
-def _quote_for_login(line: str) -> str:
-    """Quote a word for any login shell. Within single quotes, csh still expands ! and fish still reads backslashes."""
-    return "'" + re.sub(r"['!\\]", r"'\\\g<0>'", line) + "'"
 
 
 def enter_data_dir(candidates: Sequence[str], cluster: str, node: str) -> str:

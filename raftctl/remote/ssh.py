@@ -1,0 +1,129 @@
+"""Runs a script as root on a machine, for a login with sudo. Its files arrive as a tar archive on standard input."""
+
+import io
+import re
+import subprocess
+import tarfile
+import tempfile
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import IO
+
+from raftnode.cli_common.text import quote, quote_path
+
+Files = Mapping[str, Path | bytes]
+
+
+class MachineError(Exception):
+    """A machine has not confirmed its work. The text says why."""
+
+    def __init__(self, reason: str, exit_code: int | None = None) -> None:
+        super().__init__(reason)
+        self.exit_code = exit_code
+
+
+class Ssh:
+    """One login. Threads may share it. The methods raise MachineError."""
+
+    def __init__(self, user: str, timeout: float) -> None:
+        self._user, self._timeout = user, timeout
+        self._processes: set[subprocess.Popen[bytes]] = set()
+        self._is_interrupted = False
+
+    def run(self, host: str, script: str, files: Files, output: IO[bytes] | int = subprocess.DEVNULL) -> None:
+        """Run a script to its end."""
+        with self.started(host, script, output) as call:
+            # If ssh ends early, its own message says why.
+            with suppress(BrokenPipeError), call.input:
+                write_archive(call.input, files)
+            call.wait(self._timeout)
+
+    @contextmanager
+    def started(self, host: str, script: str, output: IO[bytes] | int) -> Iterator["SshCall"]:
+        """Start a script, and end its connection after the block."""
+        command = unattended_ssh(host, self._user, script)
+        with tempfile.TemporaryFile() as errors:
+            try:
+                process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=output, stderr=errors)
+            except OSError as error:
+                raise MachineError(f"cannot run ssh: {error.strerror}") from error
+            self._processes.add(process)
+            call = SshCall(process, errors)
+            try:
+                if self._is_interrupted:
+                    process.kill()
+                yield call
+            finally:
+                process.kill()
+                with suppress(BrokenPipeError):
+                    call.input.close()
+                process.wait()
+                self._processes.discard(process)
+
+    def interrupt(self) -> None:
+        """End all connections, including those that other threads are about to open."""
+        self._is_interrupted = True
+        for process in list(self._processes):
+            process.kill()
+
+
+class SshCall:
+    """A script that has been started."""
+
+    def __init__(self, process: "subprocess.Popen[bytes]", errors: IO[bytes]) -> None:
+        assert process.stdin is not None, "it is a pipe"
+        self.process, self.input, self._errors = process, process.stdin, errors
+
+    def wait(self, timeout: float) -> None:
+        """Wait for its end. Raises MachineError unless it succeeds."""
+        try:
+            code = self.process.wait(timeout)
+        except subprocess.TimeoutExpired:
+            raise MachineError("it did not finish in time") from None
+        if code:
+            self._errors.seek(0)
+            lines = self._errors.read().decode(errors="replace").splitlines()[-12:]
+            said = "; ".join(line.strip().removeprefix("steps.sh: ") for line in lines if line.strip())
+            raise MachineError(said or f"ssh exited with {code}, and the machine reported nothing", code)
+
+
+def write_archive(stream: IO[bytes], files: Files) -> None:
+    """Write files as a tar archive. Those that are given as bytes are private. Raises MachineError."""
+    with tarfile.open(fileobj=stream, mode="w|", dereference=True) as archive:
+        for name, content in files.items():
+            if isinstance(content, bytes):
+                entry = tarfile.TarInfo(name)
+                entry.size, entry.mode = len(content), 0o600
+                archive.addfile(entry, io.BytesIO(content))
+                continue
+            try:
+                archive.add(content, name)
+            except BrokenPipeError:
+                raise
+            except OSError as error:
+                raise MachineError(f"cannot send {content}: {error.strerror}") from error
+
+
+def as_root(host: str, user: str, script: str) -> str:
+    """Return the command with which a person runs a script as root on a host."""
+    sudo = "" if user == "root" else "sudo "
+    login = f" -l {quote(user)}" if user else ""
+    remote = f"{sudo}sh -ec {_quote_for_login(script)}"
+    # Double quotes are easier to read than nested single quotes.
+    word = f'"{remote}"' if remote.isprintable() and set(remote).isdisjoint('"$`\\!') else quote(remote)
+    return f"ssh{login} {quote_path(host.strip('[]'))} {word}"
+
+
+def unattended_ssh(host: str, user: str, script: str) -> list[str]:
+    """Return the arguments that run one line of sh as root on a host, and fail instead of prompting."""
+    options = ["-oBatchMode=yes", "-oConnectTimeout=10", "-oServerAliveInterval=15", *(["-l", user] if user else [])]
+    become_root = 'exec $([ "$(id -u)" = 0 ] || echo sudo -n) sh -ec "$0"'
+    if host.startswith(("-", "[-")):
+        options.append("--")
+    return ["ssh", "-T", *options, host.strip("[]"), f"sh -c '{become_root}' {_quote_for_login(script)}"]
+
+
+def _quote_for_login(line: str) -> str:
+    """Quote a word for any login shell. Within single quotes, csh still expands ! and fish still reads backslashes."""
+    return "'" + re.sub(r"['!\\]", r"'\\\g<0>'", line) + "'"
